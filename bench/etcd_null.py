@@ -27,7 +27,7 @@ class Nothing:
 
     def end_of_request(self) -> None:
         """Answer."""
-        self._stream.answer(HEADERS, MESSAGE, TRAILERS_OK)
+        self._stream.send_response(HEADERS, MESSAGE, TRAILERS_OK)
 
     def reset(self) -> None:
         """Forget the call."""

@@ -16,7 +16,7 @@ import orjson
 
 from kubesim import Cluster
 from kubesim.drive.kubectl import RESOURCES
-from kubesim.drive.session import steady_collector
+from kubesim.drive.session import infrequent_gc
 from kubesim.snapshot import saved
 from tests.snapshot.objects import daemon_set, deployment, placements, service
 
@@ -47,7 +47,7 @@ def dumped(cluster):
 
 def simulate(nodes, path):
     objects, started = workloads(nodes), time.process_time()
-    with steady_collector():
+    with infrequent_gc():
         cluster = Cluster(nodes)
         cluster.apply(objects)
         cluster.run_until_converged()
@@ -59,7 +59,7 @@ def simulate(nodes, path):
 
 def load(path):
     started = time.process_time()
-    with steady_collector():
+    with infrequent_gc():
         cluster = Cluster.from_snapshot(path).run_until_converged()
         seconds = time.process_time() - started
         peak_bytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)

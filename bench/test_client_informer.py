@@ -26,7 +26,7 @@ class Sink:
     def subscribe(self, *_: Any, **__: Any) -> None:
         raise AssertionError("not used")
 
-    def stand(self, *_: Any) -> Any:
+    def start_lazy_lease(self, *_: Any) -> Any:
         raise AssertionError("not used")
 
 

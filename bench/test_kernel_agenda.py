@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim._core.kernel.agenda import Agenda
+from kubesim._core.kernel.event_queue import EventQueue
 from kubesim.kernel import Kernel, Wakeup
 
 
@@ -14,8 +14,8 @@ def nothing() -> None:
 def test_schedule_and_dispatch(benchmark, scale, pending: int) -> None:
     count = scale(2_000, 400_000)
 
-    def work() -> Agenda:
-        agenda = Agenda()
+    def work() -> EventQueue:
+        agenda = EventQueue()
         schedule = agenda.schedule
         for first in range(0, count, pending):
             base_ns = agenda.now_ns
@@ -32,8 +32,8 @@ def test_schedule_and_dispatch(benchmark, scale, pending: int) -> None:
 def test_cancel(benchmark, scale) -> None:
     count = scale(2_000, 200_000)
 
-    def work() -> Agenda:
-        agenda = Agenda()
+    def work() -> EventQueue:
+        agenda = EventQueue()
         after, cancel = agenda.after, agenda.cancel
         for number in range(1_000):
             after(10**9 + number, nothing)

@@ -11,7 +11,7 @@ import click
 from bench.snapshots import in_new_process, workloads
 from kubesim import Cluster, whatif
 from kubesim.api.node_labels import HOSTNAME, ZONE
-from kubesim.drive.session import steady_collector
+from kubesim.drive.session import infrequent_gc
 from tests.snapshot.objects import deployment
 
 GROWTH_MAX, PLAN_MAX = 1.5, 12
@@ -31,7 +31,7 @@ def filled(nodes):
 
 
 def measure(nodes, plans):
-    with steady_collector():
+    with infrequent_gc():
         cluster, filling = timed(filled, nodes)
         outage, losing = timed(whatif.outage, cluster, selector=f"{ZONE}=zone-1")
         assert len(outage.scenarios[0].moved) > 9 * nodes and not outage.scenarios[0].degraded

@@ -10,7 +10,7 @@ import sys
 import time
 
 from kubesim.selftest.etcd.bugs import BUGS, Bug
-from kubesim.selftest.etcd.drawing import Found, draw_schedule, shrink, try_schedule
+from kubesim.selftest.etcd.drawing import Failure, draw_schedule, shrink, try_schedule
 from kubesim.selftest.etcd.schedules import Schedule
 
 COLUMNS = "{:30} {:14} {:>10} {:>9} {:>6} {:>7}  {}"
@@ -83,7 +83,7 @@ def hunt(bugs: list[Bug], seconds: float, seed: int) -> int:
     return 1 if missed else 0
 
 
-def _print_found(seed: int, found: Found) -> None:
+def _print_found(seed: int, found: Failure) -> None:
     print(f"seed {seed} breaks {found.rule}: {found.text}")
     print(f"  {_text(found.schedule)}", flush=True)
 

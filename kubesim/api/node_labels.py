@@ -50,12 +50,12 @@ def is_control_plane(node: Object) -> bool:
     return any(labels.get(role, "false") != "false" for role in CONTROL_PLANE_ROLES) or labels.get("kubernetes.io/role") == "master"
 
 
-def is_place(key: str) -> bool:
+def is_zone_or_region_label(key: str) -> bool:
     """Whether a label names a zone or a region, including the topology labels of storage drivers."""
     return _ZONE_OR_REGION_KEY.search(key) is not None
 
 
-def lasting_taints(node: Object) -> list[Object]:
+def permanent_taints(node: Object) -> list[Object]:
     """Return a Node's taints, except temporary ones that mark a node condition, a shutdown or an agent that is starting."""
     return [
         {key: taint[key] for key in ("key", "value", "effect") if key in taint}
@@ -94,5 +94,5 @@ class MachineLabels:
         """The keys of the labels whose values are unique to this machine."""
         labels = labels_of(node)
         names = (name_of(node), labels.get(HOSTNAME))
-        unshared_keys = (key for key in labels if key not in self._shared_keys and not is_place(key) and "pool" not in key)
+        unshared_keys = (key for key in labels if key not in self._shared_keys and not is_zone_or_region_label(key) and "pool" not in key)
         return [key for key in unshared_keys if labels[key] in names or key in self._storage_keys or _MACHINE_ID_KEY.search(key)]

@@ -19,8 +19,8 @@ from kubesim.api.node_labels import (
     ZONE,
     MachineLabels,
     affinity_keys,
-    is_place,
-    lasting_taints,
+    is_zone_or_region_label,
+    permanent_taints,
     zone_of,
 )
 from kubesim.api.storage_driver import CAPACITIES, CSI_NODES, TOTAL
@@ -100,7 +100,7 @@ class NodeTemplates:
         keys += [key for volume in objects("persistentvolumes") for key in affinity_keys(volume)]
         self._machine_labels = MachineLabels(self.nodes, keys)
         self._zone_labels = {  # zone -> the zone and region labels of a node in it
-            zone_of(node): {key: value for key, value in labels_of(node).items() if is_place(key)} for node in self.nodes
+            zone_of(node): {key: value for key, value in labels_of(node).items() if is_zone_or_region_label(key)} for node in self.nodes
         }
 
     def of(self, members: Sequence[Object], zone: str = "", like: Object | None = None) -> NodeTemplate:
@@ -118,17 +118,15 @@ class NodeTemplates:
         machine_keys = sorted({key for node in samples for key in self._machine_labels.of(node)} - {HOSTNAME})
         labels = {key: value for key, value in self._common_labels(samples, zone).items() if key not in (HOSTNAME, *machine_keys)}
         # A label that repeats the samples' zone, such as a CSI driver's topology label, gets the new zone.
-        labels |= {key: zone for key in labels if zone and is_place(key) and labels[key] == zone_of(samples[0])}
+        labels |= {key: zone for key in labels if zone and is_zone_or_region_label(key) and labels[key] == zone_of(samples[0])}
         labels |= zone_labels
-        taints = [taint for taint in lasting_taints(samples[0]) if all(taint in lasting_taints(node) for node in samples)]
-        status = {
-            key: _typical_amounts([value_at(node, f"status.{key}") or {} for node in samples]) for key in ("capacity", "allocatable")
-        }
+        taints = [taint for taint in permanent_taints(samples[0]) if all(taint in permanent_taints(node) for node in samples)]
+        status = {key: _typical_amounts([value_at(node, f"status.{key}") or {} for node in samples]) for key in ("capacity", "allocatable")}
         node = {"metadata": {"labels": labels}, "spec": {"taints": taints}, "status": status}
         return NodeTemplate(
             node,
             machine_keys,
-            self.usual_drivers(samples),
+            self.typical_drivers(samples),
             self._typical_slices(samples),
             self._typical_capacities(samples),
             self._static_pods(samples),
@@ -143,7 +141,7 @@ class NodeTemplates:
         zonal = _shared_labels(local) if len(local) > 1 else {}
         return {key: value for key, value in zonal.items() if all(key in labels_of(node) for node in nodes)} | _shared_labels(nodes)
 
-    def usual_drivers(self, nodes: Sequence[Object]) -> list[Object]:
+    def typical_drivers(self, nodes: Sequence[Object]) -> list[Object]:
         """Return the CSINode entries of the drivers that most nodes have, each with the median volume limit.
 
         A majority is enough because a node that has just joined may not have registered its drivers yet.

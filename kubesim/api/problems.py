@@ -45,7 +45,7 @@ def refusal(source: str, message: str) -> ManifestError:
     return ManifestError([Problem(source, message)])
 
 
-def folded(warnings: Iterable[object]) -> Iterator[str]:
+def deduplicate_warnings(warnings: Iterable[object]) -> Iterator[str]:
     """Yield the distinct warnings. If a message occurs more than ``ALIKE_MAX`` times in one source, yield it once with a count."""
     groups: dict[object, list[str]] = {}
     for text, warning in {str(each): each for each in warnings}.items():

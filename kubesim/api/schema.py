@@ -141,7 +141,7 @@ def _parse_field(compact: Any) -> Field:
 _CUSTOM: dict[str, Definition] = {}  # names derive from content, so clusters can share this table
 
 
-def learn(custom: Definition) -> None:
+def register_definition(custom: Definition) -> None:
     """Register a custom resource's definition. Names are derived from content, so an entry never changes."""
     _CUSTOM.setdefault(custom.name, custom)
 
@@ -161,7 +161,7 @@ def _builtin_definition(name: str) -> Definition | None:
 
 
 # A compiled fast path: whether a value is already valid and clean, so that ``check`` and ``clean`` can skip it.
-_is_canonical = CanonicalForm(_builtin_definition, quantity.canonical).holds
+_is_canonical = CanonicalForm(_builtin_definition, quantity.canonical).is_canonical
 
 
 def group_version_kind(name: str) -> tuple[str, str, str] | None:

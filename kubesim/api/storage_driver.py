@@ -47,7 +47,7 @@ class StorageDriver(NamedTuple):
     errors: dict[str, str] = {}  # noqa: RUF012 - never changed
 
     @property
-    def is_particular(self) -> bool:
+    def affects_nodes(self) -> bool:
         """Whether the driver has a topology key or a volume limit, the two settings that affect nodes."""
         return bool(self.topology_key) or self.volumes_per_node is not None
 

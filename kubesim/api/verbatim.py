@@ -35,7 +35,7 @@ def text_of(value: Any) -> str:
     return value.text if isinstance(value, Verbatim) else orjson.dumps(value).decode()
 
 
-def remembered(obj: Object, raw: bytes, names: Iterable[str]) -> Object:
+def with_raw_json(obj: Object, raw: bytes, names: Iterable[str]) -> Object:
     """Return ``obj`` with its fields ``names`` as ``Verbatim`` dicts, if their text in the request body ``raw`` is not compact JSON."""
     for name in names:
         value = obj.get(name)
@@ -46,7 +46,7 @@ def remembered(obj: Object, raw: bytes, names: Iterable[str]) -> Object:
     return obj
 
 
-def packed(obj: Object, names: Iterable[str]) -> Object:
+def without_raw_json(obj: Object, names: Iterable[str]) -> Object:
     """Return ``obj`` with its ``Verbatim`` fields ``names`` turned into ordinary dicts, because a patch discards their original text."""
     for name in names:
         if isinstance(obj.get(name), Verbatim):

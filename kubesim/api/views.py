@@ -49,11 +49,11 @@ class View:
         """The write options that request handlers need for this version."""
         return {"apiVersion": self.kind.api_version} if self.is_renamed or not self.kind.is_custom else {}
 
-    def takes(self, patch_type: str) -> bool:
+    def accepts_patch(self, patch_type: str) -> bool:
         """Whether a patch for this version also applies to the stored object once its apiVersion is replaced."""
         return self.is_renamed or patch_type == "apply"
 
-    def shown_list(self, response: Object) -> Object:
+    def list_to_served(self, response: Object) -> Object:
         """Convert a list response from the stored version to the served version."""
         items = [self.shown(item) for item in response["items"]]
         return {**response, "apiVersion": self.kind.api_version, "items": items}

@@ -54,12 +54,12 @@ def _http_request(backend: "Backend", prefix: str, plural: str, request: Request
     options = request.options
     query = {key: str(options[key]) for key in QUERY_OPTIONS if options.get(key) not in (None, "")}
     query |= {key: value for key, value in (("dryRun", "All"), ("force", "true")) if options.get(key)}
-    namespace, service, port = backend.place
+    namespace, service, port = backend.service_reference
     path = "/".join(map(quote, parts))
     url = f"https://{service}.{namespace}.svc:{port}{prefix}/{path}{'?' if query else ''}{urlencode(query)}"
     user = options.get("userInfo") or {"username": request.user, "groups": ["system:authenticated"]}
     type_ = PATCH_TYPES[options.get("patchType", "strategic")] if request.verb == "patch" else "application/json"
-    return backend.question(url, user, METHODS.get(request.verb, "DELETE"), request.obj, content_type=type_)
+    return backend.build_request(url, user, METHODS.get(request.verb, "DELETE"), request.obj, content_type=type_)
 
 
 def _decode_response(status: int, body: bytes) -> Object:

@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from kubesim.api import schema
-from kubesim.apiserver.outside import DEADLINE, Reply
+from kubesim.apiserver.outbound import DEADLINE, Reply
 from kubesim.types import Object
 
 SERVICE_LABEL = "kubernetes.io/service-name"
@@ -17,7 +17,7 @@ RESOURCES = "io.k8s.apimachinery.pkg.apis.meta.v1.APIResourceList"
 ROUTED_TYPES = ("ClusterIP", "NodePort", "LoadBalancer")
 
 
-def obstacle(reference: tuple[str, str, int], service: Object | None, slices: Iterable[Object]) -> tuple[str, str] | None:
+def unavailable_reason(reference: tuple[str, str, int], service: Object | None, slices: Iterable[Object]) -> tuple[str, str] | None:
     """The reason and message if the backend's Service or endpoints are missing; otherwise None.
 
     ``reference`` is the Service's namespace, name and port. ``slices`` are the EndpointSlices of that namespace.
@@ -45,7 +45,7 @@ def _has_ready_endpoint(endpoint_slice: Object, port_name: str) -> bool:
     return ready and any((each.get("name") or "") == port_name and each.get("port") for each in endpoint_slice.get("ports") or ())
 
 
-def routed(service: Object, port_number: int) -> tuple[str, str]:
+def resolve_service(service: Object, port_number: int) -> tuple[str, str]:
     """Resolve a Service port to ``("host:port", "")``, or return ``("", error message)``."""
     spec: Mapping[str, Any] = service["spec"]
     type_ = spec.get("type", "")

@@ -16,14 +16,14 @@ from typing import Any
 
 from kubesim.api import conditions
 from kubesim.api.crd.custom_kind import version_rank
-from kubesim.api.kinds.apiservice import LOCAL
+from kubesim.api.kinds.apiservice import LOCAL_AVAILABLE_CONDITION
 from kubesim.api.kinds.contract import Kind
-from kubesim.apiserver.api_service_checks import SERVICE_LABEL, failure, obstacle, resources_of, routed
-from kubesim.apiserver.outside import Question, Reply
+from kubesim.apiserver.api_service_checks import SERVICE_LABEL, failure, resolve_service, resources_of, unavailable_reason
+from kubesim.apiserver.outbound import OutboundRequest, Reply
 from kubesim.apiserver.reflector import Loopback, Reflector
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
-from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.types import Object
 
@@ -55,17 +55,17 @@ class Backend:
         return conditions.is_true(self.service, "Available")
 
     @property
-    def place(self) -> tuple[str, str, int]:
+    def service_reference(self) -> tuple[str, str, int]:
         """Namespace, name and port of its Service."""
         reference = self.service["spec"]["service"]
         return reference["namespace"], reference["name"], reference.get("port", 443)
 
-    def question(self, url: str, user: Mapping[str, Any], method: str, body: Any = None, **rest: Any) -> Question:
+    def build_request(self, url: str, user: Mapping[str, Any], method: str, body: Any = None, **rest: Any) -> OutboundRequest:
         """Build an HTTP request to the backend's Service, on behalf of ``user``."""
         spec = self.service["spec"]
         ca_bundle = b64decode(spec.get("caBundle") or "")
         is_insecure = bool(spec.get("insecureSkipTLSVerify"))
-        return Question(url, body, self.place, ca_bundle, user=user, method=method, is_insecure=is_insecure, **rest)
+        return OutboundRequest(url, body, self.service_reference, ca_bundle, user=user, method=method, is_insecure=is_insecure, **rest)
 
 
 class ApiServices:
@@ -107,7 +107,7 @@ class ApiServices:
             return  # delegating this group would make it impossible to delete the APIService again
         if spec.get("service") is None:
             self.backends.pop(key, None)
-            self._set_condition(service, LOCAL)
+            self._set_condition(service, LOCAL_AVAILABLE_CONDITION)
         else:
             old = self.backends.get(key)
             if old is not None and old.service["spec"] == spec:
@@ -134,7 +134,7 @@ class ApiServices:
                         tuple(entry.get("shortNames", ())),
                     )  # fmt: skip
                     resources[kind.resource] = Resource(kind, "")
-        self._server.storage.registry.elsewhere = resources
+        self._server.storage.registry.aggregated_by_name = resources
         for observer in self.observers:
             observer()
 
@@ -145,19 +145,19 @@ class ApiServices:
             self._watches_services = True
             for reflector in self._reflectors[1:]:
                 reflector.start()
-            self._server.kernel.after(RESYNC_NS, self._resync, priority=PRIORITY_STANDING)
+            self._server.kernel.after(RESYNC_NS, self._resync, priority=PRIORITY_BACKGROUND)
 
     def _resync(self) -> None:
         if not self._is_stopped:
             for key in self.backends:
                 self._check(key)
-            self._server.kernel.after(RESYNC_NS, self._resync, priority=PRIORITY_STANDING)
+            self._server.kernel.after(RESYNC_NS, self._resync, priority=PRIORITY_BACKGROUND)
 
     def _on_service_changed(self, obj: Object) -> None:
         """Check the backends of a Service again, because it or one of its EndpointSlices has changed."""
         name = (obj["metadata"].get("labels") or {}).get(SERVICE_LABEL) if obj["kind"] == "EndpointSlice" else obj["metadata"]["name"]
         for key, backend in self.backends.items():
-            if backend.place[:2] == (obj["metadata"]["namespace"], name):
+            if backend.service_reference[:2] == (obj["metadata"]["namespace"], name):
                 self._server.kernel.soon(self._check, key)
 
     def _check(self, key: tuple[str, str]) -> None:
@@ -168,24 +168,24 @@ class ApiServices:
         if backend.is_checking:
             backend.needs_recheck = True
             return
-        namespace, name, port = backend.place
+        namespace, name, port = backend.service_reference
         service = self._server.storage.peek(SERVICES, namespace, name)
-        unavailable = obstacle(backend.place, service, self._server.storage.peek_all(SLICES, namespace))
+        unavailable = unavailable_reason(backend.service_reference, service, self._server.storage.peek_all(SLICES, namespace))
         if unavailable is not None:
             reason, message = unavailable
             self._set_condition(backend.service, {"type": "Available", "status": "False", "reason": reason, "message": message})
             return
         assert service is not None
-        address, problem = routed(service, port)
+        address, problem = resolve_service(service, port)
         if problem:
             self._on_check_failed(key, backend, problem)
             return
         url = f"https://{address}/apis/{key[0]}/{key[1]}"
         backend.is_checking = True
-        discovery = backend.question(url, CHECK_USER, "GET", timeout_ns=CHECK_NS_MAX)
+        discovery = backend.build_request(url, CHECK_USER, "GET", timeout_ns=CHECK_NS_MAX)
         self._server.outside.ask_later(discovery, partial(self._on_checked, key, backend, discovery))
 
-    def _on_checked(self, key: tuple[str, str], backend: Backend, discovery: Question, reply: Reply) -> None:
+    def _on_checked(self, key: tuple[str, str], backend: Backend, discovery: OutboundRequest, reply: Reply) -> None:
         backend.is_checking = False
         if self.backends.get(key) is not backend or self._is_stopped:
             return
@@ -210,7 +210,7 @@ class ApiServices:
         wait_ns = min(RETRY_NS_MIN << backend.failure_count, RETRY_NS_MAX)
         if wait_ns < RETRY_NS_MAX:  # otherwise the periodic check comes first
             backend.failure_count += 1
-            self._server.kernel.after(wait_ns, self._check, key, priority=PRIORITY_STANDING)
+            self._server.kernel.after(wait_ns, self._check, key, priority=PRIORITY_BACKGROUND)
 
     def _set_condition(self, service: Object, condition: Object) -> None:
         """Write the condition if it has changed. A 404 or 409 is ignored, because the watch will deliver the newer state."""

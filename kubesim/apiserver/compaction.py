@@ -27,7 +27,7 @@ class Compactor:
         self.is_armed = False  # a round is scheduled
         self._previous_revision = 0
 
-    def written(self) -> None:
+    def on_write(self) -> None:
         """Schedule a round after a write, unless one is scheduled. O(1)."""
         if not self.is_armed:
             self.is_armed = True

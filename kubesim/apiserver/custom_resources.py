@@ -16,8 +16,8 @@ from kubesim.api.crd import conversion
 from kubesim.api.crd.custom_kind import kind_of, served_versions
 from kubesim.api.crd.definitions import FINALIZER
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, posted
-from kubesim.apiserver.outside import is_skipped
+from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, webhook_request
+from kubesim.apiserver.outbound import is_skipped
 from kubesim.apiserver.reflector import Loopback, Reflector
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
@@ -103,7 +103,7 @@ class CustomResources:
         assert client is not None, "versions that differ in their names only need no webhook"
         kind = f"{objects[0]['apiVersion']}, Kind={definition['spec']['names']['kind']}" if objects else ""
         review = conversion.review_of(definition, objects, api_version, self._uids.uuid())
-        call = posted(client, review, conversion.TIMEOUT_SECONDS)
+        call = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
         if is_skipped(self._server.outside, self._server.storage, call):
             return [{**obj, "apiVersion": api_version} for obj in objects]
         reply = yield ("ask", call)

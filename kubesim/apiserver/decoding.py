@@ -19,7 +19,7 @@ from kubesim.api.limits import TOO_DEEP, is_too_deep
 from kubesim.api.patch.go_text import json_kind
 from kubesim.api.plain import Interner, NotJson
 from kubesim.api.schema import Field, definition
-from kubesim.api.verbatim import remembered
+from kubesim.api.verbatim import with_raw_json
 from kubesim.types import Object
 
 Warn = Callable[[str], object]
@@ -121,7 +121,7 @@ def decode_object(
     if kind.is_custom:
         body = _parsed_without_schema(body, raw, media)
     if kind.verbatim_fields and media == JSON:
-        obj = remembered(obj, raw, kind.verbatim_fields)
+        obj = with_raw_json(obj, raw, kind.verbatim_fields)
     return decoded(kind, obj, body, validation, warn, keep)
 
 

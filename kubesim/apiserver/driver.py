@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.outside import Outside, send_async, send_now
+from kubesim.apiserver.outbound import OutboundClient, send_async, send_now
 from kubesim.apiserver.requests import Request, Suspended
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.requests import READS
@@ -34,14 +34,14 @@ class Quorum(Protocol):
     def enter(self, function: Callable[..., object], *arguments: Any) -> None:
         """Run a callback as soon as the process is not paused."""
 
-    def told(self, hops: Hops) -> None:
+    def report_hops(self, hops: Hops) -> None:
         """Report the network path of the request that is about to run."""
 
 
 class Driver:
     """Runs handlers against ``etcd``, which is a replica when ``quorum`` is set. ``outside`` is the client that calls webhooks."""
 
-    def __init__(self, etcd: Any, outside: Outside) -> None:
+    def __init__(self, etcd: Any, outside: OutboundClient) -> None:
         self.etcd = etcd
         self.store = etcd.store
         self.outside = outside
@@ -53,14 +53,14 @@ class Driver:
 
     def call(self, request: Request) -> Any:
         """Execute a request and return the response. Raises ApiError, or Suspended when the response takes time."""
-        return self.go_on(self.handle(request), None)
+        return self.run_handler(self.handle(request), None)
 
     def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
         """Execute a request with linearizable reads; ``done`` is called now or later."""
         task = Task(self, done, request, hops)
         task.enter(task.begin)
 
-    def go_on(self, handler: Handler, reply: Any, task: "Task | None" = None) -> Any:
+    def run_handler(self, handler: Handler, reply: Any, task: "Task | None" = None) -> Any:
         """Resume a handler with ``reply`` (None starts it) and return its result. Raises as ``call``."""
         is_local = self.quorum is None
         try:
@@ -138,9 +138,9 @@ class Task:
         if self.quorum is not None and self.epoch != self.quorum.epoch:
             return
         if self.hops:
-            self.quorum.told(self.hops)
+            self.quorum.report_hops(self.hops)
         try:
-            outcome = error or self.driver.go_on(handler, reply, self)
+            outcome = error or self.driver.run_handler(handler, reply, self)
         except Suspended as pause:
             pause.then(self.done)
             return

@@ -35,5 +35,5 @@ class EventLeases(SharedLease):
             self.current()  # count one more use
         else:
             self._newest = lease
-            self.serve(lease, REUSE_OBJECTS_MAX - 1, self._kernel.now_ns + REUSE_NS)
+            self.switch_lease(lease, REUSE_OBJECTS_MAX - 1, self._kernel.now_ns + REUSE_NS)
         return lease

@@ -51,9 +51,12 @@ STATUS_IGNORED: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a s
     "pods": (("f:metadata", "f:deletionTimestamp"), ("f:metadata", "f:ownerReferences")),
     **dict.fromkeys(
         (
-            "flowschemas.flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io",
-            "resourceclaims.resource.k8s.io", "validatingadmissionpolicies.admissionregistration.k8s.io",
-            "servicecidrs.networking.k8s.io", "volumeattachments.storage.k8s.io",
+            "flowschemas.flowcontrol.apiserver.k8s.io",
+            "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io",
+            "resourceclaims.resource.k8s.io",
+            "validatingadmissionpolicies.admissionregistration.k8s.io",
+            "servicecidrs.networking.k8s.io",
+            "volumeattachments.storage.k8s.io",
         ),
         (("f:metadata",),),
     ),
@@ -147,7 +150,7 @@ class FieldTracker:
 
     # -- writes --
 
-    def created(self, resource: Resource, request: Request, obj: Object) -> Object:
+    def track_create(self, resource: Resource, request: Request, obj: Object) -> Object:
         """The new object, with its creator as the manager of all its fields."""
         if request.options.get("patchType") == "apply" or not (self.is_on or KEY in obj["metadata"]):
             return obj
@@ -163,7 +166,7 @@ class FieldTracker:
         return _with_managers(obj, managed)
 
     def _created_from_cache(self, resource: Resource, request: Request, obj: Object) -> Object | None:
-        """Return the result of ``created`` from a cache, or None if the cache does not apply.
+        """Return the result of ``track_create`` from a cache, or None if the cache does not apply.
 
         The field paths of a new object depend only on its keys, on which values are null, and on the contents of its lists. The cache is
         keyed by that structure (see ``_structure_of``).
@@ -197,12 +200,12 @@ class FieldTracker:
     def track_update(self, resource: Resource, request: Request, new: Object, old: Object) -> Object:
         """The updated object, with ``managedFields`` adjusted for what the request changes."""
         if request.options.get("patchType") == "apply" or request.subresource == "scale":
-            return new  # ``apply`` or ``scaled`` has set the managers
+            return new  # ``apply`` or ``track_scale`` has set the managers
         if KEY not in old["metadata"] and KEY not in new["metadata"]:
             return new  # as upstream, an update does not start tracking an object
         managed = _initial_managers(new, old, request.subresource)
         if managed.claims:
-            with suppress(ApiError, ValueError):  # as in ``created``
+            with suppress(ApiError, ValueError):  # as in ``track_create``
                 managed = self._updated(resource, request, new, old, managed)
         return _with_managers(new, managed)
 
@@ -241,13 +244,12 @@ class FieldTracker:
             former = result.claims.get(manager)
             result.claims[manager] = owned if former is None else owned._replace(paths=owned.paths | former.paths)
             result.times[manager] = self._now_text()
-        return entries.capped(result)
+        return entries.cap_updaters(result)
 
     # -- apply --
 
     def apply(self, resource: Resource, request: Request, old: Object | None) -> Object:
-        """The object that results from applying the request's body to ``old``, which is None for a create. Raises ApiError 400, 409 or 500.
-        """
+        """Return the result of applying the request's body to ``old``, which is None for a create. Raises ApiError 400, 409 or 500."""
         config: Object = request.obj if request.obj is not None else {}
         check_config(resource, request, config)
         type_ = Field("@", ref=resource.kind.schema)
@@ -294,10 +296,9 @@ class FieldTracker:
             result.times[manager] = self._now_text()
         return new, result
 
-
     # -- scale --
 
-    def scaled(self, request: Request, old: Object, scale: Object, change: Callable[[Object], Object]) -> tuple[Object, list[Object]]:
+    def track_scale(self, request: Request, old: Object, scale: Object, change: Callable[[Object], Object]) -> tuple[Object, list[Object]]:
         """Return the Scale that ``change`` produces, and the new ``managedFields`` of the scaled object.
 
         The managers of the object's ``spec.replicas`` become the managers of the Scale's. After the change, the Scale's managers become the
@@ -335,8 +336,7 @@ def _json_without_time(entry: Object) -> str:
 
 
 def _not_from_last_applied(conflicts: list[tuple[str, Path]], live: Object, type_: Field) -> list[tuple[str, Path]]:
-    """The conflicts that remain for kubectl, which may take over the fields that a client-side apply has set and that are unchanged since.
-    """
+    """The conflicts that remain for kubectl, which may take over the fields that a client-side apply was the last to set."""
     text = (live["metadata"].get("annotations") or {}).get(LAST_APPLIED, "")
     try:
         last = orjson.loads(text)

@@ -22,7 +22,7 @@ KEPT_AT_CREATE = ("labels", "annotations", "ownerReferences", "finalizers", "man
 IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 
 
-def stamped(record: Any) -> Object:
+def stored_object(record: Any) -> Object:
     """Return the object in an etcd record. Set its resourceVersion if the server that wrote it has not done so yet."""
     obj: Object = record.value
     if not obj["metadata"]["resourceVersion"]:
@@ -31,13 +31,13 @@ def stamped(record: Any) -> Object:
 
 
 def stored_objects(records: list[Any]) -> list[Object]:
-    """``stamped`` for each record."""
-    return [stamped(each) for each in records]
+    """``stored_object`` for each record."""
+    return [stored_object(each) for each in records]
 
 
 def as_read(resource: Resource, record: Any) -> Object:
     """Return the object in an etcd record as a client reads it. As upstream, a custom resource gets the current defaults of its CRD."""
-    return resource.kind.default(stamped(record)) if resource.kind.defaults_on_read else stamped(record)
+    return resource.kind.default(stored_object(record)) if resource.kind.defaults_on_read else stored_object(record)
 
 
 def all_as_read(resource: Resource, records: list[Any]) -> list[Object]:

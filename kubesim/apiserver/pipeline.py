@@ -17,7 +17,7 @@ from kubesim.api.limits import POD_COUNTS, check_pod_count, check_size
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin
 from kubesim.apiserver.deletion import is_removable
-from kubesim.apiserver.dynamic.dispatcher import Dynamic, Versions
+from kubesim.apiserver.dynamic.dispatcher import DynamicAdmission, Versions
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.event_leases import EventLeases
 from kubesim.apiserver.managed_fields import FieldTracker
@@ -67,7 +67,7 @@ class Pipeline:
         self.storage = storage
         self.fields = FieldTracker(storage.now_text, track_fields)
         self.admission = AdmissionChain(plugins, storage)
-        self.dynamic = Dynamic(storage, versions_of, self.admission)
+        self.dynamic = DynamicAdmission(storage, versions_of, self.admission)
         self.extensions = {"services": ServiceExtension(kernel.rng(f"{storage.name}/service"), service_cidr)}
         self.name_stream = kernel.rng(f"{storage.name}/generated-name")
         self.event_leases = EventLeases(kernel)
@@ -108,7 +108,7 @@ class Pipeline:
             obj = resource.kind.default(obj)
         is_tracked = "managedFields" in obj["metadata"]
         if old is None:
-            return self.fields.created(resource, request, obj) if is_tracked or self.fields.is_on else obj
+            return self.fields.track_create(resource, request, obj) if is_tracked or self.fields.is_on else obj
         return self.fields.track_update(resource, request, obj, old) if is_tracked or "managedFields" in old["metadata"] else obj
 
     def _admit_dynamic(self, write: Attributes, strategy: Strategy) -> Generator[Any, Any, tuple[Object, Operation]]:
@@ -193,7 +193,7 @@ class Pipeline:
         if resource.name == QUOTAS:
             self._has_quotas = True
         elif resource.name in ADMISSION_CONFIG:
-            self.dynamic.changed()
+            self.dynamic.mark_stale()
         else:
             self.admission.policy_revision = max(self.admission.policy_revision, revision)
 
@@ -204,7 +204,7 @@ class Pipeline:
         """
         if self.fields.is_on or self.dynamic.is_on or self.storage.debug:
             return None
-        is_admitted = self.admission.known(EVENTS, event["metadata"]["namespace"], event) is event
+        is_admitted = self.admission.cached_result(EVENTS, event["metadata"]["namespace"], event) is event
         return size_limits(event) if is_admitted and not self.storage.registry.resource(EVENTS).kind.validate(event) else None
 
 

@@ -20,14 +20,14 @@ from kubesim._core.store.records import Change
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.bootstrap import bootstrap_requests
 from kubesim.apiserver.driver import Hops
+from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
-from kubesim.apiserver.standing import STANDING
 from kubesim.apiserver.watch_cache import Watch
 from kubesim.etcd.client import EtcdClient
 from kubesim.etcd.client import Watch as EtcdWatch
-from kubesim.etcd.gathering import Gathering
+from kubesim.etcd.write_batcher import WriteBatcher
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import Network
 from kubesim.kernel.time import MILLISECOND, SECOND
@@ -54,7 +54,7 @@ class ApiProcess:
         self.kernel = kernel
         self.host = host
         self.etcd = etcd
-        self._writes = Gathering(kernel, etcd)  # batches the writes of one instant into one etcd request
+        self._writes = WriteBatcher(kernel, etcd)  # batches the writes of one instant into one etcd request
         self.submit = self._writes.submit
         self.server: ApiServer | None = None  # None: not ready
         self.is_running = False
@@ -186,9 +186,9 @@ class ApiProcess:
     def _apply_changes(self, epoch: int, changes: list[Change]) -> None:
         if epoch != self.epoch:
             return
-        self._replica.store.follow(changes)
+        self._replica.store.replicate(changes)
         if self.server is not None and changes:
-            self.server.followed()
+            self.server.on_replica_change()
         self._run_waiters()
 
     def _feed_end_handler(self, epoch: int) -> Callable[[Exception], object]:
@@ -269,7 +269,7 @@ class ApiProcess:
 
     def _submit(self, request: Request, done: Callable[[Any], object], hops: Hops = ()) -> None:
         assert self.server is not None
-        if request.resource in STANDING and request.verb in ("get", "list"):
+        if request.resource in LAZILY_RENEWED and request.verb in ("get", "list"):
             self.server.submit(request, lambda outcome: done(self.read_leases(outcome)), hops)
         else:
             self.server.submit(request, done, hops)
@@ -402,7 +402,7 @@ class ApiProcess:
         """The revision of the replica."""
         return self._replica.store.revision
 
-    def told(self, hops: Hops) -> None:
+    def report_hops(self, hops: Hops) -> None:
         """Report the network path of the request whose next step is about to run."""
         self._on_serve(hops)
 

@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 from kubesim._core.support.delivery import key_of
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.outside import Outside
+from kubesim.apiserver.outbound import OutboundClient
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.storage import Storage
 from kubesim.apiserver.watch_cache import OnReady, Watch
@@ -18,7 +18,7 @@ class Loopback(Protocol):
 
     kernel: Kernel
     storage: Storage
-    outside: Outside  # calls webhooks and aggregated APIs
+    outside: OutboundClient  # calls webhooks and aggregated APIs
     audit: list[Any]  # the functions that are called after every write
 
     def submit(self, request: Request, done: Callable[[Any], object]) -> None:

@@ -117,10 +117,10 @@ _shared_resources = IdentityMemo(_resources_of, KIND_SETS_MAX)  # servers with t
 
 
 class Registry:
-    """The served resources by name and by (apiVersion, kind). ``elsewhere`` has those of aggregated APIs, not stored here."""
+    """The served resources by name and by (apiVersion, kind). ``aggregated_by_name`` has those of aggregated APIs, not stored here."""
 
     def __init__(self, kinds: Iterable[Kind]) -> None:
-        self.elsewhere: dict[str, Resource] = {}
+        self.aggregated_by_name: dict[str, Resource] = {}
         by_name, by_type, built_in = _shared_resources(kinds.all()) if isinstance(kinds, KindRegistry) else _resources_of(kinds)
         self.by_name: dict[str, Resource] = dict(by_name)
         self.by_type: dict[tuple[str, str], Resource] = dict(by_type)

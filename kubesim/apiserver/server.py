@@ -24,11 +24,11 @@ from kubesim.apiserver.compaction import INTERVAL_NS, Compactor
 from kubesim.apiserver.custom_resources import CustomResources
 from kubesim.apiserver.driver import Driver
 from kubesim.apiserver.handlers import handlers
-from kubesim.apiserver.outside import Callables, is_skipped
+from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
+from kubesim.apiserver.outbound import FunctionWebhooks, is_skipped
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import EVENTS, Registry, Resource, no_such_method, no_such_resource
 from kubesim.apiserver.requests import Request
-from kubesim.apiserver.standing import STANDING
 from kubesim.apiserver.storage import Storage
 from kubesim.apiserver.verbs.read import too_large
 from kubesim.apiserver.watch_cache import OnReady, Watch, WatchCache
@@ -61,7 +61,7 @@ class ApiServer(Driver):
         track_fields: bool = False,
         audit: list[Audit] | None = None,
     ) -> None:
-        super().__init__(etcd, Callables(kernel))
+        super().__init__(etcd, FunctionWebhooks(kernel))
         self.kernel, self.name, self.debug = kernel, name, debug
         self._audit = [] if audit is None else audit  # several servers may share it
         self.registry = Registry(kinds)
@@ -85,7 +85,7 @@ class ApiServer(Driver):
         if bootstrap:  # otherwise ``ApiProcess`` does both, once it can write to etcd
             self.bootstrap()
             self.custom_resources.start()
-        self.dynamic.changed()  # the store may hold policies or webhooks already
+        self.dynamic.mark_stale()  # the store may hold policies or webhooks already
 
     @property
     def audit(self) -> list[Audit]:
@@ -142,13 +142,11 @@ class ApiServer(Driver):
     ) -> tuple[list[Object], int, Watch]:
         """List a selection. Returns the objects, their revision, and a watch from that revision."""
         found = self.registry.by_name.get(resource)
-        if found is not None and not (namespace or label_selector or field_selector or resource in STANDING):
+        if found is not None and not (namespace or label_selector or field_selector or resource in LAZILY_RENEWED):
             return self.peek_all(resource), self.store.revision, self.watch_cache.watch(found, "", "", "", None, on_ready)
         options = {"labelSelector": label_selector, "fieldSelector": field_selector}
         response = self.call(Request("list", resource, namespace, options={key: text for key, text in options.items() if text}))
-        watch = self.watch(
-            resource, namespace=namespace, label_selector=label_selector, field_selector=field_selector, on_ready=on_ready
-        )
+        watch = self.watch(resource, namespace=namespace, label_selector=label_selector, field_selector=field_selector, on_ready=on_ready)
         return response["items"], int(response["metadata"]["resourceVersion"]), watch
 
     def defer_watches(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
@@ -165,9 +163,9 @@ class ApiServer(Driver):
 
     # -- housekeeping --
 
-    def followed(self) -> None:
+    def on_replica_change(self) -> None:
         """Schedule a compaction, because the replica has received another server's writes."""
-        self.compactor.written()
+        self.compactor.on_write()
 
     def _policy_changed(self, resource: Resource, revision: int) -> None:
         self._sink.invalidate()

@@ -22,7 +22,7 @@ from kubesim._core.store.revision_store import RevisionStore
 from kubesim._core.support.delivery import distribute
 from kubesim.api.errors import gone
 from kubesim.apiserver.indexed_selections import IndexedSelections, indexed_term
-from kubesim.apiserver.metadata import stamped
+from kubesim.apiserver.metadata import stored_object
 from kubesim.apiserver.registry import EVENTS, Registry, Resource
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.apiserver.selection import Matches, compile_selection
@@ -149,7 +149,7 @@ class WatchCache:
         self._wakeup = Wakeup(kernel, self.drain)
         # The store notifies listeners before the writer has set the object's resourceVersion, so ``drain`` is scheduled, not called.
         self._listener = store.on_change(self._wakeup.set)
-        self._listener.skips_drafts = True  # skip lazily built Event objects until the resource "events" is watched
+        self._listener.skips_lazy_values = True  # skip lazily built Event objects until the resource "events" is watched
         self._listener.arm()
         store.before_compact(self._before_compact)
 
@@ -234,7 +234,7 @@ class WatchCache:
 
     def _add_selection(self, selection: Selection) -> None:
         resource, key = selection.resource, selection.key
-        self._listener.skips_drafts &= resource.name != EVENTS
+        self._listener.skips_lazy_values &= resource.name != EVENTS
         self._by_key[resource, key] = selection
         term = indexed_term(key[2])
         if term is None:
@@ -305,8 +305,10 @@ class WatchCache:
             self._listener.arm()
             return
         woken = self._woken = {}
-        changes, skips_drafts = self._store.changes(self.revision), self._listener.skips_drafts
-        distribute(changes, self._by_type, TYPE_FIELDS, self._selections, _event_of, stamped, self._on_change, woken, skips_drafts)
+        changes, skips_lazy_values = self._store.changes(self.revision), self._listener.skips_lazy_values
+        distribute(
+            changes, self._by_type, TYPE_FIELDS, self._selections, _event_of, stored_object, self._on_change, woken, skips_lazy_values
+        )
         self.revision = self._store.revision
         self._listener.arm()
         for selection in woken:

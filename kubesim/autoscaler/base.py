@@ -7,7 +7,7 @@ only after a change or when a timer fires, so an idle cluster costs nothing. A p
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 
-from kubesim._core.autoscaler.ledger import Follower
+from kubesim._core.autoscaler.pod_tracking import AutoscalerBase
 from kubesim.api.node_labels import is_control_plane
 from kubesim.api.problems import Problem
 from kubesim.autoscaler.checks import is_too_large, unusable_pool_warnings
@@ -34,7 +34,7 @@ REMOVAL_PENDING_REASONS: set[Reason] = {
 }
 
 
-class Autoscaler(Follower, ABC):
+class Autoscaler(AutoscalerBase, ABC):
     """A node autoscaler. The cluster or the replay reports changes by calling the ``*_changed`` and ``*_removed`` methods.
 
     Attributes:
@@ -70,7 +70,7 @@ class Autoscaler(Follower, ABC):
         metrics = self.history.metrics()
         return f"<Autoscaler {self.name}: {metrics['nodes_launched']:,} nodes launched, {metrics['nodes_removed']:,} removed>"
 
-    def draws(self, purpose: str = "") -> Stream:
+    def decision_stream(self, purpose: str = "") -> Stream:
         """Return a random stream for one decision. It stands in for the random iteration order of upstream's Go maps.
 
         The stream depends only on the seed, ``purpose`` and the time, so computing an explanation does not change later decisions.
@@ -124,7 +124,7 @@ class Autoscaler(Follower, ABC):
             if name not in self.fleet.deleted:
                 self.history.restart()
             self.fleet.forget(self.view.nodes[name])
-            self.told.pop(name, None)
+            self.last_event_messages.pop(name, None)
             self.changed()
 
     def object_changed(self, resource: str, old: Object | None, new: Object | None) -> None:
@@ -143,8 +143,8 @@ class Autoscaler(Follower, ABC):
 
     def record_event(self, key: str, subject: Pod | Node, type_: str, reason: str, message: str) -> None:
         """Record an Event, unless it repeats the last one about this Pod or node."""
-        if self.environment.records_events and self.told.get(key) != message:
-            self.told[key] = message
+        if self.environment.records_events and self.last_event_messages.get(key) != message:
+            self.last_event_messages[key] = message
             self.environment.event(subject, type_, reason, message)
 
     def warn(self, message: str, source: str = "") -> None:

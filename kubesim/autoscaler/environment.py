@@ -8,7 +8,7 @@ from typing import Protocol
 
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.records import Node, Pod
-from kubesim.kernel.loop import PRIORITY_LATE, PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_LATE, Kernel
 from kubesim.kernel.time import MILLISECOND
 from kubesim.types import Object
 
@@ -66,7 +66,7 @@ class Alarm:
 
     def set(self, time_ns: int, is_background: bool = False) -> None:
         """Request a call at ``time_ns``, rounded up to a tick."""
-        priority = PRIORITY_STANDING if is_background else PRIORITY_LATE
+        priority = PRIORITY_BACKGROUND if is_background else PRIORITY_LATE
         time_ns = whole_tick(max(time_ns, self._kernel.now_ns))
         if priority in self._timers:
             scheduled_ns, handle = self._timers[priority]

@@ -9,10 +9,10 @@ from collections.abc import Callable, Hashable
 from dataclasses import replace
 from typing import Any
 
-from kubesim._core.autoscaler.gpu_room import GpuRoom
+from kubesim._core.autoscaler.gpu_fit import GpuFitChecker
 from kubesim.autoscaler.records import Pod
 from kubesim.scheduler import FITS, CycleError, Diagnosis, SchedulerConfig, SchedulingEngine
-from kubesim.scheduler.runtime import Framework, NodeVerdicts, States
+from kubesim.scheduler.runtime import Framework, NodeVerdicts, SignatureStateCache
 from kubesim.scheduler.state import DEVICES, REQUIRED_ANTI
 
 UNUSUAL_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
@@ -27,14 +27,14 @@ class Filters:
     def __init__(self, engine: SchedulingEngine, version: Callable[[], int]) -> None:
         self._engine, self._table, self._version = engine, engine.table, version
         self._default = next(iter(engine.frameworks.values()))
-        self._states = States()
+        self._states = SignatureStateCache()
         self._feasible_cache: dict[Hashable, Any] = {}
         self._cache_version: object = None
         self.amounts_must_fit = all(map(_checks_all_resources, engine.frameworks.values()))
         shares_gpus = {each.gpu_devices is not None for each in engine.frameworks.values()}
         is_built_in = len(shares_gpus) == 1 and not any(map(_has_custom_filter, engine.frameworks.values()))
         self.has_plain_pods = self.amounts_must_fit and is_built_in
-        self.gpu_room = GpuRoom(engine.table) if shares_gpus == {True} and is_built_in else None
+        self.gpu_checker = GpuFitChecker(engine.table) if shares_gpus == {True} and is_built_in else None
 
     def _framework(self, pod: Pod) -> Framework:
         return self._engine.frameworks.get(pod.facts.scheduler_name, self._default)
@@ -54,7 +54,7 @@ class Filters:
     def give_mask(self, pod: Pod) -> NodeVerdicts | None:
         """Set and return ``pod.mask``, and set ``pod.is_simple``. Return None if the Pod needs all filters."""
         facts = pod.facts
-        if facts.features or facts.node_rules.names_nodes or not self.has_plain_pods:
+        if facts.features or facts.node_rules.selects_by_name or not self.has_plain_pods:
             return None
         rules, mask = facts.node_rules, self._framework(pod).verdicts.of(pod.info)
         pod.mask, pod.is_simple = mask, not rules.preferred and len(rules.required.terms or ()) <= 1
@@ -62,12 +62,14 @@ class Filters:
 
     def _matches_existing_anti_affinity(self, pod: Pod) -> bool:
         info = pod.info
-        carriers = self._table.index_of_pods.meaning(info.namespace, info.labels, self._engine.objects.namespace_labels(info.namespace))
+        carriers = self._table.index_of_pods.terms_selecting(
+            info.namespace, info.labels, self._engine.objects.namespace_labels(info.namespace)
+        )
         return any(carrier.size and carrier.term.kind == REQUIRED_ANTI for carrier in carriers)
 
     def diagnosis(self, pod: Pod) -> Diagnosis:
         """Return the results of all filters on all nodes, for the current state of the node table."""
-        return self._states.of(self._framework(pod), pod.elsewhere()).diagnosis()
+        return self._states.of(self._framework(pod), pod.unbound_info()).diagnosis()
 
     def feasible_N(self, pod: Pod) -> Any:
         """Return a read-only bool array of the rows that pass all filters. Equivalent Pods share the array until anything changes."""
@@ -89,7 +91,7 @@ class Filters:
 
     def _feasible_N(self, pod: Pod) -> Any:
         try:
-            return self._engine.placers[self._framework(pod).profile.scheduler_name].feasible(pod.elsewhere())
+            return self._engine.placers[self._framework(pod).profile.scheduler_name].feasible(pod.unbound_info())
         except CycleError:  # a filter raised an error on some node, which excludes only that node
             return self.diagnosis(pod).filter_N == FITS
 

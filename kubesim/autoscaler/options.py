@@ -199,7 +199,7 @@ def no_effect_flags(given: Mapping[str, Any]) -> tuple[str, ...]:
     return tuple(flag for flag in map(_normalize_flag, given) if flag in NO_EFFECT_FLAGS or flag.startswith(NO_EFFECT_PREFIXES))
 
 
-def share_out(given: Mapping[str, Any], names: Sequence[str]) -> dict[str, dict[str, Any]]:
+def split_flags(given: Mapping[str, Any], names: Sequence[str]) -> dict[str, dict[str, Any]]:
     """Split flags among the autoscalers in ``names``. A flag that none of them supports goes to all, so that they report it."""
     known = {flag for name in names for flag in _fields_by_flag(name)}
     return {

@@ -149,7 +149,7 @@ def relocate(
     if pods is None:
         pods = trial.movable(node)
     was_open = search.set_open(node.row, False)
-    trial.lift(pods, node.row)
+    trial.remove_pods(pods, node.row)
     trial.hide(node.row, taint)
     if (pod := trial.place_until_stuck(pods, search)) is None:
         trial.hide(node.row)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from kubesim._core.autoscaler import records
-from kubesim._core.autoscaler.records import Host, Movable, Tally, eviction_cost
+from kubesim._core.autoscaler.records import ColumnsBase, NodeBase, PodBase, eviction_cost
 from kubesim._core.scheduler.placement import Demand
 from kubesim.api.conditions import is_down, is_true
 from kubesim.api.gpus import DEVICES_ANNOTATION
@@ -35,7 +35,7 @@ ABSENT, PROBE, UPCOMING = map(int, (records.ABSENT, records.PROBE, records.UPCOM
 READY, UNREADY, DELETING = map(int, (records.READY, records.UNREADY, records.DELETING))
 
 
-class Pod(Movable):
+class Pod(PodBase):
     """An autoscaler's record of a Pod. The constructor assumes an ordinary Pod without a controller; ``of`` reads the Pod object.
 
     Attributes:
@@ -77,7 +77,7 @@ class Pod(Movable):
         """The Pod as last seen."""
         return self.info.obj
 
-    def elsewhere(self) -> PodInfo:
+    def unbound_info(self) -> PodInfo:
         """Return the Pod without its node name and assigned GPUs, as its replacement would be scheduled."""
         if self._unbound is None:
             obj = with_annotations(self.obj, {DEVICES_ANNOTATION: None}) if DEVICES_ANNOTATION in annotations_of(self.obj) else self.obj
@@ -92,7 +92,7 @@ def _deletion_cost(text: str) -> float:
     return float(text) if text.removeprefix("-").isdecimal() else 0
 
 
-class Node(Host):
+class Node(NodeBase):
     """An autoscaler's record of a node, which may exist, be starting, or be a probe.
 
     Attributes:
@@ -127,7 +127,7 @@ class Node(Host):
         return f"<Node {self.name}>"
 
 
-class Columns(Tally):
+class Columns(ColumnsBase):
     """Arrays with one value per node, indexed by row. Times are ``LONG_AGO_NS`` until they are set."""
 
     phase_N: Any

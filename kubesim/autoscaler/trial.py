@@ -78,7 +78,7 @@ class Trial(Moves):
     def search(self, rows: Sequence[int], wraps: bool = False) -> Search:
         """Return a first-fit search over these rows. With ``wraps``, it tries the Pod's last row first and wraps around from its cursor."""
         search = Search(self._table.rows, rows, wraps)
-        search.gpu_room = self.view.filters.gpu_room
+        search.gpu_checker = self.view.filters.gpu_checker
         return search
 
     def rejecting_plugin(self, pod: Pod, row: int) -> str:

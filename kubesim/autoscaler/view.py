@@ -7,7 +7,7 @@ ready yet, and PROBE nodes, which represent a type of node that could be launche
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from kubesim._core.autoscaler.ledger import Ledger
+from kubesim._core.autoscaler.pod_tracking import ViewBase
 from kubesim._core.autoscaler.search import Search, search_in
 from kubesim.api import selectors
 from kubesim.api.conditions import get_condition
@@ -34,7 +34,7 @@ def state_of(pod: Object) -> tuple[str, bool, str]:
     return "", is_unschedulable, (pod.get("status") or EMPTY).get("nominatedNodeName") or ""
 
 
-class View(Ledger):
+class View(ViewBase):
     """Nodes, Pods and the objects that the scheduler's filters read. ``version`` increases with every change.
 
     Args:
@@ -92,7 +92,7 @@ class View(Ledger):
         Within a phase, rows are tried in ascending order, or in the order of ``order_K``, an int64 array of rows.
         """
         search = search_in(self.table.rows, self.columns, phases, wraps, order_K)
-        search.gpu_room = self.filters.gpu_room
+        search.gpu_checker = self.filters.gpu_checker
         return search
 
     def phase(self, node: Node) -> int:
@@ -108,7 +108,7 @@ class View(Ledger):
         self._drop_placeholders(node)
         if self.phase(node) != DELETING:
             self.columns.phase_N[node.row] = READY if node.is_ready else UNREADY
-        self._house(node, now_ns)
+        self._attach_pods(node, now_ns)
         return node
 
     def expect_node(self, template: NodeTemplate, name: str, now_ns: int, phase: int = UPCOMING) -> Node:
@@ -119,7 +119,7 @@ class View(Ledger):
         self._companions[name] = template.companions(node.obj)
         for resource, obj in self._companions[name]:
             self.engine.set_object(WATCHED[resource], obj)
-        node.expected = [pod.elsewhere() for pod in self.daemons.on(template)]
+        node.expected = [pod.unbound_info() for pod in self.daemons.on(template)]
         for info in node.expected:
             self.table.add_pod(info, name)
         return node
@@ -143,7 +143,7 @@ class View(Ledger):
         """Remove a node. Its Pods remain known, but no longer use resources."""
         node = self.nodes.pop(name)
         self._drop_placeholders(node)
-        self._unhouse(node)
+        self._detach_pods(node)
         for resource, obj in self._companions.pop(name, ()):
             self.engine.remove_object(WATCHED[resource], obj)
         self.engine.remove_node(name)

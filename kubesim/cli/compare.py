@@ -137,20 +137,20 @@ def _node_choices(counts: Sequence[int], files: Sequence[str]) -> Choices:
 
 def _with_autoscalers(node_sets: Choices, names: Sequence[str], flags: dict[str, str]) -> Choices:
     """Return the fixed node sets, then each autoscaler with each pools file. Without pools, autoscalers start from the first set."""
-    from kubesim.autoscaler.options import share_out
-    from kubesim.workload.pools import holds_pools, read_pools
+    from kubesim.autoscaler.options import split_flags
+    from kubesim.workload.pools import describes_pools, read_pools
 
     if flags and not names:
         raise ValueError("--autoscaler-option has no effect without --autoscaler")
     if not names:
         return node_sets
-    pools = [(name, {"pools": each["nodes"]}) for name, each in node_sets if holds_pools(each["nodes"])]
+    pools = [(name, {"pools": each["nodes"]}) for name, each in node_sets if describes_pools(each["nodes"])]
     pools_with_counts = [(name, {"nodes": each["pools"]}) for name, each in pools if any(pool.count for pool in read_pools(each["pools"]))]
-    node_lists = [(name, each) for name, each in node_sets if not holds_pools(each["nodes"])]
+    node_lists = [(name, each) for name, each in node_sets if not describes_pools(each["nodes"])]
     fixed = node_lists or pools_with_counts or [("", {})]  # the last choice leaves the nodes to the workload
     scaled = [
         (f"{name} with {source}" if len(pools) > 1 else name, {**given, "autoscaler": name, "autoscaler_options": options})
-        for name, options in share_out(flags, names).items()
+        for name, options in split_flags(flags, names).items()
         for source, given in pools or fixed[:1]
     ]
     return [*(fixed if len(fixed) > 1 else [("fixed nodes", fixed[0][1])]), *scaled]

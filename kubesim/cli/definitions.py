@@ -17,9 +17,9 @@ def definitions(as_json: bool) -> None:
     import orjson
     import yaml
 
-    from kubesim.cluster.offered import OFFERS
+    from kubesim.cluster.bundled_crds import BUNDLED_CRDS
 
-    items = [offer.definition for offer in OFFERS.values()]
+    items = [offer.definition for offer in BUNDLED_CRDS.values()]
     if as_json:
         click.echo(orjson.dumps({"apiVersion": "v1", "kind": "List", "items": items}, option=orjson.OPT_INDENT_2))
     else:

@@ -45,7 +45,7 @@ def explain(
       kubesim explain node/data-a-1 --from examples/whatif/cluster.json --autoscaler karpenter
     """
     from kubesim.cluster.autoscaling import why_no_node
-    from kubesim.drive.session import steady_collector
+    from kubesim.drive.session import infrequent_gc
 
     simulation = Simulation(**common)
     if not manifests and not simulation.dumps:
@@ -59,7 +59,7 @@ def explain(
             return _explain_node(cluster.explain(pod), as_json, report)
         namespace, name = _find_pod(cluster, pod)
         scaling = why_no_node(cluster.autoscaler, cluster.get("Pod", name, namespace))
-        with steady_collector():  # avoid a full garbage collection during the command
+        with infrequent_gc():  # avoid a full garbage collection during the command
             started = time.perf_counter()
             explanation = cluster.explanation(name, namespace)
             details = explanation.as_dict() if as_json else None

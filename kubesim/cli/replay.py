@@ -49,11 +49,11 @@ def replay(
     if (trace is None) == (generate is None):
         raise BadInput("expected either a TRACE or --generate N")
     shared.check_output(output, table_format)
-    from kubesim.drive.session import steady_collector
+    from kubesim.drive.session import infrequent_gc
     from kubesim.studies.replay.synthetic import generate_trace
     from kubesim.studies.workload import read_workload
 
-    click.get_current_context().with_resource(steady_collector())
+    click.get_current_context().with_resource(infrequent_gc())
     with shared.bad_input():
         options = shared.cluster_arguments()
         seed = options.get("seed", 0)

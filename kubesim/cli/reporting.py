@@ -55,9 +55,9 @@ def print_error(message: str, prefix: str = "kubesim") -> None:
 
 def print_warnings(warnings: Iterable[object]) -> None:
     """Print the first ``WARNINGS_MAX`` distinct warnings on stderr, one line each."""
-    from kubesim.api.problems import folded
+    from kubesim.api.problems import deduplicate_warnings
 
-    lines = list(folded(warnings))
+    lines = list(deduplicate_warnings(warnings))
     if len(lines) > WARNINGS_MAX:
         lines[WARNINGS_MAX:] = [f"... and {len(lines) - WARNINGS_MAX:,} more"]
     for line in lines:

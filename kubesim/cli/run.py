@@ -60,12 +60,12 @@ def run(
     _check_inputs((*manifests, *simulation.dumps), pods, flow)
     shared.check_output(output, table_format)
     from kubesim._core.support.arenas import use_large_pages
-    from kubesim.drive.session import steady_collector
+    from kubesim.drive.session import infrequent_gc
     from kubesim.observe.report import summary_report, with_results
     from kubesim.workload.generators import deployment
 
     use_large_pages()
-    click.get_current_context().with_resource(steady_collector())  # collect garbage rarely until the command ends
+    click.get_current_context().with_resource(infrequent_gc())  # collect garbage rarely until the command ends
     with shared.bad_input():
         needs_recording = any(each is not None for each in (output, report, simulation.demand, simulation.faults))
         contents = simulation.read(manifests, pods or 0)

@@ -13,7 +13,7 @@ from kubesim.cli.reporting import print_error, print_warnings
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
     from kubesim.observe.flow import Flow
-    from kubesim.studies.contents import Contents
+    from kubesim.studies.contents import ClusterContents
 
 simulation_options = shared.option_group(from_option(), shared.manifest_options, shared.cluster_options)
 
@@ -29,20 +29,20 @@ class Simulation:
     until: str | None
     dumps: Sequence[str]
 
-    def read(self, paths: Sequence[str], pods: int = 0) -> "Contents":
+    def read(self, paths: Sequence[str], pods: int = 0) -> "ClusterContents":
         """Read the manifests, the fault scenario and the ``--demand`` table (load over time), and generate ``pods`` Pods.
 
         Without ``--until``, a demand table also sets the length of the run.
         """
-        from kubesim.studies.contents import Contents
+        from kubesim.studies.contents import ClusterContents
 
-        contents = Contents.read(paths, pods, self.faults, self.recursive, self.create_namespaces)
+        contents = ClusterContents.read(paths, pods, self.faults, self.recursive, self.create_namespaces)
         end_ns = contents.read_demand(self.demand)
         if end_ns and self.until is None:
             self.until = f"{end_ns}ns"
         return contents
 
-    def start(self, contents: "Contents", record: bool, follow: bool = False) -> tuple["Cluster", "Flow | None"]:
+    def start(self, contents: "ClusterContents", record: bool, follow: bool = False) -> tuple["Cluster", "Flow | None"]:
         """Build the cluster and apply ``contents``. With ``follow``, also return a ``Flow`` that traces the first Deployment."""
         from kubesim.api.problems import Problem
 
@@ -69,7 +69,7 @@ class Simulation:
             print_error(diagnosis)
         print_warnings(cluster.warnings[printed_count:])
 
-    def repeat(self, cluster: "Cluster", contents: "Contents", seed: int) -> "Cluster":
+    def repeat(self, cluster: "Cluster", contents: "ClusterContents", seed: int) -> "Cluster":
         """Repeat the run of ``cluster`` with another seed, and return the new cluster. Only progress is printed."""
         other = type(cluster)(config=replace(cluster.config, seed=seed))
         contents.apply(other)

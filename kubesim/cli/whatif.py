@@ -136,9 +136,9 @@ def _run_analysis(
     **options: Any,
 ) -> int:
     """Load the cluster from ``dumps``, run ``analysis`` on it and print the result. Return 1 if that is harmful, else 0."""
-    from kubesim.drive.session import steady_collector
+    from kubesim.drive.session import infrequent_gc
 
-    with shared.bad_input(), steady_collector():
+    with shared.bad_input(), infrequent_gc():
         cluster = open_cluster(dumps, timeline_entries_max=0, record=False, **shared.cluster_arguments())
         with StatusLine() as line:
             answer = analysis(cluster, *arguments, progress=line.show, **options)

@@ -27,7 +27,7 @@ class Subscriber(Protocol):
         """Apply the changes, in order."""
 
 
-class Standing(Protocol):
+class LazyLeaseHandle(Protocol):
     """The handle of a Lease that counts as renewed periodically, although no request is sent for each renewal."""
 
     def cancel(self) -> None:
@@ -55,5 +55,5 @@ class Link(Protocol):
     ) -> None:
         """List and then watch, as a reflector does. A broken watch is resumed or listed again automatically."""
 
-    def stand(self, request: Request, period_ns: int) -> Standing:
+    def start_lazy_lease(self, request: Request, period_ns: int) -> LazyLeaseHandle:
         """Write a Lease that counts as renewed every ``period_ns``. The renewals are computed only when the Lease is read."""

@@ -51,7 +51,7 @@ class EventRecorder(Correlator):
         metadata = event["metadata"]
         self.link.send(Request("create", "events", metadata["namespace"], metadata["name"], event, "", NO_OPTIONS, self.user))
 
-    def repeated(self, event: Object) -> None:
+    def on_repeat(self, event: Object) -> None:
         """Patch an Event that has recurred. Patches of one Event are sent one at a time, because concurrent ones would conflict."""
         queued_versions = self._patches.get(event["metadata"]["name"])
         if queued_versions is None:

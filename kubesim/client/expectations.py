@@ -5,7 +5,7 @@ Two upstream mechanisms are combined:
 - Written revisions (KEP-5647): the cache of a resource must have reached the revision of the key's last write to it.
 - Expected deletions: a deleted object must be absent from the cache, be terminating, or have another uid.
 
-Expected deletions time out after five minutes, as upstream. Written revisions time out too if ``patient`` is false,
+Expected deletions time out after five minutes, as upstream. Written revisions time out too if ``waits_forever`` is false,
 which is the behaviour before v1.36.
 
 Upstream: pkg/controller/controller_utils.go (ControllerExpectations, UIDTrackingControllerExpectations), KEP-5647.
@@ -34,21 +34,21 @@ class _KeyExpectations:
 class Expectations:
     """The expectations of one controller, by work queue key. ``informer_of`` returns the cache of a resource, or None if it is not watched.
 
-    ``written`` and ``deleted`` are O(1); ``waits_for`` is O(resources and deletions of the key).
+    ``expect_revision`` and ``expect_deletion`` are O(1); ``waits_for`` is O(resources and deletions of the key).
     """
 
     __slots__ = ("_expected", "_informer_of", "_next_sweep_size", "_revisions_never_expire")
 
-    def __init__(self, informer_of: Callable[[str], Informer | None], patient: bool = True) -> None:
+    def __init__(self, informer_of: Callable[[str], Informer | None], waits_forever: bool = True) -> None:
         self._informer_of = informer_of
-        self._revisions_never_expire = patient
+        self._revisions_never_expire = waits_forever
         self._expected: dict[str, _KeyExpectations] = {}
         self._next_sweep_size = SWEEP_SIZE_MIN
 
     def __len__(self) -> int:
         return len(self._expected)
 
-    def written(self, key: str, resource: str, revision: int, now_ns: int) -> None:
+    def expect_revision(self, key: str, resource: str, revision: int, now_ns: int) -> None:
         """Expect the cache of ``resource`` to reach ``revision``."""
         informer = self._informer_of(resource)
         if informer is None or informer.revision >= revision:
@@ -57,7 +57,7 @@ class Expectations:
         if revision > expected.revisions.get(resource, 0):
             expected.revisions[resource] = revision
 
-    def deleted(self, key: str, resource: str, object_key: str, uid: str, now_ns: int) -> None:
+    def expect_deletion(self, key: str, resource: str, object_key: str, uid: str, now_ns: int) -> None:
         """Expect the cache to show the object as absent, terminating, or replaced by one with another uid."""
         if self._informer_of(resource) is not None:
             self._touch_entry(key, now_ns).deletions[resource, object_key] = uid

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import filterfalse
 from typing import Any, TypeVar, cast
 
-from kubesim._core.support.delivery import PARTS_MAX, Cache, Parts
+from kubesim._core.support.delivery import TRACKED_FIELDS_MAX, Cache, TrackedFields
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.contract import Link
@@ -34,14 +34,14 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 # The bits of ``Informer.changed``, the mask that describes the change being delivered. They must match ``_core/support/delivery.pyx``.
 CHANGED = 1  # the object was updated
 ADDED = 2
-GONE = 4  # the object was deleted
-FIRST_PART = 8  # each field that is declared with ``looks_at`` gets one bit, starting with this one
-EVERY_CHANGE = CHANGED | ADDED | GONE
+DELETED = 4  # the object was deleted
+FIRST_FIELD_BIT = 8  # each field that is declared with ``looks_at`` gets one bit, starting with this one
+EVERY_CHANGE = CHANGED | ADDED | DELETED
 # Keyed handlers may set this bit and higher ones to trigger other handlers; see ``told_by``.
-FIRST_SIGNAL = FIRST_PART << PARTS_MAX
+FIRST_SIGNAL = FIRST_FIELD_BIT << TRACKED_FIELDS_MAX
 EMPTY: Mapping[str, Object] = {}
 # By resource, the fields that any of its handlers read. Informers share them, so that two versions of an object are compared only once.
-_tracked_fields_by_resource: dict[str, Parts] = defaultdict(Parts)
+_tracked_fields_by_resource: dict[str, TrackedFields] = defaultdict(TrackedFields)
 
 
 def looks_at(*paths: str) -> Callable[[Function], Function]:
@@ -83,7 +83,7 @@ def only_while_any(resource: str) -> Callable[[Function], Function]:
 def told_by(signal: int) -> Callable[[Function], Function]:
     """Declare that a handler is called only for changes whose mask, ``Informer.changed``, has a bit of ``signal``.
 
-    ``signal`` is a bit such as ``GONE``, or a custom bit from ``FIRST_SIGNAL`` on that a keyed handler sets.
+    ``signal`` is a bit such as ``DELETED``, or a custom bit from ``FIRST_SIGNAL`` on that a keyed handler sets.
     This declaration overrides ``looks_at``.
     """
 
@@ -134,7 +134,7 @@ class Informer(Cache):
         self, link: Link | None, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
         # Each field that a handler reads has one bit, which is the same in all informers of the resource.
-        super().__init__(Parts() if link is None else _tracked_fields_by_resource[resource])
+        super().__init__(TrackedFields() if link is None else _tracked_fields_by_resource[resource])
         self.resource = resource
         self.synced = False
         self._link = link
@@ -149,9 +149,9 @@ class Informer(Cache):
             self._started = True
             self._link.subscribe(self.resource, self, **self._selection)
 
-    def part(self, name: str) -> int:
+    def field_bit(self, name: str) -> int:
         """The bit of ``changed`` that is set when a field, such as "spec" or "metadata.labels", has changed."""
-        return self.parts.bit(name)
+        return self.tracked_fields.bit(name)
 
     def add_index(self, name: str, values_of: IndexFunction) -> None:
         """Add an index. ``values_of(obj)`` returns a short tuple or list of strings. Objects that are cached already are indexed in O(N).
@@ -223,8 +223,8 @@ class Informer(Cache):
         old = self.objects.pop(key, None) if new is None else self.objects.get(key)
         if new is not None:
             self.objects[key] = new
-        self.changed = self.parts.changed(old, new)
-        self.tell(key, old, new)
+        self.changed = self.tracked_fields.changed(old, new)
+        self.call_handlers(key, old, new)
 
 
 class InformerFactory:

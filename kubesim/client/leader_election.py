@@ -16,7 +16,7 @@ from typing import Any, Protocol
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
 from kubesim.kernel.time import SECOND, format_micro_time, parse_time
 from kubesim.kernel.timer import Timer
 from kubesim.types import Object
@@ -28,7 +28,7 @@ NAMESPACE = "kube-system"
 class Sender(Protocol):
     """The part of an API client that a ``LeaderElector`` uses."""
 
-    def ask(self, request: Request, done: Callable[[Any], object]) -> None:
+    def send_once(self, request: Request, done: Callable[[Any], object]) -> None:
         """Send a request without retries. ``done`` gets an error if no response arrives in time."""
 
 
@@ -144,7 +144,7 @@ class LeaderElector:
         self._round_began_ns = self.kernel.now_ns
         self._has_succeeded = False
         # A round normally uses a background timer, so that the cluster counts as idle. During a failover it must not count as idle.
-        priority = PRIORITY_NORMAL if self.is_overdue else PRIORITY_STANDING
+        priority = PRIORITY_NORMAL if self.is_overdue else PRIORITY_BACKGROUND
         self._retry_timer.start(self.settings.retry_ns, self._run_round, priority=priority)
         if self.is_leader and self._observed_lease is not None:
             self._update(self._observed_lease, self._round)
@@ -158,7 +158,7 @@ class LeaderElector:
             self._on_stopped()
 
     def _read(self, round_number: int) -> None:
-        self._link.ask(Request("get", LEASES, NAMESPACE, self.name), lambda outcome: self._on_read(round_number, outcome))
+        self._link.send_once(Request("get", LEASES, NAMESPACE, self.name), lambda outcome: self._on_read(round_number, outcome))
 
     def _on_read(self, round_number: int, outcome: Any) -> None:
         if round_number != self._round:
@@ -182,7 +182,7 @@ class LeaderElector:
 
     def _write(self, verb: str, lease: Object, round_number: int) -> None:
         request = Request(verb, LEASES, NAMESPACE, self.name, lease)
-        self._link.ask(request, lambda outcome: self._on_written(round_number, outcome))
+        self._link.send_once(request, lambda outcome: self._on_written(round_number, outcome))
 
     def _on_written(self, round_number: int, outcome: Any) -> None:
         if round_number != self._round:

@@ -3,7 +3,7 @@
 Requests are synchronous. Watch events arrive in batches, after a fixed latency: the first change schedules a delivery, and the changes
 written until then join it, so a batch costs one simulation event. A watch that fails with 410 Gone is listed again automatically.
 
-``StandingLease`` saves the periodic writes of a Lease: its renewals are computed when it is read.
+``LazyLease`` saves the periodic writes of a Lease: its renewals are computed when it is read.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -19,7 +19,7 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, format_duration, format_micro_time
 from kubesim.types import Object
 
-STANDING_ANNOTATION = "kubesim.dev/standing-renewal"
+LAZY_RENEWAL_ANNOTATION = "kubesim.dev/standing-renewal"
 
 
 class Watch(Protocol):
@@ -30,7 +30,7 @@ class Watch(Protocol):
 
 
 class Sender(Protocol):
-    """The part of an API client that ``StandingLease`` uses."""
+    """The part of an API client that ``LazyLease`` uses."""
 
     kernel: Kernel
 
@@ -84,11 +84,11 @@ class DirectLink(RequestSender):
         """The current virtual time, in nanoseconds."""
         return self.kernel.now_ns
 
-    def halted(self, request: Request, done: Done | None) -> None:
+    def send_while_halted(self, request: Request, done: Done | None) -> None:
         """Queue a request that was made while the link is paused. ``RequestSender.send`` calls this."""
         self._run_after_resume(lambda: self.send(request, done))
 
-    def unanswered(self, error: Exception, done: Done | None) -> None:
+    def on_call_error(self, error: Exception, done: Done | None) -> None:
         """Handle an exception that the apiserver has raised for a request.
 
         ``Suspended`` means that the response comes later, for example after a webhook. An ApiError is passed to ``done``. Any other
@@ -143,13 +143,13 @@ class DirectLink(RequestSender):
         """Start a deferred watch. The subscriber gets an empty list, and then the changes since ``defer``."""
         _Subscription(self, resource, {}, subscriber).start_deferred()
 
-    def stand(self, request: Request, period_ns: int) -> "StandingLease":
+    def start_lazy_lease(self, request: Request, period_ns: int) -> "LazyLease":
         """Write a Lease now, and let it count as renewed every ``period_ns`` until it is cancelled.
 
         ``request`` creates or updates the Lease, with the present time as ``renewTime``. As in upstream's lease controller, a create falls
         back to an update if the Lease exists, and an update to a create if it does not.
         """
-        return StandingLease(self, request, period_ns)
+        return LazyLease(self, request, period_ns)
 
 
 class _Subscription:
@@ -188,7 +188,7 @@ class _Subscription:
             self._subscriber.on_events(events)
 
 
-class StandingLease:
+class LazyLease:
     """A Lease that counts as renewed every ``period_ns``, without a request for each renewal.
 
     The constructor writes the Lease with an annotation that gives the period. Readers compute the current ``renewTime`` from it.
@@ -203,7 +203,7 @@ class StandingLease:
         self._start_ns = link.kernel.now_ns
         self._is_active = True
         metadata = request.obj["metadata"]
-        annotations = {**metadata.get("annotations", {}), STANDING_ANNOTATION: format_duration(period_ns)}
+        annotations = {**metadata.get("annotations", {}), LAZY_RENEWAL_ANNOTATION: format_duration(period_ns)}
         request.obj = {**request.obj, "metadata": {**metadata, "annotations": annotations}}
         link.send(request, self._on_response)
 
@@ -224,7 +224,7 @@ class StandingLease:
         if isinstance(lease, ApiError):
             return
         metadata = lease["metadata"]
-        annotations = {k: v for k, v in metadata.get("annotations", {}).items() if k != STANDING_ANNOTATION}
+        annotations = {k: v for k, v in metadata.get("annotations", {}).items() if k != LAZY_RENEWAL_ANNOTATION}
         metadata = {k: v for k, v in metadata.items() if k != "annotations"}
         if annotations:
             metadata["annotations"] = annotations

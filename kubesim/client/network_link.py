@@ -5,7 +5,7 @@ too long, and is reopened with back-off. A watch resumes from its last revision 
 that revision is compacted there.
 
 A request on a broken connection may or may not have been executed. ``send`` retries until it gets a response, so callers must tolerate a
-409 caused by their own first attempt. ``ask`` does not retry a write: it fails with 503 if the write was certainly not executed,
+409 caused by their own first attempt. ``send_once`` does not retry a write: it fails with 503 if the write was certainly not executed,
 and with 504 if that is unknown.
 
 A network message is a tuple that carries a list of *frames*. ``number`` identifies the request or watch that a frame belongs to.
@@ -38,8 +38,8 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.registry import EVENTS
 from kubesim.apiserver.requests import Request, WatchEvent
 from kubesim.client.contract import Subscriber
-from kubesim.client.link import StandingLease
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
+from kubesim.client.link import LazyLease
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
 from kubesim.kernel.network import Network
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
@@ -59,14 +59,14 @@ class LinkSettings:
     busy_ping_ns: int = 1 * SECOND  # the ping interval while a request is in flight
     idle_ping_ns: int = 30 * SECOND  # the ping interval otherwise
     silence_ns_max: int = 10 * SECOND  # a pinged connection that stays silent for this long counts as lost
-    send_once_timeout_ns: int = 5 * SECOND  # the timeout of ``ask``
+    send_once_timeout_ns: int = 5 * SECOND  # the timeout of ``send_once``
 
 
 @dataclass(slots=True)
 class _PendingRequest:
     request: Request
     done: Done | None
-    is_single_attempt: bool  # sent by ``ask``, so a write must not be retried
+    is_single_attempt: bool  # sent by ``send_once``, so a write must not be retried
     connection: int = 0  # the connection on which it was sent; 0 if it was not sent yet
     attempt_count: int = 0
 
@@ -135,7 +135,7 @@ class NetworkLink:
         return bool(self._requests) or any(each.revision is None for each in self._subscriptions.values())
 
     @property
-    def watching(self) -> tuple[str, int] | None:
+    def watch_connection(self) -> tuple[str, int] | None:
         """The load balancer's key for this client's connection, (host, number), or None if the client has no watch."""
         return (self.host, self._connection) if self._subscriptions else None
 
@@ -188,14 +188,14 @@ class NetworkLink:
         """Send a request, and retry it until there is a response. ``done`` gets the object or the ApiError."""
         self._start_request(_PendingRequest(request, done, False))
 
-    def ask(self, request: Request, done: Callable[[Any], object]) -> None:
+    def send_once(self, request: Request, done: Callable[[Any], object]) -> None:
         """Send a request, but never retry it if it is a write.
 
         ``done`` gets the object or the ApiError, which is 504 if no response arrives in time.
         """
         number = self._start_request(_PendingRequest(request, done, True))
         error = ApiError(504, "Timeout", "the request was not answered in time")
-        self.kernel.after(self.settings.send_once_timeout_ns, self._fail_request, number, error, priority=PRIORITY_STANDING)
+        self.kernel.after(self.settings.send_once_timeout_ns, self._fail_request, number, error, priority=PRIORITY_BACKGROUND)
 
     def _start_request(self, pending: _PendingRequest) -> int:
         if not pending.request.user:
@@ -219,9 +219,9 @@ class NetworkLink:
         self._subscriptions[self._last_number] = _Subscription(resource, selection, subscriber)
         self._queue_watch(self._last_number)
 
-    def stand(self, request: Request, period_ns: int) -> StandingLease:
-        """Write a lease that counts as renewed every ``period_ns`` until it is cancelled: see ``DirectLink.stand``."""
-        return StandingLease(self, request, period_ns)
+    def start_lazy_lease(self, request: Request, period_ns: int) -> LazyLease:
+        """Write a lease that counts as renewed every ``period_ns`` until it is cancelled: see ``DirectLink.start_lazy_lease``."""
+        return LazyLease(self, request, period_ns)
 
     # -- crashes and pauses
 
@@ -416,7 +416,7 @@ class NetworkLink:
         settings = self.settings
         delay_ns = min(settings.backoff_ns_min << min(self._failure_count, 10), settings.backoff_ns_max)
         self._failure_count += 1
-        priority = PRIORITY_NORMAL if self._requests else PRIORITY_STANDING
+        priority = PRIORITY_NORMAL if self._requests else PRIORITY_BACKGROUND
         self._reconnect_handle = self.kernel.after(delay_ns, self._reopen, priority=priority)
 
     def _reopen(self) -> None:

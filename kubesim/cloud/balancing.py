@@ -52,7 +52,7 @@ class Health:
         """Whether the last check has agreed with ``is_up``."""
         return not self._streak
 
-    def note(self, is_good: bool) -> bool:
+    def record(self, is_good: bool) -> bool:
         """Record a check's result, and return whether it flipped ``is_up``."""
         if is_good == self.is_up:
             self._streak = 0

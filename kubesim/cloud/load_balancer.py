@@ -176,7 +176,7 @@ class LoadBalancer:
 
     def _on_advertisement(self, source: str, priority: int) -> None:
         was_master = self._vrrp.is_master
-        if self._vrrp.hear(priority, source > self.host, self._kernel.now_ns):
+        if self._vrrp.on_advertisement(priority, source > self.host, self._kernel.now_ns):
             self._advertise()
         if self._vrrp.is_master and self._vrrp.is_master == was_master:
             self._claim()  # keepalived repeats its ARP after a lower-priority advertisement
@@ -204,7 +204,7 @@ class LoadBalancer:
 
     def _record_check(self, backend: str, is_good: bool) -> None:
         self._unanswered.pop(backend, None)
-        if self.health[backend].note(is_good) and not is_good:
+        if self.health[backend].record(is_good) and not is_good:
             for connection in [each for each, chosen in self.connections.items() if chosen == backend]:
                 self._close(connection)
 

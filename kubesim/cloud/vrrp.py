@@ -69,7 +69,7 @@ class Vrrp:
         self.deadline_ns = now_ns + self.settings.interval_ns
         return True
 
-    def hear(self, priority: int, is_greater: bool, now_ns: int) -> bool:
+    def on_advertisement(self, priority: int, is_greater: bool, now_ns: int) -> bool:
         """Handle a peer's advertisement, and return whether to send one in reply.
 
         ``is_greater`` is whether the sender's address is greater than this host's, which decides between equal priorities.

@@ -10,12 +10,12 @@ from typing import Any
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
+from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
 from kubesim.apiserver.metadata import all_as_read, as_read
-from kubesim.apiserver.outside import Outside
+from kubesim.apiserver.outbound import OutboundClient
 from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer, Audit
-from kubesim.apiserver.standing import STANDING
 from kubesim.client.network_link import NetworkLink
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
@@ -38,7 +38,7 @@ class HAClient:
         store: Callable[[], RevisionStore],
         audit: list[Audit],
         registry: Callable[[], Registry | None],
-        outside: Outside,
+        outside: OutboundClient,
     ) -> None:
         self.kernel = kernel
         self.link = link
@@ -86,13 +86,13 @@ class HAClient:
         kv = None if descriptor is None else self._store().get(descriptor.key(namespace, name))
         if descriptor is None or kv is None:
             return None
-        return self.read_leases(as_read(descriptor, kv)) if resource in STANDING else as_read(descriptor, kv)
+        return self.read_leases(as_read(descriptor, kv)) if resource in LAZILY_RENEWED else as_read(descriptor, kv)
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """Return all objects of a resource as they are stored in etcd, in key order."""
         descriptor = self.registry.by_name.get(resource)
         objects = [] if descriptor is None else all_as_read(descriptor, self._store().range(*descriptor.range(namespace)).kvs)
-        return list(map(self.read_leases, objects)) if resource in STANDING else objects
+        return list(map(self.read_leases, objects)) if resource in LAZILY_RENEWED else objects
 
 
 ApiClient = ApiServer | HAClient

@@ -16,13 +16,13 @@ from kubesim.workload import nodes
 CAPACITY_FIELDS = ("capacity", "allocatable")
 
 
-def stages_play_nodes(apiserver: ApiClient, objects: Sequence[Decoded]) -> bool:
+def has_node_stages(apiserver: ApiClient, objects: Sequence[Decoded]) -> bool:
     """Return whether the cluster or the manifest has a kwok Stage for Nodes. If so, Stages update the Nodes and no kubelets start."""
     stages = [*apiserver.peek_all(STAGES), *(each.object for each in objects if each.key[0] == STAGES)]
     return any(value_at(stage, "spec.resourceRef.kind") == "Node" for stage in stages)
 
 
-def completed(apiserver: ApiClient, decoded: Decoded, warnings: list[Problem]) -> Decoded:
+def with_default_capacity(apiserver: ApiClient, decoded: Decoded, warnings: list[Problem]) -> Decoded:
     """Fill in the default capacity of a Node that does not exist yet. Return an existing Node's manifest unchanged."""
     if apiserver.peek(*decoded.key) is not None:
         return decoded

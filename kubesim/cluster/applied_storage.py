@@ -23,7 +23,7 @@ def replaces_built_in(apiserver: ApiClient, decoded: Decoded) -> bool:
     return live is not None and any(key in decoded.object and decoded.object[key] != live.get(key) for key in IMMUTABLE_FIELDS)
 
 
-def give_way(apiserver: ApiClient, decoded: Decoded) -> None:
+def resolve_class_conflict(apiserver: ApiClient, decoded: Decoded) -> None:
     """Prepare for writing a StorageClass.
 
     Delete the built-in class if the new one replaces it, or remove its default status if the new one is also marked as the default.

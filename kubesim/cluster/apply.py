@@ -7,17 +7,17 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.kinds.parts.judgement import create_errors
+from kubesim.api.kinds.parts.validation import create_errors
 from kubesim.api.memo import retained
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOKS
-from kubesim.apiserver.dynamic.webhooks import posted
-from kubesim.apiserver.outside import Callables
+from kubesim.apiserver.dynamic.webhooks import webhook_request
+from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.requests import Request
 from kubesim.cluster import applied_devices, applied_nodes, applied_storage
 from kubesim.cluster.api_client import ApiClient
+from kubesim.cluster.bundled_crds import DEFINITIONS, await_served, install_bundled_crds
 from kubesim.cluster.decode import Decoded, Decoder, Key
-from kubesim.cluster.offered import DEFINITIONS, await_served, serve_offered
 from kubesim.cluster.three_way import LAST_APPLIED, LastApplied
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.kubelets import Kubelets
@@ -62,10 +62,10 @@ class Applier:
         """
         warnings += manifest.warnings
         definitions, objects = self._decode(manifest.items, warnings)
-        kubelets = None if applied_nodes.stages_play_nodes(self._apiserver, objects) else self._kubelets
+        kubelets = None if applied_nodes.has_node_stages(self._apiserver, objects) else self._kubelets
         if kubelets is not None:
             objects = [
-                applied_nodes.completed(self._apiserver, each, warnings) if each.key[0] == "nodes" else each for each in objects
+                applied_nodes.with_default_capacity(self._apiserver, each, warnings) if each.key[0] == "nodes" else each for each in objects
             ]
         requests = {each.position: self._request(each) for each in (*definitions, *objects)}
         self._dry_run(objects, requests, warnings)
@@ -84,7 +84,7 @@ class Applier:
 
     def _decode(self, items: Sequence[Item], warnings: list[Problem]) -> tuple[list[Decoded], list[Decoded]]:
         """Return the validated CustomResourceDefinitions, and the other objects, which may be of the kinds that they define."""
-        serve_offered(self._apiserver, [item.object for item in items])
+        install_bundled_crds(self._apiserver, [item.object for item in items])
         crd_positions = {position for position, item in enumerate(items) if item.object["kind"] == "CustomResourceDefinition"}
         definitions = Decoder(self._apiserver, items).decode(sorted(crd_positions), warnings)
         pending = self._dry_run(definitions, {each.position: self._request(each) for each in definitions}, warnings)
@@ -152,7 +152,7 @@ class Applier:
     def _write(self, decoded: Decoded, request: Request, kubelets: Kubelets | None) -> Object:
         resource, _, name = decoded.key
         if resource == applied_storage.CLASSES:
-            applied_storage.give_way(self._apiserver, decoded)
+            applied_storage.resolve_class_conflict(self._apiserver, decoded)
         live = self._apiserver.peek(*decoded.key) if name else None
         if live is not None or request.verb == "patch":  # an earlier object of the manifest may have changed it
             request = self._request(decoded)
@@ -171,7 +171,7 @@ class Applier:
         return stored
 
 
-def _in_install_order(objects: Sequence[Decoded], functions: Callables) -> list[Decoded]:
+def _in_install_order(objects: Sequence[Decoded], functions: FunctionWebhooks) -> list[Decoded]:
     """Sort by ``INSTALL_ORDER``. A webhook configuration comes last if its Service is in the manifest; calls would fail until then."""
     services = {each.key[1:] for each in objects if each.key[0] == "services"}  # (namespace, name)
 
@@ -179,7 +179,7 @@ def _in_install_order(objects: Sequence[Decoded], functions: Callables) -> list[
         is_webhook_configuration = decoded.key[0] in (MUTATING_HOOKS, VALIDATING_HOOKS)
         hooks = decoded.object.get("webhooks", ()) if is_webhook_configuration else ()
         for hook in hooks:
-            call = posted(hook["clientConfig"], {}, 0)
+            call = webhook_request(hook["clientConfig"], {}, 0)
             if call.service is not None and call.service[:2] in services and not functions.knows(call):
                 return len(INSTALL_ORDER) + 1
         return INSTALL_ORDER.get(decoded.key[0], len(INSTALL_ORDER))

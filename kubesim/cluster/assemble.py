@@ -20,8 +20,8 @@ from kubesim.cluster.usage import KubeletUsage
 from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
-from kubesim.faults.contract import End
-from kubesim.faults.holds import Holds
+from kubesim.faults.contract import Undo
+from kubesim.faults.effects import ActiveEffects
 from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
@@ -54,7 +54,7 @@ class LocalControlPlane:
     hosts: None = None
     is_serving: bool = True
     usage: KubeletUsage = field(init=False)
-    _active_faults: Holds = field(default_factory=Holds)  # keyed by (CRASHED or PAUSED, component)
+    _active_faults: ActiveEffects = field(default_factory=ActiveEffects)  # keyed by (CRASHED or PAUSED, component)
     _down: list[str] = field(default_factory=list)  # crashed components that have not restarted yet
 
     def __post_init__(self) -> None:
@@ -74,7 +74,7 @@ class LocalControlPlane:
     @property
     def is_settled(self) -> bool:
         """Whether the cluster is idle, which means that only background timers are pending."""
-        return self.kernel.quiet
+        return self.kernel.is_idle
 
     def via(self) -> str:
         """Return the route of a request, for display. It has no network hops here."""
@@ -87,7 +87,7 @@ class LocalControlPlane:
         """Execute a request and ignore the response."""
         self.apiserver.submit(request, lambda outcome: None)
 
-    def crash(self, component: str, host: str) -> End:
+    def crash(self, component: str, host: str) -> Undo:
         """Kill a component; return the function that restarts it."""
         if component in SERVERS:
             return self.pause(component, host)
@@ -114,7 +114,7 @@ class LocalControlPlane:
         else:
             self.scheduler = start_scheduler(self.config, self.kernel, self.apiserver, self.links)
 
-    def pause(self, component: str, host: str) -> End:
+    def pause(self, component: str, host: str) -> Undo:
         """Suspend a component's requests and watch events; return the function that resumes them."""
         return self._active_faults.hold((PAUSED, component), self._sync_with_faults, self._sync_with_faults)
 
@@ -142,7 +142,7 @@ class LocalControlPlane:
             link.pause()
         return link
 
-    def slow_disk(self, host: str, latency_ns: int) -> End:
+    def slow_disk(self, host: str, latency_ns: int) -> Undo:
         """Raise ScenarioError: this etcd has no disk."""
         raise ScenarioError(f'host: "{host}": there is no etcd on it')
 
@@ -204,9 +204,7 @@ def storage_requests() -> list[Request]:
     ]
 
 
-def link_of(
-    config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, user: str, links: list[DirectLink] | None = None
-) -> DirectLink:
+def link_of(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, user: str, links: list[DirectLink] | None = None) -> DirectLink:
     """Create a component's API client, and add it to ``links``."""
     link = DirectLink(kernel, apiserver, user, config.watch_latency_ns)
     if links is not None:

@@ -8,15 +8,15 @@ from kubesim.api.node_template import ObjectsOf
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import create
 from kubesim.autoscaler.options import KARPENTER
+from kubesim.cluster.bundled_crds import DEFINITIONS, await_served
 from kubesim.cluster.config import ClusterConfig
 from kubesim.cluster.control_plane import ControlPlane
-from kubesim.cluster.offered import DEFINITIONS, await_served
 from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.autoscaler.base import Autoscaler
 
-SUGGESTION = "autoscaler"  # the ``Problem.source`` of warnings that suggest simulating an autoscaler
+SUGGESTION_SOURCE = "autoscaler"  # the ``Problem.source`` of warnings that suggest simulating an autoscaler
 # Substrings that reveal an autoscaler in the keys of a Node's labels, annotations and taints, or in the name of a Pod or ConfigMap.
 AUTOSCALER_SIGNS = {
     "karpenter": ("karpenter",),

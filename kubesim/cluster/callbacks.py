@@ -15,7 +15,7 @@ from kubesim.api.meta import key_of
 from kubesim.api.plain import copy
 from kubesim.apiserver.requests import Request
 from kubesim.callables import check_plain, plain_result
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
 from kubesim.observe.recorder import is_removal
 from kubesim.types import Object
 
@@ -73,7 +73,7 @@ class Callbacks:
         return number
 
     def _arm(self, number: int, time_ns: int, period_ns: int) -> None:
-        priority = PRIORITY_STANDING if period_ns else PRIORITY_NORMAL
+        priority = PRIORITY_BACKGROUND if period_ns else PRIORITY_NORMAL
         self._timers[number] = self._kernel.at(time_ns, self._fire, number, period_ns, priority=priority)
 
     def _fire(self, number: int, period_ns: int) -> None:

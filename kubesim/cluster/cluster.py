@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, Unpack
 from kubesim._core.kernel.fingerprint import Fingerprint
 from kubesim.api.errors import ApiError
 from kubesim.api.plain import Interner, copy
-from kubesim.apiserver.outside import Callables
+from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
 from kubesim.callables import check_plain, plain_result
@@ -30,20 +30,20 @@ from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
 from kubesim.cluster.autoscaling import autoscaler_summary, start_autoscaler, why_no_node, why_stays
 from kubesim.cluster.callbacks import Callbacks
-from kubesim.cluster.conditions import holds, parse_condition, state_hint
+from kubesim.cluster.conditions import is_in_state, parse_condition, state_hint
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
 from kubesim.cluster.control_plane import ControlPlane
-from kubesim.cluster.copies import Copies
+from kubesim.cluster.copies import CopyMixin
 from kubesim.cluster.custom import spawned
 from kubesim.cluster.custom.contract import HotLoop
-from kubesim.cluster.custom.hosting import Hosting
+from kubesim.cluster.custom.hosting import UserCodeMixin
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.durations import RUN_NS_MAX, YEARS_MAX, unit_warning
-from kubesim.cluster.failing import Failing
+from kubesim.cluster.failing import FaultMixin
 from kubesim.cluster.journal import Journal, recorded
-from kubesim.cluster.load import Load
+from kubesim.cluster.load import DemandMixin
 from kubesim.cluster.names import resource_of, stored_name
-from kubesim.cluster.operations import Operations
+from kubesim.cluster.operations import OperationsMixin
 from kubesim.cluster.options import DeleteOptions
 from kubesim.cluster.selecting import select_nodes, stored_object, stored_objects
 from kubesim.drive import virtual
@@ -95,7 +95,7 @@ class NotConverged(PicklableError, TimeoutError):
         self.waits = tuple(waiting)
 
 
-class Cluster(Operations, Copies, Hosting, Failing, Load):
+class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin):
     """A control plane with ready nodes, in this process and in virtual time.
 
     Arguments and results are copies. The clock is paused between calls. After a ``with`` block the cluster can be read but not run.
@@ -323,7 +323,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         return copy(result)
 
     @property
-    def webhooks(self) -> Callables:
+    def webhooks(self) -> FunctionWebhooks:
         """Python functions as webhooks and aggregated APIs: ``cluster.webhooks.register("https://hook/", function)``."""
         return self.journal.track(self.apiserver.outside.functions, attrgetter("webhooks"), "register", "forget")
 
@@ -396,7 +396,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
     def _settle(self, until_ns: int, progress: Callable[[], object] | None) -> None:
         """Run until the control plane is idle, but no longer than ``until_ns``."""
         if self.parts.hosts is None:  # without a network the event queue alone decides, which is cheaper than a predicate
-            self._drive(until_ns, progress, until_quiet=True)
+            self._drive(until_ns, progress, until_idle=True)
         else:
             self._drive(until_ns, progress, predicate=lambda: self.parts.is_settled)
 
@@ -495,7 +495,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         waiting = sorted(self.waits(), key=lambda wait: not wait.object.startswith("CronJob "))
         return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}{hint}", waiting)
 
-    def _compile_condition(self, text: str, evaluate: Callable[[str, Object | None], Any] = holds) -> Callable[["Cluster"], Any]:
+    def _compile_condition(self, text: str, evaluate: Callable[[str, Object | None], Any] = is_in_state) -> Callable[["Cluster"], Any]:
         """Parse a condition string. Return a function of the cluster that calls ``evaluate(state, object)``."""
         kind, namespace, name, state = parse_condition(text)
         resource = resource_of(self.apiserver, kind)

@@ -29,7 +29,7 @@ def parse_condition(text: str) -> Condition:
     return Condition(kind, namespace or "default", name, state.lower())
 
 
-def holds(state: str, obj: Object | None) -> bool:
+def is_in_state(state: str, obj: Object | None) -> bool:
     """Return whether an object is in ``state``. ``obj`` is None if the object does not exist.
 
     ``exists`` and ``deleted`` test for existence. For a workload, ``available`` and ``complete`` require all replicas. Any other state must

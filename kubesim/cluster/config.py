@@ -22,7 +22,7 @@ from kubesim.scheduler import Plugin, SchedulerConfig, SchedulerSource, Transpor
 from kubesim.types import Object
 from kubesim.workload.node_sources import Nodes, make_nodes
 from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones
-from kubesim.workload.pools import PoolSource, holds_pools, pool_groups, read_pools, unfilled
+from kubesim.workload.pools import PoolSource, describes_pools, pool_groups, pools_without_nodes, read_pools
 
 if TYPE_CHECKING:  # slow to import, and a direct replay needs neither
     from kubesim.api.kinds import KindRegistry
@@ -190,7 +190,7 @@ def _nodes_and_autoscaler(
     def warn(text: str) -> None:
         warnings.append(Problem("nodes", text.removeprefix("nodes: ")))
 
-    if name is not None and source is None and holds_pools(nodes):
+    if name is not None and source is None and describes_pools(nodes):
         nodes, source = None, cast("PoolSource", nodes)
     pools = [] if source is None else read_pools(source)
     nodes = (0 if pools else DEFAULT_NODES) if nodes is None else nodes
@@ -199,7 +199,7 @@ def _nodes_and_autoscaler(
     else:
         node_objects = make_nodes(nodes, warn)
     dump_nodes = dump.all("nodes") if dump else ()
-    groups = pool_groups(unfilled(pools, [*node_objects, *dump_nodes])) if pools else []
+    groups = pool_groups(pools_without_nodes(pools, [*node_objects, *dump_nodes])) if pools else []
     node_objects += make_nodes(groups, warn) if groups else []
     if name is not None:
         settings = configure_autoscaler(name, options, pools)

@@ -12,7 +12,7 @@ from kubesim.client.contract import Link
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.usage import KubeletUsage
 from kubesim.controllers.runner import ControllerManager
-from kubesim.faults.contract import End
+from kubesim.faults.contract import Undo
 from kubesim.faults.hosts import Hosts
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
@@ -71,11 +71,11 @@ class ControlPlane(Protocol):
     def send(self, request: Request) -> None:
         """Send a request from inside the simulation and ignore the response."""
 
-    def crash(self, component: str, host: str) -> End:
+    def crash(self, component: str, host: str) -> Undo:
         """Kill a component on ``host`` (empty: everywhere); return the function that restarts it."""
 
-    def pause(self, component: str, host: str) -> End:
+    def pause(self, component: str, host: str) -> Undo:
         """Freeze a component on ``host`` (empty: everywhere); return the function that resumes it."""
 
-    def slow_disk(self, host: str, latency_ns: int) -> End:
+    def slow_disk(self, host: str, latency_ns: int) -> Undo:
         """Set the fsync latency of the etcd member on ``host``; return the function that restores it."""

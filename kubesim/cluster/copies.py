@@ -13,7 +13,7 @@ from typing import Any, Self, Unpack
 from kubesim.api.meta import key_of, uid_of
 from kubesim.api.problems import Problem
 from kubesim.cluster import metrics_api
-from kubesim.cluster.autoscaling import SUGGESTION, suggestions
+from kubesim.cluster.autoscaling import SUGGESTION_SOURCE, suggestions
 from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.config import ClusterConfig, configure
 from kubesim.cluster.control_plane import ControlPlane
@@ -39,7 +39,7 @@ SAVED_AS_STATE = ("nodes", "watch_latency_ns", "start_ns", "snapshot", "warnings
 CODE_OPTIONS = {"scheduler": "scheduler_config", "scheduler_plugins": "scheduler_plugins", "model": "model", "kubelet": "kubelet"}
 
 
-class Copies(Branching):
+class CopyMixin(Branching):
     """Adds ``from_snapshot``, ``fork``, ``branch``, ``save`` and ``load`` to ``Cluster``."""
 
     config: ClusterConfig
@@ -96,7 +96,7 @@ class Copies(Branching):
             defaulted.append("hold and replace_pods have no effect on a dump that was read already; pass them to read_snapshot")
         cluster.warnings += [Problem(snapshot.source, text) for text in (*snapshot.warnings, *defaulted)]
         if config.autoscaler is None:
-            cluster.warnings += [Problem(SUGGESTION, text) for text in suggestions(cluster.parts.apiserver.peek_all)]
+            cluster.warnings += [Problem(SUGGESTION_SOURCE, text) for text in suggestions(cluster.parts.apiserver.peek_all)]
         return cluster
 
     @property

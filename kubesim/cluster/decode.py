@@ -8,12 +8,12 @@ from kubesim.api.errors import ApiError
 from kubesim.api.plain import Interner
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.cluster.api_client import ApiClient
+from kubesim.cluster.bundled_crds import wrong_values
 from kubesim.cluster.names import unknown_kind
-from kubesim.cluster.offered import wrong_values
 from kubesim.cluster.versions import Version, Versions
 from kubesim.cluster.workload_checks import annotation_mistakes
 from kubesim.types import Object
-from kubesim.workload.exported import Exports, without
+from kubesim.workload.exported import ExportAdapter, without
 from kubesim.workload.fields import field_problems
 from kubesim.workload.manifests import PROBLEMS_MAX, Item
 
@@ -38,7 +38,7 @@ class Decoder:
         self._items = items
         self._intern = Interner()  # for objects that decoding changes
         self._versions = Versions(apiserver, pending)
-        self._exports = Exports(items, self._versions.find)  # adapts objects that were exported from another cluster
+        self._exports = ExportAdapter(items, self._versions.find)  # adapts objects that were exported from another cluster
 
     def decode(self, positions: Iterable[int], warnings: list[Problem]) -> list[Decoded]:
         """Decode the items at the given indices, and append to ``warnings``. Raises one ManifestError for the problems of all items."""

@@ -8,11 +8,11 @@ import math
 from collections.abc import Callable
 
 from kubesim.api import quantity
-from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.observe.replicas import Group
 from kubesim.types import Object
-from kubesim.workload.amounts import Function, Steps, read_amount
+from kubesim.workload.amounts import Function, StepSeries, read_amount
 
 SAMPLE_NS = 15 * SECOND  # the period of a metrics server
 
@@ -47,7 +47,7 @@ class Demand:
         self._timer = 0
         group.listeners += (self._on_pod,)
 
-    def set(self, source: Steps | Function, origin_ns: int, pods: list[Object], container: str, capacity: float | None) -> None:
+    def set(self, source: StepSeries | Function, origin_ns: int, pods: list[Object], container: str, capacity: float | None) -> None:
         """Take the values from ``source``, whose time 0 is ``origin_ns``. ``pods`` are serving now, and ``capacity`` is per Pod."""
         previous_timer = self._timer
         self._sample(source, origin_ns)
@@ -70,15 +70,15 @@ class Demand:
         """Return the demand on each serving Pod, in thousandths."""
         return round(self.value * 1000 / (len(self.pods) or 1))
 
-    def _sample(self, source: Steps | Function, origin_ns: int) -> None:
+    def _sample(self, source: StepSeries | Function, origin_ns: int) -> None:
         offset_ns = self._kernel.now_ns - origin_ns
-        if isinstance(source, Steps):
+        if isinstance(source, StepSeries):
             value, next_ns = source.at(offset_ns)
         else:
             value, next_ns = self._call(source, offset_ns), offset_ns + SAMPLE_NS
         self._timer = 0
         if next_ns is not None:
-            self._timer = self._kernel.at(origin_ns + next_ns, self._sample, source, origin_ns, priority=PRIORITY_STANDING)
+            self._timer = self._kernel.at(origin_ns + next_ns, self._sample, source, origin_ns, priority=PRIORITY_BACKGROUND)
         if value != self.value:
             self.value = value
             self._log_and_notify()

@@ -61,10 +61,10 @@ def stays_with_node(pod: Object) -> bool:
     return (controller_of(pod) or {}).get("kind") == "DaemonSet" or is_mirror(pod)
 
 
-def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int, is_patient: bool = False) -> Drained:
+def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int, extends_timeout: bool = False) -> Drained:
     """Evict the Pods of cordoned nodes. Give up on a node after ``timeout_ns``, or when the cluster is idle and no eviction succeeds.
 
-    With ``is_patient``, the timeout restarts whenever an eviction is accepted or a Pod disappears.
+    With ``extends_timeout``, the timeout restarts whenever an eviction is accepted or a Pod disappears.
     """
     pods: dict[str, list[Object]] = {name: [] for name in names}
     for pod in cluster.parts.apiserver.peek_all("pods"):
@@ -75,7 +75,7 @@ def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int, is_pati
     kernel = cluster.parts.kernel
     for name, node_pods in pods.items():
         started_ns = kernel.now_ns
-        remaining += _evict_all(cluster, node_pods, timeout_ns, is_patient, outcome.evicted)
+        remaining += _evict_all(cluster, node_pods, timeout_ns, extends_timeout, outcome.evicted)
         outcome.seconds[name] = (kernel.now_ns - started_ns) / SECOND
     for pod in _refetch(cluster.parts, remaining):
         if is_terminating(pod):
@@ -87,7 +87,7 @@ def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int, is_pati
     return outcome
 
 
-def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, is_patient: bool, evicted: list[str]) -> list[Object]:
+def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, extends_timeout: bool, evicted: list[str]) -> list[Object]:
     """Evict Pods and wait until they are gone; return those that are not."""
     parts = cluster.parts
     deadline_ns, count = parts.kernel.now_ns + timeout_ns, len(pods)
@@ -95,7 +95,7 @@ def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, is_patient
         was_idle = parts.is_settled
         accepted = [key_of(pod) for pod in pods if not is_terminating(pod) and _try_evict(cluster, pod)]
         evicted += accepted
-        if is_patient and (accepted or len(pods) < count):
+        if extends_timeout and (accepted or len(pods) < count):
             deadline_ns, count = parts.kernel.now_ns + timeout_ns, len(pods)
         if (was_idle and not accepted) or parts.kernel.now_ns >= deadline_ns:
             break

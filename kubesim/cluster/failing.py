@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 POWER_FAULTS = ("fail-node", "shutdown-node")
 
 
-class Failing:
+class FaultMixin:
     """Adds the fault injection methods to ``Cluster``."""
 
     journal: Journal

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
-from kubesim.faults.contract import CONTROL_PLANE, End, Provider
-from kubesim.faults.holds import Holds
+from kubesim.faults.contract import CONTROL_PLANE, Provider, Undo
+from kubesim.faults.effects import ActiveEffects
 from kubesim.faults.hosts import Host
 from kubesim.faults.injector import Injector
 from kubesim.faults.node_states import NodeStates
@@ -26,8 +26,8 @@ class ClusterTarget:
         self.slow_disk = self._parts.slow_disk
         self._supervisor = cluster.supervisor
         self.api = cluster.supervisor.faults
-        self.holds = Holds()
-        self.nodes = NodeStates(self.kubelets, self.holds)
+        self.effects = ActiveEffects()
+        self.nodes = NodeStates(self.kubelets, self.effects)
         self.links = cluster._links
 
     @property
@@ -69,11 +69,11 @@ class ClusterTarget:
         """Return the names of the controllers that the user has added."""
         return list(self._supervisor.controllers)
 
-    def crash(self, component: str, host: str) -> End:
+    def crash(self, component: str, host: str) -> Undo:
         """Kill a component; return the function that restarts it."""
         return self._parts.crash(component, host) if component in CONTROL_PLANE else self._supervisor.crash(component)
 
-    def pause(self, component: str, host: str) -> End:
+    def pause(self, component: str, host: str) -> Undo:
         """Freeze a component; return the function that resumes it."""
         return self._parts.pause(component, host) if component in CONTROL_PLANE else self._supervisor.controllers[component].pause()
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from kubesim._core.store.revision_store import RevisionStore
-from kubesim.apiserver.outside import Callables
+from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.process import ApiProcess, Hops
 from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.replica import Replica
@@ -32,8 +32,8 @@ from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import MemberSettings
-from kubesim.faults.contract import End
-from kubesim.faults.holds import end_all
+from kubesim.faults.contract import Undo
+from kubesim.faults.effects import combine_undos
 from kubesim.faults.hosts import Host, Hosts, Process, etcd_process
 from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
@@ -51,7 +51,7 @@ LEASE_KEYS = b"/registry/leases/"
 LINK_NUMBERS = 1 << 40
 
 
-class Place:
+class ComponentAddress:
     """A network address that outlives the restarts of its component."""
 
     def __init__(self, network: Network, name: str) -> None:
@@ -80,7 +80,7 @@ class Candidate:
         self.elector: LeaderElector | None = None
         self._plane = plane
         self._make_component = make
-        self._address = Place(plane.network, f"{master}/{name}")
+        self._address = ComponentAddress(plane.network, f"{master}/{name}")
         self._restart_timer = 0
         self._start_count = 0
         self._is_paused = False
@@ -133,7 +133,7 @@ class Candidate:
         assert self.link is not None
         self.part = self._make_component(self.link)
         self.part.start()
-        self._plane.elected(self)
+        self._plane.record_leader(self)
 
     def _on_lease_lost(self) -> None:
         """Exit after losing the Lease, as upstream does, and restart."""
@@ -151,7 +151,9 @@ class HAControlPlane:
         self.network = Network(self.kernel, self.link_profile)
         self.audit = audit
         self.observers: list[Any] = []  # called on each reconcile; shared by successive controller managers
-        self.outside = Callables(self.kernel)  # the Python functions that serve webhooks and aggregated APIs, shared by all apiservers
+        self.outside = FunctionWebhooks(
+            self.kernel
+        )  # the Python functions that serve webhooks and aggregated APIs, shared by all apiservers
         self.hops: Hops = ()  # the network hops of the request being handled
         self.address = VirtualAddress(self.kernel, BALANCERS[0][0])
         self.hosts = Hosts(self.network, self.link_profile)
@@ -164,7 +166,7 @@ class HAControlPlane:
             self.network,
             hosts=[f"{host}/etcd" for host in etcd_hosts],
             settings=MemberSettings(progress_ns=WATCH_PROGRESS_NS),
-            link=replace(self.link_profile, standing=True),
+            link=replace(self.link_profile, is_background=True),
             in_turns=True,
         )
         self.idle = IdlePlane(self)
@@ -241,7 +243,7 @@ class HAControlPlane:
         self.usage.connect(manager)
         return manager
 
-    def new_link(self, address: Place, user: str) -> NetworkLink:
+    def new_link(self, address: ComponentAddress, user: str) -> NetworkLink:
         """Open an API client at an address. An earlier client at the same address stops receiving messages."""
         number = address.link_count * LINK_NUMBERS
         link = NetworkLink(self.kernel, self.network, address.name, user, lambda: self.address.holder, number=number)
@@ -252,12 +254,12 @@ class HAControlPlane:
 
     def link(self, user: str) -> NetworkLink:
         """Open an API client outside the control plane's hosts. Its address is its user name."""
-        return self.new_link(Place(self.network, user), user)
+        return self.new_link(ComponentAddress(self.network, user), user)
 
     def _record_hops(self, hops: Hops) -> None:
         self.hops = hops
 
-    def elected(self, candidate: Candidate) -> None:
+    def record_leader(self, candidate: Candidate) -> None:
         """Record the component that a new leader runs."""
         self._last_leaders[candidate.name] = candidate.part
 
@@ -310,15 +312,15 @@ class HAControlPlane:
         link = next((each for each in self.links if each.host == request.user), None) or self.link(request.user)
         link.send(request)
 
-    def crash(self, component: str, host: str) -> End:
+    def crash(self, component: str, host: str) -> Undo:
         """Kill a component; return the function that restarts it on the hosts that are up."""
-        return end_all(self.hosts.states.kill(each.name, component) for each in self._hosts_with(component, host))
+        return combine_undos(self.hosts.states.kill(each.name, component) for each in self._hosts_with(component, host))
 
-    def pause(self, component: str, host: str) -> End:
+    def pause(self, component: str, host: str) -> Undo:
         """Freeze a component; return the function that resumes it."""
-        return end_all(self.hosts.states.pause(each.name, component) for each in self._hosts_with(component, host))
+        return combine_undos(self.hosts.states.pause(each.name, component) for each in self._hosts_with(component, host))
 
-    def slow_disk(self, host: str, latency_ns: int) -> End:
+    def slow_disk(self, host: str, latency_ns: int) -> Undo:
         """Set an etcd member's fsync latency; return the function that restores it."""
         member = self._hosts_with("etcd", host)[0].processes["etcd"].member
         assert member is not None
@@ -341,7 +343,7 @@ class HAControlPlane:
     @property
     def is_settled(self) -> bool:
         """Whether the cluster is idle: etcd and each Lease have a leader, no request is in flight, and every watch is current."""
-        if not self.kernel.quiet or self.etcd_cluster.leader is None:
+        if not self.kernel.is_idle or self.etcd_cluster.leader is None:
             return False
         if any(link.is_waiting or not self._is_watch_current(link) for link in self.links if not link.is_closed):
             return False
@@ -350,10 +352,10 @@ class HAControlPlane:
 
     def _is_watch_current(self, link: NetworkLink) -> bool:
         """Return whether a client has no watch, or its watch is connected to a running, up-to-date apiserver."""
-        if link.watching is None:
+        if link.watch_connection is None:
             return True
         balancer = next(each for each in self.balancers if each.host == self.address.holder)
-        backend = balancer.connections.get(link.watching) if balancer.is_running else None
+        backend = balancer.connections.get(link.watch_connection) if balancer.is_running else None
         return any(process.host == backend and process.is_running and self._is_current(process) for process in self.apiservers.values())
 
     def _is_current(self, process: ApiProcess) -> bool:

@@ -15,7 +15,7 @@ from kubesim.apiserver.process import ApiProcess
 from kubesim.client.leader_election import LEASES, NAMESPACE, LeaderElector
 from kubesim.client.network_link import NetworkLink
 from kubesim.cloud.load_balancer import LoadBalancer
-from kubesim.faults.hosts import INSIDE
+from kubesim.faults.hosts import INTRA_HOST_LINK
 from kubesim.kernel.network import Link
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kernel.timer import Timer
@@ -97,7 +97,7 @@ class IdlePlane:
         plane = self._plane
         if not (plane.network.is_connected and plane.etcd_cluster.idle.is_steady()):
             return False
-        latency_ns_max = max(plane.link_profile.latency_ns, INSIDE.latency_ns)
+        latency_ns_max = max(plane.link_profile.latency_ns, INTRA_HOST_LINK.latency_ns)
         if any(link.profile.latency_ns > latency_ns_max or link.profile.loss for link in plane.network.links.values()):
             return False
         return not any(link.in_flight for link in self._network_links())

@@ -12,10 +12,10 @@ from kubesim.cluster.names import resource_of
 from kubesim.controllers.horizontal_pod_autoscaler.evaluation import RESOURCE as AUTOSCALERS
 from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import source_of
 from kubesim.observe.replicas import WORKLOADS, Key, Replicas
-from kubesim.workload.amounts import Amount, DemandSource, Function, Steps, read_amount
+from kubesim.workload.amounts import Amount, DemandSource, Function, StepSeries, read_amount
 
 
-class Load:
+class DemandMixin:
     """Adds ``set_demand`` to ``Cluster``."""
 
     parts: ControlPlane
@@ -23,8 +23,7 @@ class Load:
 
     @cached_property
     def _replicas(self) -> Replicas:
-        """The counter of each workload's replicas. It starts counting on first access, which is at start-up if the cluster records results.
-        """
+        """The counter of each workload's replicas. It starts on first access, which is at start-up if the cluster records results."""
         kernel, kubelets, apiserver = self.parts.kernel, self.parts.kubelets, self.parts.apiserver
         replicas = Replicas(kernel.now_ns, apiserver.peek_all, [name for name in kubelets.nodes if not kubelets.is_reachable(name)])
         apiserver.audit.append(replicas)
@@ -97,7 +96,7 @@ class Load:
         return namespace, WORKLOADS[resource], name
 
     @recorded
-    def _set_demand(self, key: Key, sources: Mapping[str, Steps | Function], capacities: Mapping[str, float], container: str) -> None:
+    def _set_demand(self, key: Key, sources: Mapping[str, StepSeries | Function], capacities: Mapping[str, float], container: str) -> None:
         group = self._replicas.group(key)
         pods = self._replicas.serving(group) if group.ready else []
         for metric, source in sources.items():

@@ -28,7 +28,7 @@ def resource_of(apiserver: ApiClient, word: str) -> Resource:
     if found is not None:
         return found
     lowered = word.lower()
-    for resource in (*registry.by_name.values(), *registry.elsewhere.values()):
+    for resource in (*registry.by_name.values(), *registry.aggregated_by_name.values()):
         kind = resource.kind
         if lowered.removesuffix(f".{kind.group}") in (kind.plural, kind.singular, kind.kind.lower(), *kind.short_names):
             return resource

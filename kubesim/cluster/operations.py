@@ -26,7 +26,7 @@ from kubesim.types import Object
 from kubesim.workload.nodes import HOSTNAME
 
 
-class Operations:
+class OperationsMixin:
     """Adds the node operations, callbacks, ``events`` and ``logs`` to ``Cluster``."""
 
     parts: ControlPlane

@@ -6,9 +6,9 @@ from difflib import get_close_matches
 from kubesim.api import selectors
 from kubesim.api.errors import not_found
 from kubesim.api.meta import labels_of, name_of
+from kubesim.apiserver.lazy_leases import LAZILY_RENEWED, renewed
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.selection import compile_selection
-from kubesim.apiserver.standing import STANDING, renewed
 from kubesim.cluster.api_client import ApiClient
 from kubesim.types import Object
 
@@ -40,13 +40,13 @@ def stored_object(apiserver: ApiClient, resource: Resource, namespace: str, name
     obj = apiserver.peek(resource.name, namespace, name)
     if obj is None:
         raise not_found(resource.name, name)
-    return _renewed(obj, apiserver.kernel.now_ns) if resource.name in STANDING else obj
+    return _renewed(obj, apiserver.kernel.now_ns) if resource.name in LAZILY_RENEWED else obj
 
 
 def stored_objects(apiserver: ApiClient, resource: Resource, namespace: str, label_selector: str) -> list[Object]:
     """The matching objects. Raises ApiError 400 for a bad selector."""
     found = filter(compile_selection(resource, "", label_selector, ""), apiserver.peek_all(resource.name, namespace))
-    return [_renewed(obj, apiserver.kernel.now_ns) for obj in found] if resource.name in STANDING else list(found)
+    return [_renewed(obj, apiserver.kernel.now_ns) for obj in found] if resource.name in LAZILY_RENEWED else list(found)
 
 
 def _renewed(lease: Object, now_ns: int) -> Object:

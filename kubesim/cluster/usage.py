@@ -37,7 +37,7 @@ class KubeletUsage(Usage):
         """Make this the source of a controller manager's HPA controller."""
         for worker in manager.workers:
             if isinstance(worker.controller, HorizontalController):
-                worker.controller.read_from(self, worker.gather)
+                worker.controller.set_metrics_source(self, worker.enqueue_batched)
 
     def _on_reachability(self, node: str) -> None:
         agent = self._kubelets.nodes.get(node)
@@ -82,8 +82,8 @@ class KubeletUsage(Usage):
             is_measured = pod["status"].get("phase") == "Running"
         else:
             running = list(self._measurable_containers(worker))
-            curves = ((each, usage_curves(worker, each.facts.name).get(metric)) for each in running)
-            found = {each.facts.name: Sample(in_thousandths(metric, line.at(now_ns - each.started_ns))) for each, line in curves if line}
+            curves = ((each, usage_curves(worker, each.parsed.name).get(metric)) for each in running)
+            found = {each.parsed.name: Sample(in_thousandths(metric, line.at(now_ns - each.started_ns))) for each, line in curves if line}
             is_measured = bool(running)
         if demand is not None and is_measured:
             container = container_of(pod, demand.container)
@@ -98,7 +98,7 @@ class KubeletUsage(Usage):
         if worker is None:
             return super().changes_later(pod, now_ns)
         containers = self._measurable_containers(worker)
-        curves = ((each, curve) for each in containers for curve in worker.behaviour.of(each.facts.name).usage.values())
+        curves = ((each, curve) for each in containers for curve in worker.behaviour.of(each.parsed.name).usage.values())
         return any(curve.changes_after(now_ns - container.started_ns) for container, curve in curves)
 
     def total(self, namespace: str, reference: Object, metric: str) -> Callable[[], int] | None:

@@ -11,9 +11,9 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.problems import Problem
 from kubesim.api.views import view_of
-from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, posted
+from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, webhook_request
 from kubesim.cluster.api_client import ApiClient
-from kubesim.cluster.offered import DEFINITIONS
+from kubesim.cluster.bundled_crds import DEFINITIONS
 from kubesim.types import Object
 
 
@@ -82,7 +82,7 @@ class Versions:
         converted = {**obj, "apiVersion": stored.api_version}
         if (client := conversion.client_of(definition)) is not None:
             review = conversion.review_of(definition, [obj], stored.api_version, "apply")
-            request = posted(client, review, conversion.TIMEOUT_SECONDS)
+            request = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
             outbound = self._apiserver.outside
             has_handler = outbound.functions.knows(request) or outbound.functions.simulated.has_program(request)
             reply = outbound.ask(request) if has_handler else None

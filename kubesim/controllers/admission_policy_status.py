@@ -18,7 +18,7 @@ from kubesim.api.crd.published import METADATA, structural
 from kubesim.api.kinds.parts.policy_expressions import Environment
 from kubesim.api.kinds.registry import resource_table
 from kubesim.apiserver.requests import patch
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, nobody, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing, enqueue_own_key
 from kubesim.controllers.discovery import DEFINITIONS
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
@@ -44,7 +44,7 @@ class AdmissionPolicyStatusController(ControllerBase):
     name = "validatingadmissionpolicy-status-controller"
     is_for_clients = True
     resource = POLICIES
-    watches: Mapping[str, Mapper] = {POLICIES: own_key, DEFINITIONS: nobody}
+    watches: Mapping[str, Mapper] = {POLICIES: enqueue_own_key, DEFINITIONS: enqueue_nothing}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Type-check the policy if its generation has not been observed yet."""
@@ -61,7 +61,7 @@ class AdmissionPolicyStatusController(ControllerBase):
         }
         body = {"apiVersion": policy["apiVersion"], "kind": policy["kind"], "metadata": {"name": key}, "status": status}
         request = patch(POLICIES, "", key, body, "apply", "status", fieldManager=self.name, force=True)
-        return Result([Burst([request], expected=("NotFound",))])
+        return Result([RequestBatch([request], expected=("NotFound",))])
 
 
 def warnings(spec: Object, view: View, now_ns: int) -> Iterator[Object]:
@@ -85,7 +85,7 @@ def _environment(spec: Object, types: Mapping[str, Declared]) -> Environment:
     environment = Environment(spec.get("paramKind") is not None, has_variables=True, types=types)
     for variable in spec.get("variables") or ():
         try:
-            environment.learn(variable["name"], variable["expression"])
+            environment.declare_variable(variable["name"], variable["expression"])
         except CompileError:
             continue  # expressions that use the variable see it as dyn
     return environment

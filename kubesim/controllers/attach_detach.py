@@ -14,7 +14,7 @@ from kubesim.api.csi import ATTACHMENTS, CsiVolume, attachment_name, csi_volume,
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import Request, create, delete, patch
 from kubesim.client.informer import IndexFunction, looks_at, only_for, only_while_any
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.controllers.volume import CLAIMS, VOLUMES, claims_of_pod
 from kubesim.kernel.time import MINUTE
@@ -119,7 +119,7 @@ class AttachDetachController(ControllerBase):
         ATTACHMENTS: attachment_to_keys,
         "pods": pod_to_keys,
         CLAIMS: claim_to_pods,
-        VOLUMES: nobody,
+        VOLUMES: enqueue_nothing,
         "nodes": node_to_attachments,
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
@@ -142,7 +142,7 @@ class AttachDetachController(ControllerBase):
         if pod is None or not node_needing_volumes(pod):
             return DONE
         requests: list[Request] = []
-        events: list[Intent] = []
+        events: list[Action] = []
         for source, volume in volumes_of(pod, view):
             node = pod["spec"]["nodeName"]
             name = attachment_name(volume, node)
@@ -151,10 +151,10 @@ class AttachDetachController(ControllerBase):
             error_message = _multi_attach_error(source.get("persistentVolumeName", ""), pod, view)
             if error_message:
                 text = f'Multi-Attach error for volume "{source["persistentVolumeName"]}" {error_message}'
-                events.append(EventIntent(pod, "Warning", "FailedAttachVolume", text))
+                events.append(RecordEvent(pod, "Warning", "FailedAttachVolume", text))
             else:
                 requests.append(create(ATTACHMENTS, "", new_attachment(name, volume, source, node)))
-        return Result([*events, Burst(requests, expected=("AlreadyExists",))]) if requests or events else DONE
+        return Result([*events, RequestBatch(requests, expected=("AlreadyExists",))]) if requests or events else DONE
 
     def _detach(self, name: str, view: View, now_ns: int) -> Result:
         attachment = view.get(ATTACHMENTS, name)
@@ -211,7 +211,7 @@ def _multi_attach_error(name: str, pod: Object, view: View) -> str:
     return "Volume is already exclusively attached to one node and can't be attached to another"
 
 
-def _attach_result_events(name: str, view: View) -> list[Intent]:
+def _attach_result_events(name: str, view: View) -> list[Action]:
     """Return Events that report the result of an attachment to the Pods that use it."""
     attachment = view.get(ATTACHMENTS, name)
     if attachment is None:
@@ -227,7 +227,7 @@ def _attach_result_events(name: str, view: View) -> list[Intent]:
         text = f'AttachVolume.Attach failed for volume "{volume}" : {error_message}'
     else:
         return []
-    return [EventIntent(pod, type_, reason, text) for pod in _pods_using(attachment, view)]
+    return [RecordEvent(pod, type_, reason, text) for pod in _pods_using(attachment, view)]
 
 
 def _sync_node_status(name: str, view: View) -> Result:

@@ -8,7 +8,7 @@ Upstream: pkg/apis/certificates/helpers.go, pkg/controller/certificates/certific
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from kubesim.controllers.contract import ControllerBase, Mapper, own_key
+from kubesim.controllers.contract import ControllerBase, Mapper, enqueue_own_key
 from kubesim.types import Object
 
 REQUESTS = "certificatesigningrequests.certificates.k8s.io"
@@ -17,7 +17,7 @@ CLIENT, LEGACY = "kubernetes.io/kube-apiserver-client", "kubernetes.io/legacy-un
 SIGNERS = (KUBELET_CLIENT, KUBELET_SERVING, CLIENT, LEGACY)
 
 
-class Requested(NamedTuple):
+class CsrSubject(NamedTuple):
     """The subject and subject alternative names of a CSR."""
 
     common_name: str
@@ -31,7 +31,7 @@ class Requested(NamedTuple):
 class Authority(Protocol):
     """A certificate authority that parses and signs CSRs and makes authorization checks."""
 
-    def read(self, request: str) -> Requested:
+    def read(self, request: str) -> CsrSubject:
         """Parse a base64-encoded CSR. Raises ValueError if it is malformed."""
 
     def sign(self, request: str, usages: Sequence[str], duration_ns: int, now_ns: int) -> str:
@@ -49,7 +49,7 @@ class CertificateController(ControllerBase):
 
     is_for_clients = True
     resource = REQUESTS
-    watches: Mapping[str, Mapper] = {REQUESTS: own_key}
+    watches: Mapping[str, Mapper] = {REQUESTS: enqueue_own_key}
     authority: Authority | None = None
 
 
@@ -66,7 +66,7 @@ def has_condition(request: Object, type_: str) -> bool:
     return any(each["type"] == type_ and each.get("status", "True") != "False" for each in conditions)
 
 
-def kubelet_problem(subject: Requested, usages: Collection[str], purpose: str) -> str:
+def kubelet_problem(subject: CsrSubject, usages: Collection[str], purpose: str) -> str:
     """Validate a kubelet CSR for ``client auth`` or ``server auth``. Return the error, or "" if it is valid."""
     is_client = purpose == "client auth"
     if list(subject.organizations) != ["system:nodes"]:

@@ -13,7 +13,7 @@ from kubesim.controllers.certificate_requests import (
     REQUESTS,
     SIGNERS,
     CertificateController,
-    Requested,
+    CsrSubject,
     has_condition,
     kubelet_problem,
 )
@@ -56,7 +56,7 @@ class CertificateSigner(CertificateController):
         return Result([update(REQUESTS, {**request, "status": new_status}, "status")])
 
 
-def _validation_error(signer: str, subject: Requested, usages: Collection[str]) -> str:
+def _validation_error(signer: str, subject: CsrSubject, usages: Collection[str]) -> str:
     """Return why the signer rejects a CSR, or "". The legacy signer accepts everything."""
     if signer == KUBELET_SERVING:
         return kubelet_problem(subject, usages, "server auth")

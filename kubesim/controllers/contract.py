@@ -21,7 +21,7 @@ Derived = TypeVar("Derived")
 Mapper = Callable[["View", Object | None, Object | None], Iterable[str]]  # (view, old, new) -> keys to reconcile
 
 
-class EventIntent(NamedTuple):
+class RecordEvent(NamedTuple):
     """An action that records an Event about the object ``regarding``. Reasons and messages match upstream's."""
 
     regarding: Object
@@ -30,7 +30,7 @@ class EventIntent(NamedTuple):
     message: str
 
 
-class Burst(NamedTuple):
+class RequestBatch(NamedTuple):
     """An action that sends requests in slow-start batches (1, 2, 4, ...) and skips the remaining batches after a failure.
 
     ``event`` is recorded for each successful request, with the object's name appended to its message. The callbacks return follow-up
@@ -41,32 +41,32 @@ class Burst(NamedTuple):
     """
 
     requests: Sequence[Request]
-    on_success: Callable[[Object], Sequence["Intent"]] | None = None
-    on_failure: Callable[[ApiError], Sequence["Intent"]] | None = None
-    after: Callable[[ApiError | None], Sequence["Intent"]] | None = None
+    on_success: Callable[[Object], Sequence["Action"]] | None = None
+    on_failure: Callable[[ApiError], Sequence["Action"]] | None = None
+    after: Callable[[ApiError | None], Sequence["Action"]] | None = None
     expected: tuple[str, ...] = ()
-    event: EventIntent | None = None
+    event: RecordEvent | None = None
 
 
-class Again(NamedTuple):
+class Requeue(NamedTuple):
     """An action that requeues the key after ``delay_ns``, or with back-off if that is None. The last one in a reconcile wins.
 
-    With ``is_standing``, the delay is a background timer: the simulated cluster counts as idle even while the timer is pending.
+    With ``is_background``, the delay is a background timer: the simulated cluster counts as idle even while the timer is pending.
     """
 
     delay_ns: int | None = None
-    is_standing: bool = False
+    is_background: bool = False
 
 
-Intent = Request | EventIntent | Burst | Again
+Action = Request | RecordEvent | RequestBatch | Requeue
 
 
 class Result(NamedTuple):
-    """The actions of a reconcile and an optional requeue delay. ``is_standing`` is as in ``Again``."""
+    """The actions of a reconcile and an optional requeue delay. ``is_background`` is as in ``Requeue``."""
 
-    intents: Sequence[Intent] = ()
+    actions: Sequence[Action] = ()
     requeue_after_ns: int | None = None
-    is_standing: bool = False
+    is_background: bool = False
 
 
 DONE = Result()
@@ -102,11 +102,11 @@ class Controller(Protocol):
     resource: str  # the resource whose keys it reconciles: "replicasets.apps"
     watches: Mapping[str, Mapper]  # watched resource -> the mapper for its events
     indexes: Mapping[str, Mapping[str, IndexFunction]]  # resource -> name -> function, for view.indexed
-    derives: Sequence[Callable[[Any], Any]]  # derived views (see ``View.derived``) that must see an event before the mappers do
-    only_deleted: frozenset[str]  # watched resources whose mapper gets delete events only
-    late_watches: Mapping[str, Mapper]  # like ``watches``, but keys are batched and enqueued ``late_ns`` later
-    late_ns: int
-    rationed: frozenset[str]  # resources whose updates by this controller are rate-limited
+    derived_views: Sequence[Callable[[Any], Any]]  # derived views (see ``View.derived``) that must see an event before the mappers do
+    delete_only_watches: frozenset[str]  # watched resources whose mapper gets delete events only
+    batched_watches: Mapping[str, Mapper]  # like ``watches``, but keys are batched and enqueued ``batch_period_ns`` later
+    batch_period_ns: int
+    rate_limited_resources: frozenset[str]  # resources whose updates by this controller are rate-limited
     defers_status: bool  # if true, a status update over the rate limit is dropped, and the key is requeued for when it is allowed
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:
@@ -124,13 +124,13 @@ class ControllerBase:
     component = ""  # the source of its Events, where upstream's differs from the controller name
 
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {}
-    derives: Sequence[Callable[[Any], Any]] = ()
-    only_deleted: frozenset[str] = frozenset()
-    late_watches: Mapping[str, Mapper] = {}
-    late_ns: int = 0
-    rationed: frozenset[str] = frozenset()
+    derived_views: Sequence[Callable[[Any], Any]] = ()
+    delete_only_watches: frozenset[str] = frozenset()
+    batched_watches: Mapping[str, Mapper] = {}
+    batch_period_ns: int = 0
+    rate_limited_resources: frozenset[str] = frozenset()
     defers_status = False
-    dormant_without: tuple[str, ...] = ()  # if not empty, the controller gets no events until one of these resources has an object
+    activated_by: tuple[str, ...] = ()  # if not empty, the controller gets no events until one of these resources has an object
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Return the mapper for a newly established custom resource, or None to not watch it."""
@@ -138,11 +138,11 @@ class ControllerBase:
 
 
 @looks_at()
-def nobody(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_nothing(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """A mapper that enqueues nothing, for a resource that the controller only reads from the cache."""
     return ()
 
 
-def own_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_own_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """A mapper that enqueues the changed object's own key."""
     return (key_of(new if new is not None else old),)  # type: ignore[arg-type]

@@ -9,7 +9,7 @@ from kubesim.api.csi import ATTACHMENTS
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import update
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
-from kubesim.controllers.volume.drivers import Operations
+from kubesim.controllers.volume.drivers import PendingOperations
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -31,11 +31,11 @@ class CsiAttacher(ControllerBase):
 
     name = "csi-attacher"
     resource = ATTACHMENTS
-    dormant_without = (resource,)
+    activated_by = (resource,)
     watches: Mapping[str, Mapper] = {ATTACHMENTS: enqueue_if_unattached, DRIVERS: driver_to_attachments}
 
     def __init__(self) -> None:
-        self._operations = Operations()
+        self._operations = PendingOperations()
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Write the attachment's status once the driver's attach time has passed."""

@@ -14,9 +14,9 @@ from kubesim.api import quantity
 from kubesim.api.storage_driver import CAPACITIES, DRIVERS, TOTAL, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Intent, Mapper, Result, View, nobody
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.volume import CLASSES, PROVISIONED_BY, VOLUMES, annotations_of
-from kubesim.controllers.volume.drivers import Provisioned, Segments
+from kubesim.controllers.volume.drivers import ProvisionedStorage, TopologySegments
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
@@ -61,19 +61,19 @@ class CsiCapacity(ControllerBase):
     watches: Mapping[str, Mapper] = {
         DRIVERS: driver_to_key,
         CLASSES: class_to_driver,
-        CAPACITIES: nobody,
+        CAPACITIES: enqueue_nothing,
     }
-    late_watches: Mapping[str, Mapper] = {VOLUMES: volume_to_driver, "nodes": node_to_drivers}
-    late_ns = SECOND
+    batched_watches: Mapping[str, Mapper] = {VOLUMES: volume_to_driver, "nodes": node_to_drivers}
+    batch_period_ns = SECOND
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Bring the driver's capacities up to date. O(its classes and segments)."""
         classes = {each["metadata"]["name"] for each in view.list(CLASSES) if each["provisioner"] == key}
         supplied = [each for each in view.list(CAPACITIES) if each["storageClassName"] in classes and TOTAL in annotations_of(each)]
         if supplied:
-            updates: list[Intent] = []
+            updates: list[Action] = []
             for capacity in supplied:
-                free_bytes = view.derived(Provisioned).left_of(capacity)
+                free_bytes = view.derived(ProvisionedStorage).free_bytes_of(capacity)
                 if free_bytes != quantity.value(capacity["capacity"]):
                     updates.append(update(CAPACITIES, _with_capacity(capacity, free_bytes)))
             return Result(updates)
@@ -83,12 +83,12 @@ class CsiCapacity(ControllerBase):
             if (each["metadata"].get("labels") or {}).get(DRIVER_LABEL) == key
         }
         desired = {each["metadata"]["name"]: each for each in _desired_capacities(key, view)}
-        intents: list[Intent] = [delete(CAPACITIES, NAMESPACE, name) for name in existing if name not in desired]
+        actions: list[Action] = [delete(CAPACITIES, NAMESPACE, name) for name in existing if name not in desired]
         creates = [create(CAPACITIES, NAMESPACE, each) for name, each in desired.items() if name not in existing]
         for name, each in desired.items():
             if name in existing and existing[name].get("capacity") != each["capacity"]:
-                intents.append(update(CAPACITIES, {**existing[name], "capacity": each["capacity"]}))
-        return Result([*intents, Burst(creates, expected=("AlreadyExists",))]) if intents or creates else DONE
+                actions.append(update(CAPACITIES, {**existing[name], "capacity": each["capacity"]}))
+        return Result([*actions, RequestBatch(creates, expected=("AlreadyExists",))]) if actions or creates else DONE
 
 
 def _with_capacity(capacity: Object, left_bytes: int) -> Object:
@@ -103,12 +103,12 @@ def _desired_capacities(name: str, view: View) -> Sequence[Object]:
     obj = view.get(DRIVERS, name)
     if obj is None or not (obj.get("spec") or {}).get("storageCapacity"):
         return ()
-    driver, usage = storage_driver(obj), view.derived(Provisioned)
+    driver, usage = storage_driver(obj), view.derived(ProvisionedStorage)
     capacities = []
     for storage_class in view.list(CLASSES):
         if storage_class["provisioner"] != name:
             continue
-        for segment in view.derived(Segments).of(driver):
+        for segment in view.derived(TopologySegments).of(driver):
             free = usage.free_bytes(name, driver, segment)
             name_hash = blake2b(f"{name}/{storage_class['metadata']['name']}/{segment}".encode(), digest_size=8).hexdigest()
             capacities.append({

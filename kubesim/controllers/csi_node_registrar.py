@@ -1,6 +1,6 @@
 """Registers the simulated CSI drivers on each node: writes a CSINode with their topology keys and attach limits.
 
-A driver needs registration if it has a topology key or an attach limit (``is_particular`` in api/storage_driver.py).
+A driver needs registration if it has a topology key or an attach limit (``affects_nodes`` in api/storage_driver.py).
 Without such a driver, no CSINode is created.
 
 Upstream: pkg/volume/csi/nodeinfomanager.
@@ -12,7 +12,7 @@ from typing import Any
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import create, update
 from kubesim.client.informer import looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, nobody
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
 from kubesim.types import Object
 
 CSI_NODES = "csinodes.storage.k8s.io"
@@ -23,7 +23,7 @@ CREATED_HERE = "kubesim.dev/registered"
 def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue all nodes when the settings of a driver that needs registration change."""
     before, after = storage_driver(old), storage_driver(new)
-    if not (before.is_particular or after.is_particular) or before == after:
+    if not (before.affects_nodes or after.affects_nodes) or before == after:
         return ()
     return [node["metadata"]["name"] for node in view.list("nodes")]
 
@@ -36,7 +36,7 @@ def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[
 
 def _drivers_to_register(view: View) -> list[Object]:
     """Return the drivers that need an entry in CSINodes."""
-    return [driver for driver in view.list(DRIVERS) if storage_driver(driver).is_particular]
+    return [driver for driver in view.list(DRIVERS) if storage_driver(driver).affects_nodes]
 
 
 class CsiNodeRegistrar(ControllerBase):
@@ -44,7 +44,7 @@ class CsiNodeRegistrar(ControllerBase):
 
     name = "csi-node-driver-registrar"
     resource = CSI_NODES
-    watches: Mapping[str, Mapper] = {DRIVERS: driver_to_nodes, "nodes": node_to_key, CSI_NODES: nobody}
+    watches: Mapping[str, Mapper] = {DRIVERS: driver_to_nodes, "nodes": node_to_key, CSI_NODES: enqueue_nothing}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create or update the node's CSINode."""
@@ -61,7 +61,7 @@ class CsiNodeRegistrar(ControllerBase):
         owner = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": node["metadata"]["uid"]}
         metadata = {"name": key, "annotations": {CREATED_HERE: "true"}, "ownerReferences": [owner]}
         obj = {"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata, "spec": spec}
-        return Result([Burst([create(CSI_NODES, "", obj)], expected=("AlreadyExists",))]) if spec["drivers"] else DONE
+        return Result([RequestBatch([create(CSI_NODES, "", obj)], expected=("AlreadyExists",))]) if spec["drivers"] else DONE
 
 
 def _registration(obj: Object, node: str) -> Object:

@@ -17,7 +17,7 @@ from kubesim.api.meta import key_of
 from kubesim.api.storage_driver import CAPACITIES, CSI_NODES, DRIVERS, TOPOLOGY_KEY, TOTAL, StorageDriver, finest_key, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import IndexFunction, looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.volume import (
     CLAIMS,
     CLASSES,
@@ -31,7 +31,7 @@ from kubesim.controllers.volume import (
     size_of,
     waits_for_consumer,
 )
-from kubesim.controllers.volume.drivers import Operations, Provisioned, Segments, segments_of
+from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedStorage, TopologySegments, segments_of
 from kubesim.controllers.volume.snapshots import SNAPSHOTS, snapshot_of
 from kubesim.types import Object
 
@@ -103,15 +103,15 @@ class CsiProvisioner(ControllerBase):
 
     name = "csi-provisioner"
     resource = CLAIMS
-    dormant_without = ("persistentvolumeclaims", "persistentvolumes")
+    activated_by = ("persistentvolumeclaims", "persistentvolumes")
     watches: Mapping[str, Mapper] = {
         CLAIMS: claim_to_keys,
         VOLUMES: volume_to_key,
-        CLASSES: nobody,
+        CLASSES: enqueue_nothing,
         DRIVERS: driver_to_claims,
-        "nodes": nobody,
-        CSI_NODES: nobody,
-        CAPACITIES: nobody,
+        "nodes": enqueue_nothing,
+        CSI_NODES: enqueue_nothing,
+        CAPACITIES: enqueue_nothing,
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
         CLAIMS: {"provisioner": provisioner_of, "source": source_of},
@@ -119,7 +119,7 @@ class CsiProvisioner(ControllerBase):
     }
 
     def __init__(self) -> None:
-        self._operations = Operations()
+        self._operations = PendingOperations()
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Watch VolumeSnapshots, which can be data sources."""
@@ -145,7 +145,7 @@ class CsiProvisioner(ControllerBase):
         """Start provisioning a PVC, and create its volume once the driver's provisioning time has passed."""
         driver = _driver_settings(claim, storage_class, view)
         text = f'External provisioner is provisioning volume for claim "{key_of(claim)}"'
-        start_events = [] if self._operations.has(key) else [EventIntent(claim, "Normal", "Provisioning", text)]
+        start_events = [] if self._operations.has(key) else [RecordEvent(claim, "Normal", "Provisioning", text)]
         left_ns = self._operations.left_ns(key, now_ns, driver.times_ns["provision"])
         if left_ns:
             return Result(start_events, requeue_after_ns=left_ns)
@@ -156,18 +156,20 @@ class CsiProvisioner(ControllerBase):
         name = volume["metadata"]["name"]
         if view.get(VOLUMES, name) is not None:
             return DONE
-        usage = view.derived(Provisioned)
-        usage.note(volume, name)
+        usage = view.derived(ProvisionedStorage)
+        usage.record_volume(volume, name)
 
-        def on_created(_: Object) -> Sequence[Intent]:
-            return [EventIntent(claim, "Normal", "ProvisioningSucceeded", f"Successfully provisioned volume {name}")]
+        def on_created(_: Object) -> Sequence[Action]:
+            return [RecordEvent(claim, "Normal", "ProvisioningSucceeded", f"Successfully provisioned volume {name}")]
 
-        def on_create_failed(error: ApiError) -> Sequence[Intent]:
+        def on_create_failed(error: ApiError) -> Sequence[Action]:
             if error.reason != "AlreadyExists":
-                usage.note(None, name)
+                usage.record_volume(None, name)
             return ()
 
-        return Result([*start_events, Burst([create(VOLUMES, "", volume)], on_created, on_create_failed, expected=("AlreadyExists",))])
+        return Result(
+            [*start_events, RequestBatch([create(VOLUMES, "", volume)], on_created, on_create_failed, expected=("AlreadyExists",))]
+        )
 
 
 def _class_to_serve(claim: Object | None, view: View) -> Object | None:
@@ -189,22 +191,22 @@ def _driver_settings(claim: Object, storage_class: Object, view: View) -> Storag
     if key is None:
         csi_node = view.get(CSI_NODES, annotations_of(claim).get(SELECTED_NODE, "")) or {"spec": {}}
         keys = [key for each in csi_node["spec"].get("drivers") or () if each["name"] == name for key in each.get("topologyKeys") or ()]
-        key = finest_key(keys, view.derived(Segments).counts()) if keys else ""
+        key = finest_key(keys, view.derived(TopologySegments).counts()) if keys else ""
     return driver._replace(topology_key=key)
 
 
 def _free_bytes(storage_class: Object, driver: StorageDriver, segment: str, view: View) -> int | None:
     """Return the free bytes in a segment, or None if unlimited. User-supplied CSIStorageCapacities override the driver's size."""
-    usage, name = view.derived(Provisioned), storage_class["metadata"]["name"]
+    usage, name = view.derived(ProvisionedStorage), storage_class["metadata"]["name"]
     supplied = [view.get(CAPACITIES, key) for each in (segment, "") for key in view.indexed(CAPACITIES, "place", f"{name} {each}")]
     driver_free_bytes = usage.free_bytes(storage_class["provisioner"], driver, segment)
-    return max((usage.left_of(each) for each in supplied if each), default=driver_free_bytes)
+    return max((usage.free_bytes_of(each) for each in supplied if each), default=driver_free_bytes)
 
 
-def _on_provisioning_failure(claim: Object, storage_class: Object, failure: CannotProvision, view: View) -> Sequence[Intent]:
+def _on_provisioning_failure(claim: Object, storage_class: Object, failure: CannotProvision, view: View) -> Sequence[Action]:
     """Record ProvisioningFailed. If a capacity-tracking driver is full, also clear the selected node so that the Pod is rescheduled."""
     text = f'failed to provision volume with StorageClass "{storage_class["metadata"]["name"]}": {failure}'
-    event = EventIntent(claim, "Warning", "ProvisioningFailed", text)
+    event = RecordEvent(claim, "Warning", "ProvisioningFailed", text)
     driver = view.get(DRIVERS, storage_class["provisioner"]) or {}
     if not (failure.is_full and SELECTED_NODE in annotations_of(claim) and (driver.get("spec") or {}).get("storageCapacity")):
         return [event]
@@ -217,7 +219,7 @@ def _choose_segment(claim: Object, storage_class: Object, driver: StorageDriver,
     if "provision" in driver.errors:
         raise CannotProvision("Internal", driver.errors["provision"])
     _check_source(claim, storage_class, view)
-    candidates = view.derived(Segments).of(driver)
+    candidates = view.derived(TopologySegments).of(driver)
     node = view.get("nodes", annotations_of(claim).get(SELECTED_NODE, ""))
     allowed = _allowed_segments(storage_class, driver.topology_key)
     if driver.topology_key and node is not None:

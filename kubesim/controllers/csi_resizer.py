@@ -14,10 +14,10 @@ from kubesim.api.meta import key_of
 from kubesim.api.storage_driver import DRIVERS, StorageDriver, storage_driver
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
-from kubesim.controllers.persistentvolume_expander import has_bytes
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
+from kubesim.controllers.persistentvolume_expander import capacity_bytes_of
 from kubesim.controllers.volume import CLAIMS, VOLUMES, is_bound_to, size_of
-from kubesim.controllers.volume.drivers import Operations, Provisioned, segment_of
+from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedStorage, segment_of
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -29,7 +29,7 @@ NODE_RESIZE_STATUSES = ("NodeResizePending", "NodeResizeInProgress")
 @looks_at("spec.resources", "status.allocatedResourceStatuses")
 def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
-    if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= has_bytes(new):
+    if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= capacity_bytes_of(new):
         return ()
     return (key_of(new),)
 
@@ -46,18 +46,24 @@ class CsiResizer(ControllerBase):
 
     name = "csi-resizer"
     resource = CLAIMS
-    dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: nobody, DRIVERS: driver_to_claims}
+    activated_by = (resource,)
+    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: enqueue_nothing, DRIVERS: driver_to_claims}
 
     def __init__(self) -> None:
-        self._operations = Operations()
+        self._operations = PendingOperations()
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of an expansion."""
         claim = view.get(CLAIMS, key)
         volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
         csi_source = None if volume is None else csi_volume(volume["spec"])
-        if claim is None or volume is None or csi_source is None or not is_bound_to(volume, claim) or size_of(claim) <= has_bytes(claim):
+        if (
+            claim is None
+            or volume is None
+            or csi_source is None
+            or not is_bound_to(volume, claim)
+            or size_of(claim) <= capacity_bytes_of(claim)
+        ):
             self._operations.drop(key)
             return DONE
         if ((claim["status"].get("allocatedResourceStatuses") or {}).get("storage")) in NODE_RESIZE_STATUSES:
@@ -71,14 +77,14 @@ class CsiResizer(ControllerBase):
             text = f"External resizer is resizing volume {volume['metadata']['name']}"
             self._operations.left_ns(key, now_ns, driver.times_ns["resize"])  # the first call starts the operation's timer
             writes = [] if resizing_claim["status"] == claim["status"] else [update(CLAIMS, resizing_claim, "status")]
-            return Result([*writes, EventIntent(claim, "Normal", RESIZING, text)], requeue_after_ns=driver.times_ns["resize"])
+            return Result([*writes, RecordEvent(claim, "Normal", RESIZING, text)], requeue_after_ns=driver.times_ns["resize"])
         left_ns = self._operations.left_ns(key, now_ns, driver.times_ns["resize"])
         if left_ns:
             return Result(requeue_after_ns=left_ns)
         error_message = _resize_error(claim, volume, driver, csi_source.driver, view)
         if error_message:
             text = f'resize volume "{volume["metadata"]["name"]}" by resizer "{csi_source.driver}" failed: {error_message}'
-            return Result([EventIntent(claim, "Warning", "VolumeResizeFailed", text)])
+            return Result([RecordEvent(claim, "Warning", "VolumeResizeFailed", text)])
         return Result(_expand_volume(claim, volume, requested_size, now_ns))
 
 
@@ -86,32 +92,32 @@ def _resize_error(claim: Object, volume: Object, driver: StorageDriver, name: st
     """Return the gRPC error with which the driver ``name`` rejects the expansion, or "" if it succeeds."""
     if "resize" in driver.errors:
         return f"rpc error: code = Internal desc = {driver.errors['resize']}"
-    free = view.derived(Provisioned).free_bytes(name, driver, segment_of(volume))
+    free = view.derived(ProvisionedStorage).free_bytes(name, driver, segment_of(volume))
     if free is not None and free < size_of(claim) - size_of(volume):
         return f"rpc error: code = ResourceExhausted desc = not enough free storage for {claim['spec']['resources']['requests']['storage']}"
     return ""
 
 
-def _expand_volume(claim: Object, volume: Object, requested_size: str, now_ns: int) -> Sequence[Intent]:
+def _expand_volume(claim: Object, volume: Object, requested_size: str, now_ns: int) -> Sequence[Action]:
     """Expand the PersistentVolume, then update the PVC's status."""
 
-    def update_claim_status(_: Object) -> Sequence[Intent]:
+    def update_claim_status(_: Object) -> Sequence[Action]:
         if volume["spec"].get("volumeMode") == "Block":
             status = {key: value for key, value in claim["status"].items() if key not in ("allocatedResourceStatuses", "conditions")}
             others = [each for each in claim["status"].get("conditions") or () if each["type"] not in (RESIZING, PENDING)]
             status |= {"capacity": {**status["capacity"], "storage": requested_size}, **({"conditions": others} if others else {})}
-            success_event = EventIntent(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
+            success_event = RecordEvent(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
             return [update(CLAIMS, {**claim, "status": status}, "status"), success_event]
         pending = _with_resize_status(
             claim, "NodeResizePending", PENDING, PENDING_TEXT, now_ns, allocatedResources={"storage": requested_size}
         )
         text = "Require file system resize of volume on node"
-        return [update(CLAIMS, pending, "status"), EventIntent(claim, "Normal", "FileSystemResizeRequired", text)]
+        return [update(CLAIMS, pending, "status"), RecordEvent(claim, "Normal", "FileSystemResizeRequired", text)]
 
     if quantity.compare(volume["spec"]["capacity"]["storage"], requested_size) >= 0:
         return update_claim_status(volume)
     grown_volume = {**volume, "spec": {**volume["spec"], "capacity": {**volume["spec"]["capacity"], "storage": requested_size}}}
-    return [Burst([update(VOLUMES, grown_volume)], on_success=update_claim_status)]
+    return [RequestBatch([update(VOLUMES, grown_volume)], on_success=update_claim_status)]
 
 
 def _with_resize_status(claim: Object, resize_status: str, condition: str, message: str, now_ns: int, **fields: Object) -> Object:

@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from functools import cmp_to_key
 from typing import NamedTuple
 
-from kubesim.api.kinds.parts.pod_annotations import DELETION_COST, read_cost
+from kubesim.api.kinds.parts.pod_annotations import DELETION_COST, parse_deletion_cost
 from kubesim.api.memo import IdentityMemo
 from kubesim.controllers.owned_pods import ready_condition
 from kubesim.kernel.time import parse_time
@@ -49,7 +49,7 @@ def pods_to_delete(pods: Sequence[Object], count: int, on_node: Mapping[str, int
 
 def deletion_cost(pod: Object) -> int:
     """Return the pod-deletion-cost annotation, or 0 if it is absent or invalid."""
-    return read_cost((pod["metadata"].get("annotations") or {}).get(DELETION_COST, "0")) or 0
+    return parse_deletion_cost((pod["metadata"].get("annotations") or {}).get(DELETION_COST, "0")) or 0
 
 
 def _read_pod_fields(pod: Object) -> tuple[str, int, bool, int, int | None, tuple[int, int], int | None, str]:

@@ -17,7 +17,7 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 BUILT_IN_CACHE_SIZE = 1024
 
 
-class Known(NamedTuple):
+class ServedKind(NamedTuple):
     """A served kind, with its resource name and storage version."""
 
     resource: str
@@ -27,20 +27,22 @@ class Known(NamedTuple):
     namespaced: bool
 
 
-def served_kind_of(definition: Object | None) -> Known | None:
+def served_kind_of(definition: Object | None) -> ServedKind | None:
     """Return the kind of an established CRD, else None."""
     if definition is None or not conditions.is_true(definition, "Established"):
         return None
     spec = definition["spec"]
     storage_version = next(version["name"] for version in spec["versions"] if version.get("storage"))
     plural, group = spec["names"]["plural"], spec["group"]
-    return Known(f"{plural}.{group}", group, storage_version, plural, spec["scope"] == "Namespaced")
+    return ServedKind(f"{plural}.{group}", group, storage_version, plural, spec["scope"] == "Namespaced")
 
 
 @lru_cache(BUILT_IN_CACHE_SIZE)  # called for the owner of every new object
-def _built_in(api_version: str, kind: str) -> Known | None:
+def _built_in(api_version: str, kind: str) -> ServedKind | None:
     built_in = KINDS.find_gvk(api_version, kind)
-    return None if built_in is None else Known(built_in.resource, built_in.group, built_in.version, built_in.plural, built_in.namespaced)
+    return (
+        None if built_in is None else ServedKind(built_in.resource, built_in.group, built_in.version, built_in.plural, built_in.namespaced)
+    )
 
 
 class Discovery:
@@ -49,17 +51,17 @@ class Discovery:
     __slots__ = ("_announced", "_by_type", "custom", "on_new")
 
     def __init__(self, caches: Any) -> None:
-        self.custom: dict[str, Known] = {}
+        self.custom: dict[str, ServedKind] = {}
         self.on_new: list[Callable[[str], object]] = []
         self._announced: dict[str, None] = {}  # the resources for which the ``on_new`` callbacks have run
-        self._by_type: dict[tuple[str, str], Known] = {}  # (apiVersion, kind) -> custom kind
+        self._by_type: dict[tuple[str, str], ServedKind] = {}  # (apiVersion, kind) -> custom kind
         caches.informer(DEFINITIONS).add_keyed_handler(self._on_change)
 
-    def find(self, api_version: str, kind: str) -> Known | None:
+    def find(self, api_version: str, kind: str) -> ServedKind | None:
         """Return the kind with this ``apiVersion`` (any served version) and ``kind``, or None if it is not served. O(1)."""
         return _built_in(api_version, kind) or self._by_type.get((api_version, kind))
 
-    def namespaced(self) -> Iterable[Known]:
+    def namespaced(self) -> Iterable[ServedKind]:
         """The custom kinds that live in namespaces."""
         return [served for served in self.custom.values() if served.namespaced]
 

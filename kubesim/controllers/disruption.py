@@ -16,7 +16,7 @@ from kubesim.api.selectors import as_go_prints
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import told_by
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers, Members
-from kubesim.controllers.contract import DONE, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody, own_key
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View, enqueue_nothing, enqueue_own_key
 from kubesim.controllers.view import BUDGET_MEMBERS
 from kubesim.kernel.time import MINUTE, format_time, parse_time
 from kubesim.types import Object
@@ -47,14 +47,14 @@ class DisruptionController(ControllerBase):
     name = "disruption-controller"
     component = "controllermanager"
     resource = BUDGETS
-    dormant_without = (resource,)
+    activated_by = (resource,)
     watches: Mapping[str, Mapper] = {
-        BUDGETS: own_key,
+        BUDGETS: enqueue_own_key,
         "pods": pod_to_budget,
-        **dict.fromkeys(SCALABLE_RESOURCES.values(), nobody),  # only cached: as upstream, a change of scale alone triggers no sync
+        **dict.fromkeys(SCALABLE_RESOURCES.values(), enqueue_nothing),  # only cached: as upstream, a change of scale alone triggers no sync
     }
-    derives: Sequence[Callable[[Any], Any]] = (BudgetMembers,)
-    rationed = frozenset((BUDGETS,))
+    derived_views: Sequence[Callable[[Any], Any]] = (BudgetMembers,)
+    rate_limited_resources = frozenset((BUDGETS,))
 
     def __init__(self, dumped_counts: Mapping[str, int] | None = None) -> None:
         # PDB uid -> its expectedPods in a cluster dump. This is the fallback when the Pods' owners are absent or not simulated.
@@ -68,25 +68,25 @@ class DisruptionController(ControllerBase):
         if budget is None:
             return DONE
         members = view.derived(BudgetMembers).members[key]
-        events: list[Intent] = []
+        events: list[Action] = []
         if not members.owners:
-            events.append(EventIntent(budget, "Normal", "NoPods", "No matching pods found"))
+            events.append(RecordEvent(budget, "Normal", "NoPods", "No matching pods found"))
         expected, desired, unmanaged, error = expected_pod_counts(
             budget, members, view, self._dumped_counts.get(budget["metadata"]["uid"], 0)
         )
         if error:
             message = f"Failed to calculate the number of expected pods: {error}"
-            events.append(EventIntent(budget, "Warning", "CalculateExpectedPodCountFailed", message))
+            events.append(RecordEvent(budget, "Warning", "CalculateExpectedPodCountFailed", message))
             return Result([*events, *_status_update(budget, _fail_safe_status(budget, error, now_ns))])
         if unmanaged:
-            events.append(EventIntent(budget, "Warning", "UnmanagedPods", _unmanaged_text(budget)))
+            events.append(RecordEvent(budget, "Warning", "UnmanagedPods", _unmanaged_text(budget)))
         namespace = budget["metadata"]["namespace"]
         eviction_times = (budget.get("status") or {}).get("disruptedPods") or {}  # Pod name -> eviction time
         evicted_keys = [pod_key for name in eviction_times if (pod_key := f"{namespace}/{name}") in members.owners]
         disrupted, overdue_pods, recheck_ns = _prune_disrupted_pods(eviction_times, _cached_pods(evicted_keys, view), now_ns)
         budget_name = f"{namespace}/{namespace}"  # upstream names the namespace twice
         for pod in overdue_pods:
-            events.append(EventIntent(pod, "Warning", "NotDeleted", f"Pod was expected by PDB {budget_name} to be deleted but it wasn't"))
+            events.append(RecordEvent(pod, "Warning", "NotDeleted", f"Pod was expected by PDB {budget_name} to be deleted but it wasn't"))
         healthy = len(members.healthy) - sum(f"{namespace}/{name}" in members.healthy for name in disrupted)
         status = build_status(budget, healthy, desired, expected, disrupted, now_ns)
         return Result([*events, *_status_update(budget, status)], recheck_ns)
@@ -101,7 +101,7 @@ def _warn_multiple_budgets(pod_key: str, view: View) -> Result:
     namespace, _, name = pod_key.partition("/")
     chosen = budgets[0].partition("/")[2]
     text = f'Pod "{namespace}"/"{name}" matches multiple PodDisruptionBudgets.  Chose "{chosen}" arbitrarily.'
-    return Result([EventIntent(pod, "Warning", "MultiplePodDisruptionBudgets", text)])
+    return Result([RecordEvent(pod, "Warning", "MultiplePodDisruptionBudgets", text)])
 
 
 def _cached_pods(keys: Iterable[str], view: View) -> list[Object]:
@@ -213,7 +213,7 @@ def _conditions_with(budget: Object, condition: Object, now_ns: int) -> list[Obj
     return list(set_condition((budget.get("status") or {}).get("conditions"), condition, format_time(now_ns)))
 
 
-def _status_update(budget: Object, status: Object) -> list[Intent]:
+def _status_update(budget: Object, status: Object) -> list[Action]:
     return [] if status == budget.get("status") else [update(BUDGETS, {**budget, "status": status}, "status")]
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from kubesim.api.meta import controller_reference, key_of
 from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import IndexFunction, looks_at
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.endpoint_slice import TRIGGER_TIME
 from kubesim.controllers.endpoints import Port, port_hash
 from kubesim.controllers.service_endpoints import MANAGED_BY, SERVICE_LABEL, SLICES
@@ -42,9 +42,9 @@ class MirroringController(ControllerBase):
 
     name = "endpointslice-mirroring-controller"
     resource = RESOURCE
-    watches: Mapping[str, Mapper] = {RESOURCE: own_key, "services": own_key, SLICES: slice_to_endpoints}
+    watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "services": enqueue_own_key, SLICES: slice_to_endpoints}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {SLICES: {"mirrored": mirrored_endpoints_key}}
-    rationed = frozenset((SLICES,))
+    rate_limited_resources = frozenset((SLICES,))
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create, update and delete the slices that mirror one Endpoints object."""

@@ -14,7 +14,7 @@ Upstream: endpointslice/reconciler.go (reconcileByPortMapping, finalize), endpoi
 
 from typing import NamedTuple
 
-from kubesim.controllers.service_endpoints import Family, PortsKey, pod_key_of, slice_ports_key
+from kubesim.controllers.service_endpoints import FamilyEndpoints, PortsKey, pod_key_of, slice_ports_key
 from kubesim.types import Object
 
 ENDPOINTS_MAX = 100
@@ -28,7 +28,7 @@ class Plan(NamedTuple):
     delete: list[str]
 
 
-def plan(family: Family, foreign: frozenset[str] = frozenset()) -> Plan:
+def plan(family: FamilyEndpoints, foreign: frozenset[str] = frozenset()) -> Plan:
     """Plan the writes for one IP family. ``foreign`` has the keys of slices owned by an earlier Service of the same name; they are deleted.
 
     O(Pods whose endpoint differs + endpoints in the slices that contain them + slices).
@@ -36,7 +36,7 @@ def plan(family: Family, foreign: frozenset[str] = frozenset()) -> Plan:
     contents = _changed_slice_contents(family, foreign)
     delete = [key for key, slice_ in family.slices.items() if key in foreign or _is_obsolete(family, slice_, contents.get(key))]
     added: dict[PortsKey, list[Object]] = {}
-    for key in family.different:
+    for key in family.out_of_sync:
         desired_endpoint = family.desired.get(key)
         if desired_endpoint is not None and not _can_update_in_place(family, key, foreign):
             added.setdefault(desired_endpoint.ports, []).append(desired_endpoint.value)
@@ -52,7 +52,7 @@ def plan(family: Family, foreign: frozenset[str] = frozenset()) -> Plan:
     return _merge_deletes_and_creates(Plan(create, update, delete), foreign)
 
 
-def _can_update_in_place(family: Family, key: str, foreign: frozenset[str]) -> bool:
+def _can_update_in_place(family: FamilyEndpoints, key: str, foreign: frozenset[str]) -> bool:
     """Whether the Pod's endpoint is already in a slice with the right ports and can be updated in place."""
     actual, desired = family.actual.get(key), family.desired.get(key)
     if actual is None or desired is None:
@@ -61,10 +61,10 @@ def _can_update_in_place(family: Family, key: str, foreign: frozenset[str]) -> b
     return slice_key not in foreign and published.ports == desired.ports
 
 
-def _changed_slice_contents(family: Family, foreign: frozenset[str]) -> dict[str, list[Object]]:
+def _changed_slice_contents(family: FamilyEndpoints, foreign: frozenset[str]) -> dict[str, list[Object]]:
     """Return the new endpoints of each slice that contains a changed Pod, before additions."""
-    changed_slices = dict(family.odd)  # slices with duplicate or non-Pod endpoints are always rewritten
-    for key in family.different:
+    changed_slices = dict(family.irregular_slices)  # slices with duplicate or non-Pod endpoints are always rewritten
+    for key in family.out_of_sync:
         actual = family.actual.get(key)
         if actual is not None:
             slice_key, _ = actual
@@ -76,7 +76,7 @@ def _changed_slice_contents(family: Family, foreign: frozenset[str]) -> dict[str
     return contents
 
 
-def _remaining_endpoints(family: Family, slice_key: str) -> list[Object]:
+def _remaining_endpoints(family: FamilyEndpoints, slice_key: str) -> list[Object]:
     """Return the desired versions of the endpoints that remain in a slice."""
     kept = []
     for endpoint in family.slices[slice_key].get("endpoints") or ():
@@ -90,13 +90,13 @@ def _remaining_endpoints(family: Family, slice_key: str) -> list[Object]:
     return kept
 
 
-def _is_obsolete(family: Family, slice_: Object, content: list[Object] | None) -> bool:
+def _is_obsolete(family: FamilyEndpoints, slice_: Object, content: list[Object] | None) -> bool:
     """Whether a slice is emptied by this plan, or has ports that no endpoint has any more."""
     return content == [] or slice_ports_key(slice_) not in family.groups
 
 
 def _distribute_endpoints(
-    family: Family, ports: PortsKey, endpoints: list[Object], changed_slices: dict[str, list[Object]], delete: list[str]
+    family: FamilyEndpoints, ports: PortsKey, endpoints: list[Object], changed_slices: dict[str, list[Object]], delete: list[str]
 ) -> list[tuple[PortsKey, list[Object]]]:
     """Distribute new endpoints over slices, and return the slices to create.
 
@@ -120,7 +120,9 @@ def _distribute_endpoints(
     return created
 
 
-def _slice_to_fill(family: Family, ports: PortsKey, count: int, changed_slices: dict[str, list[Object]], delete: list[str]) -> str | None:
+def _slice_to_fill(
+    family: FamilyEndpoints, ports: PortsKey, count: int, changed_slices: dict[str, list[Object]], delete: list[str]
+) -> str | None:
     """Return the key of the fullest slice that is not otherwise written and can take ``count`` more endpoints, or None."""
     best, best_size = None, -1
     for key, slice_ in family.slices.items():

@@ -20,7 +20,7 @@ from kubesim.controllers.service_endpoints import (
     MANAGER,
     SERVICE_LABEL,
     SLICES,
-    Family,
+    FamilyEndpoints,
     PortsKey,
     ServiceEndpoints,
     ServiceState,
@@ -45,8 +45,8 @@ class EndpointSliceController(ControllerBase):
     name = "endpointslice-controller"
     resource = "services"
     watches: Mapping[str, Mapper] = {"services": to_services, "pods": to_services, SLICES: to_services, "nodes": to_services}
-    derives: Sequence[Callable[[Any], Any]] = (ServiceEndpoints,)
-    rationed = frozenset((SLICES,))
+    derived_views: Sequence[Callable[[Any], Any]] = (ServiceEndpoints,)
+    rate_limited_resources = frozenset((SLICES,))
 
     def __init__(self) -> None:
         self._triggers = TriggerTimes()
@@ -68,7 +68,7 @@ class EndpointSliceController(ControllerBase):
         return Result(requests)
 
 
-def _family_requests(service: Object, family: Family, trigger_time: str) -> list[Request]:
+def _family_requests(service: Object, family: FamilyEndpoints, trigger_time: str) -> list[Request]:
     """Return the writes for the slices of one IP family. ``trigger_time`` is the value of their trigger time annotation, or ""."""
     uid, namespace = service["metadata"]["uid"], service["metadata"]["namespace"]
     stale_owner_slices = frozenset(key for key, slice_ in family.slices.items() if not _is_owned(slice_, uid))
@@ -157,7 +157,7 @@ class TriggerTimes:
         self._services[key] = created
         seen = self._pods.setdefault(key, {})
         for family in state.families.values():
-            for pod_key in family.different:
+            for pod_key in family.out_of_sync:
                 pod = view.get("pods", pod_key)
                 if pod is None:
                     seen.pop(pod_key, None)

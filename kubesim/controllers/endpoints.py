@@ -48,11 +48,11 @@ class EndpointsController(ControllerBase):
     component = "endpoint-controller"
     resource = "services"
     watches: Mapping[str, Mapper] = {"services": to_services, "pods": to_services, "nodes": to_services, RESOURCE: deleted_to_service}
-    derives: Sequence[Callable[[Any], Any]] = (ServiceEndpoints,)
-    rationed = frozenset((RESOURCE,))
+    derived_views: Sequence[Callable[[Any], Any]] = (ServiceEndpoints,)
+    rate_limited_resources = frozenset((RESOURCE,))
 
     def __init__(self) -> None:
-        self._address_indexes: dict[str, Listing] = {}  # by Service key
+        self._address_indexes: dict[str, AddressIndex] = {}  # by Service key
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Bring the Endpoints of a Service up to date, or delete those of a Service that is gone. O(Pods that changed)."""
@@ -65,7 +65,7 @@ class EndpointsController(ControllerBase):
         if state is None:
             return DONE
         service = state.service
-        address_index = self._address_indexes.setdefault(key, Listing())
+        address_index = self._address_indexes.setdefault(key, AddressIndex())
         trigger_time = address_index.update(state, view)
         subsets, total = subsets_of(address_index.by_ports)
         metadata = (existing or {}).get("metadata") or {"name": name, "namespace": namespace}
@@ -90,7 +90,7 @@ class EndpointsController(ControllerBase):
         return Result([update(RESOURCE, endpoints) if existing is not None else create(RESOURCE, namespace, endpoints)])
 
 
-class Listing:
+class AddressIndex:
     """The sorted addresses of a Service's primary IP family, updated incrementally."""
 
     __slots__ = ("_entries", "_state", "_times", "by_ports")

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from kubesim.api.meta import controller_reference, is_controlled_by, key_of
 from kubesim.apiserver.requests import Request, create
 from kubesim.client.informer import IndexFunction, looks_at, only_for
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
 
@@ -43,7 +43,7 @@ class EphemeralVolumeController(ControllerBase):
             return DONE
         namespace = pod["metadata"]["namespace"]
         requests: list[Request] = []
-        intents: list[Intent] = []
+        actions: list[Action] = []
         for volume in pod["spec"].get("volumes") or ():
             if "ephemeral" not in volume:
                 continue
@@ -53,8 +53,8 @@ class EphemeralVolumeController(ControllerBase):
                 requests.append(_create_claim_request(pod, name, volume["ephemeral"]["volumeClaimTemplate"]))
             elif not is_controlled_by(existing, pod):
                 text = f"PVC {namespace}/{name} was not created for pod {key} (pod is not owner)"
-                intents.append(EventIntent(pod, "Warning", "EphemeralVolumeNotOwned", text))
-        return Result([*intents, Burst(requests)]) if requests else Result(intents)
+                actions.append(RecordEvent(pod, "Warning", "EphemeralVolumeNotOwned", text))
+        return Result([*actions, RequestBatch(requests)]) if requests else Result(actions)
 
 
 def _create_claim_request(pod: Object, name: str, template: Object) -> Request:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
-from kubesim.controllers.contract import Again, Burst, EventIntent, Intent, Result
+from kubesim.controllers.contract import Action, RecordEvent, RequestBatch, Requeue, Result
 from kubesim.kernel import MILLISECOND
 from kubesim.types import Object
 
@@ -37,12 +37,12 @@ class Execution:
     """The actions of one reconcile in progress. Responses may arrive at once or later. A key has at most one execution."""
 
     __slots__ = (
+        "actions",
         "batch",
         "batch_error",
         "error",
         "has_reserved_token",
         "has_written",
-        "intents",
         "is_stepping",
         "key",
         "outstanding",
@@ -58,8 +58,8 @@ class Execution:
     def __init__(self, worker: Worker, key: str, result: Result, has_reserved_token: bool) -> None:
         self.worker = worker
         self.key = key
-        self.requeue = Again(result.requeue_after_ns, result.is_standing) if result.requeue_after_ns is not None else None
-        self.intents: deque[Intent] = deque(result.intents)
+        self.requeue = Requeue(result.requeue_after_ns, result.is_background) if result.requeue_after_ns is not None else None
+        self.actions: deque[Action] = deque(result.actions)
         self.outstanding = 0  # requests that await a response
         self.has_written = False
         self.written_revisions: dict[str, int] = {}  # resource -> the highest resourceVersion that a write returned
@@ -69,7 +69,7 @@ class Execution:
         self.wait_ns = 0  # the delay of a deferred status update
         self.error: ApiError | None = None  # the first failure; if set, the key is retried
         self.is_stepping = False  # guards against re-entering ``step`` from a synchronous response
-        self.batch: Burst | None = None  # the batch of requests in progress
+        self.batch: RequestBatch | None = None  # the batch of requests in progress
         self.batch_error: ApiError | None = None
         self.sent_count = 0  # how many requests of the batch were sent
         self.round_size = 1  # how many requests the next round of slow start sends
@@ -82,26 +82,26 @@ class Execution:
         while not self.outstanding:
             if self.batch is not None:
                 self._send_next_round(self.batch)
-            elif self.intents:
-                self._start_action(self.intents.popleft())
+            elif self.actions:
+                self._start_action(self.actions.popleft())
             else:
                 self.is_stepping = False
                 self._finish()
                 return
         self.is_stepping = False
 
-    def _start_action(self, intent: Intent) -> None:
-        if isinstance(intent, Request):
-            if self.worker.controller.defers_status and self._defer_status_update(intent):
+    def _start_action(self, action: Action) -> None:
+        if isinstance(action, Request):
+            if self.worker.controller.defers_status and self._defer_status_update(action):
                 return
             self.outstanding += 1
-            self.worker.link.send(intent, self._prepare_request(intent, None))
-        elif isinstance(intent, EventIntent):
-            self.worker.recorder.event(intent.regarding, intent.type, intent.reason, intent.message)
-        elif isinstance(intent, Again):
-            self.requeue = intent
+            self.worker.link.send(action, self._prepare_request(action, None))
+        elif isinstance(action, RecordEvent):
+            self.worker.recorder.event(action.regarding, action.type, action.reason, action.message)
+        elif isinstance(action, Requeue):
+            self.requeue = action
         else:
-            self.batch = intent
+            self.batch = action
             self.batch_error = None
             self.sent_count = 0
             self.round_size = 1
@@ -112,25 +112,25 @@ class Execution:
         If the token is not available yet, requeue the key and return True: the caller then drops the request.
         """
         worker = self.worker
-        if self.has_reserved_token or self.intents or self.error is not None or request.subresource != "status":
+        if self.has_reserved_token or self.actions or self.error is not None or request.subresource != "status":
             return False
         cached = worker.manager.caches.get(request.resource, self.key)
         if cached is None or cached["metadata"] is not request.obj["metadata"]:  # the request changes metadata too
             return False
-        self.wait_ns = worker.ration.reserve(1, worker.kernel.now_ns)
+        self.wait_ns = worker.rate_limiter.reserve(1, worker.kernel.now_ns)
         if self.wait_ns:
             worker.queue.add(self.key)
         else:
             self.uncharged_updates -= 1  # this update is paid for, but ``_prepare_request`` will count it
         return self.wait_ns > 0
 
-    def _send_next_round(self, batch: Burst) -> None:
+    def _send_next_round(self, batch: RequestBatch) -> None:
         """Send the next 1, 2, 4, ... requests of the batch. After a failure or the last request, run its ``after`` callback instead."""
         requests = batch.requests
         if self.batch_error is not None or self.sent_count >= len(requests):
             self.batch = None
             if batch.after is not None:
-                self.intents.extendleft(reversed(batch.after(self.batch_error)))
+                self.actions.extendleft(reversed(batch.after(self.batch_error)))
             return
         start = self.sent_count
         self.sent_count = min(start + self.round_size, len(requests))
@@ -143,17 +143,17 @@ class Execution:
             self.outstanding += 1
             self.worker.link.send(request, on_response)
 
-    def _prepare_request(self, request: Request, batch: Burst | None) -> Callable[[Object | ApiError], None]:
+    def _prepare_request(self, request: Request, batch: RequestBatch | None) -> Callable[[Object | ApiError], None]:
         """Set the user of a request that is about to be sent, count the request, and return the callback for its response."""
         worker = self.worker
         request.user = worker.user
         if request.verb not in READ_VERBS:
             self.has_written = True
-            if request.verb == "update" and request.resource in worker.controller.rationed:
+            if request.verb == "update" and request.resource in worker.controller.rate_limited_resources:
                 self.uncharged_updates += 1
         return partial(self._on_response, request, batch)
 
-    def _on_response(self, request: Request, batch: Burst | None, outcome: Object | ApiError) -> None:
+    def _on_response(self, request: Request, batch: RequestBatch | None, outcome: Object | ApiError) -> None:
         self.outstanding -= 1
         if not isinstance(outcome, ApiError):
             self._record_write(request, outcome)
@@ -168,7 +168,7 @@ class Execution:
         if not (self.outstanding or self.is_stepping):
             self.step()
 
-    def _on_failure(self, batch: Burst | None, error: ApiError) -> None:
+    def _on_failure(self, batch: RequestBatch | None, error: ApiError) -> None:
         if batch is not None and error.reason in batch.expected:
             if batch.on_failure is not None:
                 self._add_follow_ups(batch.on_failure(error))
@@ -176,21 +176,21 @@ class Execution:
         if self.error is None:
             self.error = error
         if batch is None:
-            self.intents.clear()
+            self.actions.clear()
             return
         if self.batch_error is None:
             self.batch_error = error
-            self.intents.clear()
+            self.actions.clear()
         if batch.on_failure is not None:
             self._add_follow_ups(batch.on_failure(error))
 
-    def _add_follow_ups(self, intents: Iterable[Intent]) -> None:
+    def _add_follow_ups(self, actions: Iterable[Action]) -> None:
         """Handle the actions that a batch's callback returned: record Events now, and queue the others until the batch has ended."""
-        for intent in intents:
-            if isinstance(intent, EventIntent):
-                self.worker.recorder.event(intent.regarding, intent.type, intent.reason, intent.message)
+        for action in actions:
+            if isinstance(action, RecordEvent):
+                self.worker.recorder.event(action.regarding, action.type, action.reason, action.message)
             else:
-                self.intents.append(intent)
+                self.actions.append(action)
 
     def _record_write(self, request: Request, outcome: Object) -> None:
         """Record a successful write, so that the key waits until the caches show it."""
@@ -203,7 +203,7 @@ class Execution:
             uid = metadata.get("uid") or outcome.get("details", {}).get("uid")
             if uid:
                 object_key = meta.key(request.namespace, request.name)
-                worker.expectations.deleted(self.key, resource, object_key, uid, worker.kernel.now_ns)
+                worker.expectations.expect_deletion(self.key, resource, object_key, uid, worker.kernel.now_ns)
         elif verb not in READ_VERBS and verb != "deletecollection":
             revision = int(metadata.get("resourceVersion") or 0)
             if revision > self.written_revisions.get(resource, 0):
@@ -215,11 +215,11 @@ class Execution:
         If the controller defers status updates, a key that must wait also reserves a token for its next status update.
         """
         worker, now_ns = self.worker, self.worker.kernel.now_ns
-        wait_ns = worker.ration.reserve(self.uncharged_updates, now_ns) if self.uncharged_updates else self.wait_ns
+        wait_ns = worker.rate_limiter.reserve(self.uncharged_updates, now_ns) if self.uncharged_updates else self.wait_ns
         if wait_ns and worker.controller.defers_status:
             worker.keys_with_token.add(self.key)
             if not self.has_reserved_token and not self.wait_ns:
-                wait_ns = worker.ration.reserve(1, now_ns)
+                wait_ns = worker.rate_limiter.reserve(1, now_ns)
         if wait_ns > RELEASE_INTERVAL_NS:
             wait_ns += -(now_ns + wait_ns) % RELEASE_INTERVAL_NS  # round up, so that delayed keys are released together
         return wait_ns
@@ -227,14 +227,14 @@ class Execution:
     def _finish(self) -> None:
         worker, queue, key = self.worker, self.worker.queue, self.key
         for resource, revision in self.written_revisions.items():
-            worker.expectations.written(key, resource, revision, worker.kernel.now_ns)
+            worker.expectations.expect_revision(key, resource, revision, worker.kernel.now_ns)
         requeue = self.requeue
         if self.error is not None or (requeue is not None and requeue.delay_ns is None):
             queue.add_rate_limited(key)
         else:
             queue.forget(key)
             # This reconcile's delay replaces that of the one before.
-            queue.set_after(key, None if requeue is None else requeue.delay_ns, requeue is not None and requeue.is_standing)
+            queue.set_after(key, None if requeue is None else requeue.delay_ns, requeue is not None and requeue.is_background)
         busy_ns = max(self._rate_limit_delay_ns(), worker.manager.busy_ns if self.has_written else 0)
         if busy_ns:
             worker.kernel.after(busy_ns, queue.done, key)

@@ -15,7 +15,7 @@ from kubesim.api.memo import make_room
 from kubesim.apiserver.requests import Request, delete, get, patch
 from kubesim.client.informer import told_by
 from kubesim.client.owners import release_request
-from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.controllers.owner_graph import (
     FOREGROUND,
     ORPHAN,
@@ -42,7 +42,7 @@ class GarbageCollector(ControllerBase):
     name = "garbage-collector-controller"
     resource = ""
     watches: Mapping[str, Mapper] = dict.fromkeys(watched_resources(), enqueue_graph_keys)
-    derives: Sequence[Callable[[Any], Any]] = (OwnerGraph,)
+    derived_views: Sequence[Callable[[Any], Any]] = (OwnerGraph,)
 
     def __init__(self, presumed: Container[str] = ()) -> None:
         self._presumed = presumed  # uids of owners that are presumed to exist although a cluster dump left them out
@@ -92,24 +92,24 @@ class GarbageCollector(ControllerBase):
             else:
                 unknown.append((reference, get(owner_resource, namespace if "/" in owner_key else "", reference["name"])))
         if unknown:
-            return Result([self._ask(reference, request) for reference, request in unknown])
+            return Result([self._check_owner(reference, request) for reference, request in unknown])
         return Result(_collection_requests(resource, obj, live, waiting, dangling, graph, view))
 
-    def _ask(self, reference: Object, request: Request) -> Burst:
+    def _check_owner(self, reference: Object, request: Request) -> RequestBatch:
         """GET an owner that is missing from the cache, note whether it is gone, and requeue the dependent."""
         uid = reference["uid"]
 
-        def on_found(owner: Object) -> Sequence[Intent]:
+        def on_found(owner: Object) -> Sequence[Action]:
             if owner["metadata"]["uid"] != uid:
                 self._mark_absent(uid)
-                return [Again(0)]
-            return [Again()]  # the cache is stale: retry with back-off
+                return [Requeue(0)]
+            return [Requeue()]  # the cache is stale: retry with back-off
 
-        def on_not_found(_: ApiError) -> Sequence[Intent]:
+        def on_not_found(_: ApiError) -> Sequence[Action]:
             self._mark_absent(uid)
-            return [Again(0)]
+            return [Requeue(0)]
 
-        return Burst([request], on_found, on_not_found, expected=("NotFound",))
+        return RequestBatch([request], on_found, on_not_found, expected=("NotFound",))
 
     def _mark_absent(self, uid: str) -> None:
         make_room(self._absent, ABSENT_CACHE_SIZE)
@@ -124,7 +124,7 @@ def _collection_requests(
     dangling: Sequence[Object],
     graph: OwnerGraph,
     view: View,
-) -> Sequence[Intent]:
+) -> Sequence[Action]:
     """Return the requests for an object whose owner references have been classified.
 
     ``live`` refer to existing owners, ``waiting`` to owners in foreground deletion, and ``dangling`` to owners that no longer exist.
@@ -189,10 +189,10 @@ def _orphan(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result
     dependents = [(kind, view.get(kind, key)) for kind, key in graph.dependents.get(obj["metadata"]["uid"], {})]
     requests = [release_request(obj, kind, dependent) for kind, dependent in dependents if dependent is not None]
 
-    def after(error: ApiError | None) -> Sequence[Intent]:
+    def after(error: ApiError | None) -> Sequence[Action]:
         return () if error is not None else [_without_finalizer(resource, obj, ORPHAN)]
 
-    return Result([Burst(requests, after=after)])
+    return Result([RequestBatch(requests, after=after)])
 
 
 CONTROLLER = GarbageCollector

@@ -13,8 +13,8 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.requests import Request, list_, update
-from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, Intent, Mapper, Result, View, own_key
-from kubesim.controllers.discovery import Discovery, Known
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
+from kubesim.controllers.discovery import Discovery, ServedKind
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
@@ -41,7 +41,7 @@ class Remaining(NamedTuple):
     estimate_seconds: int
 
 
-def namespaced_kinds(view: View) -> list[Kind | Known]:
+def namespaced_kinds(view: View) -> list[Kind | ServedKind]:
     """Return every namespaced kind except Pods: the built-in ones in registry order, then the custom ones."""
     return [*(kind for kind in KINDS.all() if kind.namespaced and kind.resource != PODS), *view.derived(Discovery).namespaced()]
 
@@ -51,8 +51,8 @@ class NamespaceController(ControllerBase):
 
     name = "namespace-controller"
     resource = "namespaces"
-    watches: Mapping[str, Mapper] = {"namespaces": own_key}
-    derives: Sequence[Callable[[Any], Any]] = (Discovery,)
+    watches: Mapping[str, Mapper] = {"namespaces": enqueue_own_key}
+    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
 
     def __init__(self) -> None:
         self._seen: dict[str, tuple[str, int]] = {}  # name -> the version last seen, and when the next pass is due
@@ -71,9 +71,9 @@ class NamespaceController(ControllerBase):
         if now_ns < due_ns:
             return Result((), due_ns - now_ns)
 
-        def schedule_next_pass(delay_ns: int | None) -> Again:
+        def schedule_next_pass(delay_ns: int | None) -> Requeue:
             self._seen[key] = (version, now_ns + (delay_ns or 0))
-            return Again(delay_ns)
+            return Requeue(delay_ns)
 
         return Result([_DeletionPass(namespace, now_ns, schedule_next_pass, namespaced_kinds(view)).delete_pods()])
 
@@ -86,7 +86,7 @@ class _DeletionPass:
     """One deletion pass over a namespace. Each method handles the previous step's response and returns the next requests."""
 
     def __init__(
-        self, namespace: Object, now_ns: int, schedule_next_pass: Callable[[int | None], Again], kinds: Sequence[Kind | Known]
+        self, namespace: Object, now_ns: int, schedule_next_pass: Callable[[int | None], Requeue], kinds: Sequence[Kind | ServedKind]
     ) -> None:
         self.namespace = namespace
         self.name: str = namespace["metadata"]["name"]
@@ -96,25 +96,25 @@ class _DeletionPass:
         self.list_responses: list[Object] = []
         self.estimate_seconds = 0
 
-    def delete_pods(self) -> Intent:
+    def delete_pods(self) -> Action:
         """Delete the Pods."""
-        return Burst([_delete_collection(PODS, self.name)], on_success=self.on_pods_deleted)
+        return RequestBatch([_delete_collection(PODS, self.name)], on_success=self.on_pods_deleted)
 
-    def on_pods_deleted(self, deleted: Object) -> Sequence[Intent]:
+    def on_pods_deleted(self, deleted: Object) -> Sequence[Action]:
         """List the Pods that remain after the deletion."""
         grace = _grace_seconds(deleted["items"])
         elapsed_ns = self.now_ns - parse_time(self.namespace["metadata"]["deletionTimestamp"])
         self.estimate_seconds = 0 if elapsed_ns >= grace * SECOND else grace
-        return [Burst([list_(PODS, self.name)], on_success=self.on_pods_listed)]
+        return [RequestBatch([list_(PODS, self.name)], on_success=self.on_pods_listed)]
 
-    def on_pods_listed(self, list_response: Object) -> Sequence[Intent]:
+    def on_pods_listed(self, list_response: Object) -> Sequence[Action]:
         """Report the remaining Pods if there are any. Otherwise delete all other objects, and list what remains of them."""
         if list_response["items"]:
             return self.finish(_count_remaining([(KINDS.by_resource(PODS), list_response)], self.name, self.estimate_seconds))
-        deletions = Burst([_delete_collection(kind.resource, self.name) for kind in self.kinds], expected=NOT_FOUND)
+        deletions = RequestBatch([_delete_collection(kind.resource, self.name) for kind in self.kinds], expected=NOT_FOUND)
         return [
             deletions,
-            Burst(
+            RequestBatch(
                 [list_(kind.resource, self.name) for kind in self.kinds],
                 self.on_resource_listed,
                 self.on_resource_not_found,
@@ -122,28 +122,28 @@ class _DeletionPass:
             ),
         ]
 
-    def on_resource_not_found(self, error: ApiError) -> Sequence[Intent]:
+    def on_resource_not_found(self, error: ApiError) -> Sequence[Action]:
         """Treat a custom resource whose CRD was deleted meanwhile as empty."""
         return self.on_resource_listed({"items": []})
 
-    def on_resource_listed(self, list_response: Object) -> Sequence[Intent]:
+    def on_resource_listed(self, list_response: Object) -> Sequence[Action]:
         """Collect one list response, and report after the last."""
         self.list_responses.append(list_response)
         if len(self.list_responses) < len(self.kinds):
             return ()
         return self.finish(_count_remaining(list(zip(self.kinds, self.list_responses, strict=True)), self.name, 0))
 
-    def finish(self, remaining: Remaining) -> Sequence[Intent]:
+    def finish(self, remaining: Remaining) -> Sequence[Action]:
         """Update the conditions, then finalize the namespace or requeue it."""
         status = {**(self.namespace.get("status") or {}), "conditions": deletion_conditions(self.namespace, remaining, self.now_ns)}
         done = not remaining.resources and not remaining.errors
-        requeue_actions: list[Intent] = []
+        requeue_actions: list[Action] = []
         if not done:
             requeue_actions.append(self.schedule_next_pass(None if remaining.errors else (remaining.estimate_seconds // 2 + 1) * SECOND))
         if status == self.namespace.get("status"):
             return [_finalize(self.namespace)] if done else requeue_actions
         write = update("namespaces", {**self.namespace, "status": status}, "status")
-        return [Burst([write], on_success=lambda updated: [_finalize(updated)] if done else []), *requeue_actions]
+        return [RequestBatch([write], on_success=lambda updated: [_finalize(updated)] if done else []), *requeue_actions]
 
 
 def _grace_seconds(pods: Sequence[Object]) -> int:
@@ -152,7 +152,7 @@ def _grace_seconds(pods: Sequence[Object]) -> int:
     return max((pod["spec"].get("terminationGracePeriodSeconds") or 0 for pod in running), default=0)
 
 
-def _count_remaining(lists: Sequence[tuple[Kind | Known, Object]], name: str, estimate: int) -> Remaining:
+def _count_remaining(lists: Sequence[tuple[Kind | ServedKind, Object]], name: str, estimate: int) -> Remaining:
     """Count the remaining objects. Objects that remain without a finalizer or a grace period are an error."""
     resources: dict[str, int] = {}
     finalizers: dict[str, int] = {}

@@ -11,7 +11,7 @@ from itertools import cycle, islice
 from kubesim.api.names import network_of
 from kubesim.apiserver.requests import patch
 from kubesim.client.informer import IndexFunction, looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
 from kubesim.types import Object
 
 CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # disjoint from the CIDRs of simulated kubelets
@@ -20,7 +20,7 @@ CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # disjoint from the CIDRs of sim
 @looks_at("spec.podCIDR")
 def enqueue_without_cidr(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a node that has no Pod CIDR or was deleted."""
-    return own_key(view, old, new) if new is None or not (new.get("spec") or {}).get("podCIDR") else ()
+    return enqueue_own_key(view, old, new) if new is None or not (new.get("spec") or {}).get("podCIDR") else ()
 
 
 @looks_at("spec.podCIDR")
@@ -60,11 +60,11 @@ class NodeIpamController(ControllerBase):
             candidates = islice(self._cidrs, self._cidr_count)
             cidr = next((each for each in candidates if each not in self._allocated and not view.indexed("nodes", "range", each)), None)
         if cidr is None:
-            return Result([EventIntent(node, "Normal", "CIDRNotAvailable", f"Node {key} status is now: CIDRNotAvailable")])
+            return Result([RecordEvent(node, "Normal", "CIDRNotAvailable", f"Node {key} status is now: CIDRNotAvailable")])
         self._cidr_by_node[key] = cidr
         self._allocated.add(cidr)
         body = {"spec": {"podCIDR": cidr, "podCIDRs": [cidr]}}
-        return Result([Burst([patch("nodes", "", key, body, "strategic")], expected=("NotFound",))])
+        return Result([RequestBatch([patch("nodes", "", key, body, "strategic")], expected=("NotFound",))])
 
 
 CONTROLLER = NodeIpamController

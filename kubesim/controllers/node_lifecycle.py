@@ -18,8 +18,19 @@ from kubesim.api.memo import IdentityMemo
 from kubesim.api.node_labels import OLD_LABELS
 from kubesim.apiserver.requests import Request, patch, update
 from kubesim.client.informer import looks_at
-from kubesim.client.link import STANDING_ANNOTATION
-from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
+from kubesim.client.link import LAZY_RENEWAL_ANNOTATION
+from kubesim.controllers.contract import (
+    DONE,
+    Action,
+    ControllerBase,
+    Mapper,
+    RecordEvent,
+    RequestBatch,
+    Requeue,
+    Result,
+    View,
+    enqueue_own_key,
+)
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
@@ -83,12 +94,12 @@ def health_of(node: Object) -> Health:
     return _health((node.get("status") or {}).get("conditions") or ())
 
 
-def silence_deadline_ns(node: Object, lease: Object | None) -> int | None:
+def heartbeat_deadline_ns(node: Object, lease: Object | None) -> int | None:
     """Return when the node becomes Unknown without another heartbeat, or None while its Lease is renewed lazily.
 
     The first monitor tick after a heartbeat observes it, and the first tick more than 50 s after that is the deadline.
     """
-    if lease is not None and (lease["metadata"].get("annotations") or {}).get(STANDING_ANNOTATION):
+    if lease is not None and (lease["metadata"].get("annotations") or {}).get(LAZY_RENEWAL_ANNOTATION):
         return None
     ready = health_of(node).ready
     if ready is None and lease is None:
@@ -112,7 +123,7 @@ class NodeLifecycleController(ControllerBase):
     name = "node-lifecycle-controller"
     component = "node-controller"
     resource = "nodes"
-    derives: Sequence[Callable[[Any], Any]] = (PodsByNode,)
+    derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)
 
     def __init__(self) -> None:
         self._zones = Zones()
@@ -124,7 +135,7 @@ class NodeLifecycleController(ControllerBase):
     @looks_at("metadata.labels", "spec", "status.conditions")
     def _node_to_keys(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         halted, self._halted = self._halted, {}
-        return (*own_key(view, old, new), *halted)
+        return (*enqueue_own_key(view, old, new), *halted)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Mark a node Unknown after its deadline, mark its Pods unready, and sync its taints and beta labels."""
@@ -134,52 +145,52 @@ class NodeLifecycleController(ControllerBase):
             self._ready.pop(key, None)
             last_seen = self._last_seen.pop(key, None)
             text = f"Node {key} event: Removing Node {key} from Controller"
-            return DONE if last_seen is None else Result([EventIntent(last_seen, "Normal", "RemovingNode", text)])
+            return DONE if last_seen is None else Result([RecordEvent(last_seen, "Normal", "RemovingNode", text)])
         self._last_seen[key] = node
         health = health_of(node)
         status = health.status
-        deadline_ns = silence_deadline_ns(node, view.get(LEASES, f"{LEASE_NAMESPACE}/{key}")) if health.not_unknown else None
+        deadline_ns = heartbeat_deadline_ns(node, view.get(LEASES, f"{LEASE_NAMESPACE}/{key}")) if health.not_unknown else None
         if deadline_ns is not None and now_ns >= deadline_ns:
             return Result([_mark_unknown_request(node, health.not_unknown, now_ns)])
-        intents = self._on_ready_status(key, node, status, view, now_ns)
-        self._zones.note(key, node, status == "True")
+        actions = self._on_ready_status(key, node, status, view, now_ns)
+        self._zones.update_node(key, node, status == "True")
         taints, wait_ns = self._desired_taints(key, node, health, now_ns)
         if taints is not None:
-            intents.append(_taint_request(node, taints))
-        labels = old_labels(node)
+            actions.append(_taint_request(node, taints))
+        labels = beta_label_updates(node)
         if labels:
-            intents.append(patch("nodes", "", key, {"metadata": {"labels": labels}}, "strategic"))
+            actions.append(patch("nodes", "", key, {"metadata": {"labels": labels}}, "strategic"))
         if deadline_ns is None and wait_ns is not None and self._zones.is_halted(key):
             self._halted[key] = None
-            return Result([*intents, Again(wait_ns, is_standing=True)])
+            return Result([*actions, Requeue(wait_ns, is_background=True)])
         if deadline_ns is not None:
             wait_ns = deadline_ns - now_ns if wait_ns is None else min(wait_ns, deadline_ns - now_ns)
-        return Result(intents, wait_ns)
+        return Result(actions, wait_ns)
 
-    def _on_ready_status(self, key: str, node: Object, status: str, view: View, now_ns: int) -> list[Intent]:
+    def _on_ready_status(self, key: str, node: Object, status: str, view: View, now_ns: int) -> list[Action]:
         """Record an Event for a new node. When a node stops being Ready, record an Event and mark its Pods unready."""
         old_status = self._ready.get(key)
         self._ready[key] = status
         if old_status is None:
-            return [EventIntent(node, "Normal", "RegisteredNode", f"Node {key} event: Registered Node {key} in Controller")]
+            return [RecordEvent(node, "Normal", "RegisteredNode", f"Node {key} event: Registered Node {key} in Controller")]
         if old_status != "True" or status == "True":
             return []
         message = f"Node {key} status is now: NodeNotReady"
-        intents: list[Intent] = [EventIntent(node, "Normal", "NodeNotReady", message)]
+        actions: list[Action] = [RecordEvent(node, "Normal", "NodeNotReady", message)]
         requests = []
         for pod_key in view.derived(PodsByNode).on(key):
             pod = view.get("pods", pod_key)
             request = _mark_unready_request(pod, now_ns) if pod is not None else None
             if pod is not None and request is not None:
                 requests.append(request)
-                intents.append(EventIntent(pod, "Warning", "NodeNotReady", "Node is not ready"))
+                actions.append(RecordEvent(pod, "Warning", "NodeNotReady", "Node is not ready"))
 
-        def after(error: ApiError | None) -> Sequence[Intent]:
+        def after(error: ApiError | None) -> Sequence[Action]:
             if error is not None:
                 self._ready[key] = "True"  # so that the retry sees the transition again
             return ()
 
-        return [Burst(requests, after=after), *intents] if requests else intents
+        return [RequestBatch(requests, after=after), *actions] if requests else actions
 
     def _desired_taints(self, key: str, node: Object, health: Health, now_ns: int) -> tuple[list[Object] | None, int | None]:
         """Return the node's desired taints (None if unchanged), and the delay before retrying a rate-limited NoExecute taint."""
@@ -205,7 +216,7 @@ class NodeLifecycleController(ControllerBase):
         return (None if not added and len(kept) == len(current) else [*kept, *added]), wait_ns
 
 
-def old_labels(node: Object) -> dict[str, str]:
+def beta_label_updates(node: Object) -> dict[str, str]:
     """Return the beta OS and architecture labels that are missing or differ from the stable ones."""
     labels = node["metadata"].get("labels") or {}
     return {old: labels[new] for new, old in OLD_LABELS.items() if new in labels and labels.get(old) != labels[new]}
@@ -263,7 +274,7 @@ class Zones:
         self._counts: dict[str, list[int]] = {}  # zone -> [not ready, ready]
         self._allowed_ns: dict[str, int] = {}  # zone -> the earliest time for its next NoExecute taint
 
-    def note(self, name: str, node: Object, ready: bool) -> None:
+    def update_node(self, name: str, node: Object, ready: bool) -> None:
         """Add a node to the counts, or update its zone and readiness."""
         labels = node["metadata"].get("labels") or {}
         zone = f"{labels.get('topology.kubernetes.io/region', '')}:{labels.get('topology.kubernetes.io/zone', '')}"

@@ -14,7 +14,7 @@ from functools import reduce
 from operator import or_
 from typing import Any
 
-from kubesim._core.support.members import READY, TERMINATING, WAITING, Group, state_of
+from kubesim._core.support.pod_counts import READY, TERMINATING, WAITING, PodCounts, state_of
 from kubesim.api.meta import controller_of
 from kubesim.client.informer import looks_at
 from kubesim.controllers.view import OWNED_PODS, Caches
@@ -49,13 +49,13 @@ def ready_since_ns(pod: Object) -> int:
     return parse_time(since) if since else 0
 
 
-class PodGroup(Group):
+class PodGroup(PodCounts):
     """The Pods of one owner. ``owner`` is the owner reference; ``states`` maps Pod keys to states, in the order first seen.
 
-    A controller that needs more than counts stores its own index of these Pods in ``roster``, and updates it from ``take_changes``.
+    A controller that needs more than counts stores its own index of these Pods in ``pod_index``, and updates it from ``take_changes``.
     """
 
-    __slots__ = ("_pods", "changes", "owner", "owner_key", "roster", "signal")
+    __slots__ = ("_pods", "changes", "owner", "owner_key", "pod_index", "signal")
 
     def __init__(self, owner: Mapping[str, str], namespace: str, pods: Mapping[str, Object]) -> None:
         super().__init__()
@@ -63,7 +63,7 @@ class PodGroup(Group):
         self.owner_key = f"{namespace}/{owner['name']}"
         self.signal = OWNED_PODS.get(owner["kind"], 0)  # the event flag that triggers the owner's controller
         self._pods = pods  # the whole Pod cache
-        self.roster: Any = None
+        self.pod_index: Any = None
         self.changes: dict[str, None] | None = None  # keys of changed Pods; None until the first ``take_changes``
 
     def take_changes(self) -> Iterable[str]:
@@ -93,15 +93,15 @@ class PodGroup(Group):
         """
         if min_ready_seconds == 0:
             return self.count(READY), None
-        if self.times is None:  # the sorted ready times are built on first use; the base class then keeps them up to date
-            self.times = sorted(ready_since_ns(self._pods[key]) for key, state in self.states.items() if state == READY)
+        if self.ready_times_ns is None:  # the sorted ready times are built on first use; the base class then keeps them up to date
+            self.ready_times_ns = sorted(ready_since_ns(self._pods[key]) for key, state in self.states.items() if state == READY)
         min_ready_ns = min_ready_seconds * 1_000_000_000
-        count = bisect_left(self.times, now_ns - min_ready_ns)
-        wait_ns = self.times[count] + min_ready_ns - now_ns + 1 if count < len(self.times) else None
+        count = bisect_left(self.ready_times_ns, now_ns - min_ready_ns)
+        wait_ns = self.ready_times_ns[count] + min_ready_ns - now_ns + 1 if count < len(self.ready_times_ns) else None
         return count, wait_ns
 
-    def since_ns(self, obj: Object) -> int:
-        """Return when a Pod became ready. The base class calls this to maintain ``times``."""
+    def ready_time_ns(self, obj: Object) -> int:
+        """Return when a Pod became ready. The base class calls this to maintain ``ready_times_ns``."""
         return ready_since_ns(obj)
 
     def check(self, pods: Mapping[str, Object]) -> None:
@@ -111,7 +111,7 @@ class PodGroup(Group):
         assert [self.count(state) for state in range(4)] == [sum(1 for s in states.values() if s == state) for state in range(4)]
         assert sum(self.labels_all.values()) == len(states)
         assert sum(self.labels_active.values()) == self.active
-        assert self.times in (None, sorted(ready_since_ns(pods[key]) for key, state in states.items() if state == READY))
+        assert self.ready_times_ns in (None, sorted(ready_since_ns(pods[key]) for key, state in states.items() if state == READY))
 
 
 class OwnedPods:
@@ -134,7 +134,7 @@ class OwnedPods:
         self._detailed_group_of: dict[str, PodGroup] = {}  # the part of ``_group_of`` whose owners are not COUNTS_ONLY_KINDS
         self._pods = caches.informer("pods")
         # The bits of ``Informer.changed`` for the fields that decide which group a Pod belongs to.
-        self._membership_bits = self._pods.part("metadata.ownerReferences") | self._pods.part("metadata.labels")
+        self._membership_bits = self._pods.field_bit("metadata.ownerReferences") | self._pods.field_bit("metadata.labels")
         self._pods.add_keyed_handler(self.on_pod_detail, while_any=self._detailed_group_of)
         self._pods.add_keyed_handler(self.on_pod)
 
@@ -181,7 +181,7 @@ class OwnedPods:
         group = self._group_of.get(key)
         # Fast path: owner references and labels are unchanged by identity. Equal copies take the general path, which is only slower.
         if group is not None and old is not None and new is not None and not self._pods.changed & self._membership_bits:
-            if group.move(key, old, new):
+            if group.update_pod(key, old, new):
                 self.changed, self.orphan = (group,), None
                 self._pods.changed |= group.signal
             return
@@ -221,11 +221,11 @@ class OwnedPods:
         if group.owner["kind"] not in COUNTS_ONLY_KINDS:
             self._detailed_group_of[key] = group
         if group is old_group and old is not None:
-            group.leave(key, old)
+            group.subtract_pod(key, old)
         self._group_of[key] = group
         if group.changes is not None:
             group.changes[key] = None
-        group.enter(key, new)
+        group.add_pod(key, new)
         self.changed = (*self.changed, group)
 
     def _leave(self, key: str, group: PodGroup | None, old: Object | None) -> None:
@@ -235,7 +235,7 @@ class OwnedPods:
         if group is None:
             self._forget_orphan(key, old)
             return
-        group.leave(key, old)
+        group.subtract_pod(key, old)
         del group.states[key]
         del self._group_of[key]
         self._detailed_group_of.pop(key, None)

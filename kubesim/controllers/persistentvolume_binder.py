@@ -12,11 +12,11 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.conditions import is_true
-from kubesim.api.kinds.storageclass import default_of, is_default
+from kubesim.api.kinds.storageclass import default_storage_class, is_default
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import Request, delete, update
 from kubesim.client.informer import IndexFunction
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume import (
     BETA_CLASS,
     BETA_PROVISIONER,
@@ -99,7 +99,7 @@ class PersistentVolumeBinder(ControllerBase):
     name = "persistentvolume-binder-controller"
     component = "persistentvolume-controller"
     resource = CLAIMS
-    dormant_without = ("persistentvolumeclaims", "persistentvolumes")
+    activated_by = ("persistentvolumeclaims", "persistentvolumes")
     watches: Mapping[str, Mapper] = {CLAIMS: claim_to_keys, VOLUMES: volume_to_keys, CLASSES: class_to_claims}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
         CLAIMS: {"unbound": class_of_unbound_claim},
@@ -122,7 +122,7 @@ class PersistentVolumeBinder(ControllerBase):
 # Claims
 
 
-def sync_unbound_claim(claim: Object, view: View) -> Sequence[Intent]:
+def sync_unbound_claim(claim: Object, view: View) -> Sequence[Action]:
     """Sync an unbound PVC: bind it to a matching PV, request provisioning, or leave it Pending."""
     name = claim["spec"].get("volumeName")
     if not name:
@@ -134,17 +134,17 @@ def sync_unbound_claim(claim: Object, view: View) -> Sequence[Intent]:
         problem = mismatch(volume, claim)
         if problem:
             text = f'Cannot bind to requested volume "{name}": {problem}'
-            return [EventIntent(claim, "Warning", "VolumeMismatch", text), *_set_claim_phase(claim, "Pending", None)]
+            return [RecordEvent(claim, "Warning", "VolumeMismatch", text), *_set_claim_phase(claim, "Pending", None)]
         return bind(volume, claim)
     if is_bound_to(volume, claim):
         return bind(volume, claim)
     if BOUND_BY_CONTROLLER in annotations_of(claim):
         return ()
     text = f'volume "{name}" already bound to a different claim.'
-    return [EventIntent(claim, "Warning", "FailedBinding", text), *_set_claim_phase(claim, "Pending", None)]
+    return [RecordEvent(claim, "Warning", "FailedBinding", text), *_set_claim_phase(claim, "Pending", None)]
 
 
-def _find_volume(claim: Object, view: View) -> Sequence[Intent]:
+def _find_volume(claim: Object, view: View) -> Sequence[Action]:
     """Handle a PVC that names no PV: bind the best match, or assign the default class, or wait for a consumer, or provision."""
     class_name = class_of(claim)
     storage_class = view.get(CLASSES, class_name) if class_name else None
@@ -155,7 +155,7 @@ def _find_volume(claim: Object, view: View) -> Sequence[Intent]:
     if volume is not None:
         return bind(volume, claim)
     if claim["spec"].get("storageClassName") is None and BETA_CLASS not in annotations_of(claim):
-        default = default_of(view.list(CLASSES))
+        default = default_storage_class(view.list(CLASSES))
         if default is not None:
             return [update(CLAIMS, {**claim, "spec": {**claim["spec"], "storageClassName": default["metadata"]["name"]}})]
     pending = _set_claim_phase(claim, "Pending", None)
@@ -163,14 +163,14 @@ def _find_volume(claim: Object, view: View) -> Sequence[Intent]:
         return [_waiting_event(claim, view), *pending]
     if not class_name:
         text = "no persistent volumes available for this claim and no storage class is set"
-        return [EventIntent(claim, "Normal", "FailedBinding", text), *pending]
+        return [RecordEvent(claim, "Normal", "FailedBinding", text), *pending]
     if storage_class is None:
         text = f'storageclass.storage.k8s.io "{class_name}" not found'
-        return [EventIntent(claim, "Warning", "ProvisioningFailed", text), *pending]
+        return [RecordEvent(claim, "Warning", "ProvisioningFailed", text), *pending]
     return _provision(claim, storage_class["provisioner"])
 
 
-def _waiting_event(claim: Object, view: View) -> Intent:
+def _waiting_event(claim: Object, view: View) -> Action:
     """Return the Event that explains what a WaitForFirstConsumer claim is waiting for."""
     names = [
         pod["metadata"]["name"]
@@ -178,29 +178,29 @@ def _waiting_event(claim: Object, view: View) -> Intent:
         if not is_true(pod, "PodScheduled") and not pod["spec"].get("nodeName")
     ]
     if names:
-        return EventIntent(claim, "Normal", "WaitForPodScheduled", f"waiting for pod {','.join(names)} to be scheduled")
-    return EventIntent(claim, "Normal", "WaitForFirstConsumer", "waiting for first consumer to be created before binding")
+        return RecordEvent(claim, "Normal", "WaitForPodScheduled", f"waiting for pod {','.join(names)} to be scheduled")
+    return RecordEvent(claim, "Normal", "WaitForFirstConsumer", "waiting for first consumer to be created before binding")
 
 
-def _provision(claim: Object, provisioner: str) -> Sequence[Intent]:
+def _provision(claim: Object, provisioner: str) -> Sequence[Action]:
     """Request a volume from the external provisioner by annotating the claim."""
     if provisioner == NO_PROVISIONER:
         text = f"no volume plugin matched name: {provisioner}"
-        return [EventIntent(claim, "Warning", "ProvisioningFailed", text)]
+        return [RecordEvent(claim, "Warning", "ProvisioningFailed", text)]
     annotations = annotations_of(claim)
     new_annotations = {STORAGE_PROVISIONER: provisioner, BETA_PROVISIONER: provisioner}
     text = (
         f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the system administrator. "
         "If volume creation is delayed, please verify that the provisioner is running and correctly registered."
     )
-    event = EventIntent(claim, "Normal", "ExternalProvisioning", text)
+    event = RecordEvent(claim, "Normal", "ExternalProvisioning", text)
     if new_annotations.items() <= annotations.items():
         return [event]
     metadata = {**claim["metadata"], "annotations": {**annotations, **new_annotations}}
-    return [Burst([update(CLAIMS, {**claim, "metadata": metadata})]), event]
+    return [RequestBatch([update(CLAIMS, {**claim, "metadata": metadata})]), event]
 
 
-def sync_bound_claim(claim: Object, view: View) -> Sequence[Intent]:
+def sync_bound_claim(claim: Object, view: View) -> Sequence[Action]:
     """Sync a bound PVC: repair the binding, or mark the claim Lost."""
     name = claim["spec"].get("volumeName")
     if not name:
@@ -214,29 +214,29 @@ def sync_bound_claim(claim: Object, view: View) -> Sequence[Intent]:
     return _mark_lost(claim, "ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
 
 
-def _mark_lost(claim: Object, reason: str, message: str) -> Sequence[Intent]:
+def _mark_lost(claim: Object, reason: str, message: str) -> Sequence[Action]:
     writes = _set_claim_phase(claim, "Lost", None)
-    return [*writes, EventIntent(claim, "Warning", reason, message)] if writes else ()
+    return [*writes, RecordEvent(claim, "Warning", reason, message)] if writes else ()
 
 
-def bind(volume: Object, claim: Object) -> Sequence[Intent]:
+def bind(volume: Object, claim: Object) -> Sequence[Action]:
     """Return the four writes of a binding, each sent after the previous one succeeds. Completed steps are skipped."""
 
     # The steps are defined last to first, since each one refers to the next.
-    def write_claim_status(stored: Object) -> Sequence[Intent]:
+    def write_claim_status(stored: Object) -> Sequence[Action]:
         return _set_claim_phase(stored, "Bound", volume)
 
-    def write_claim_spec(_: Object) -> Sequence[Intent]:
+    def write_claim_spec(_: Object) -> Sequence[Action]:
         updated = _with_volume(claim, volume)
-        return write_claim_status(claim) if updated is claim else [Burst([update(CLAIMS, updated)], on_success=write_claim_status)]
+        return write_claim_status(claim) if updated is claim else [RequestBatch([update(CLAIMS, updated)], on_success=write_claim_status)]
 
-    def write_volume_status(stored: Object) -> Sequence[Intent]:
+    def write_volume_status(stored: Object) -> Sequence[Action]:
         writes = _set_volume_phase(stored, "Bound", "")
-        return [Burst(writes, on_success=write_claim_spec)] if writes else write_claim_spec(stored)
+        return [RequestBatch(writes, on_success=write_claim_spec)] if writes else write_claim_spec(stored)
 
     updated = _with_claim(volume, claim)
     if updated is not volume:
-        return [Burst([update(VOLUMES, updated)], on_success=write_volume_status)]
+        return [RequestBatch([update(VOLUMES, updated)], on_success=write_volume_status)]
     return write_volume_status(volume)
 
 
@@ -266,7 +266,7 @@ def _with_volume(claim: Object, volume: Object) -> Object:
     return {**claim, "metadata": {**claim["metadata"], "annotations": new_annotations}, "spec": {**claim["spec"], "volumeName": name}}
 
 
-def _set_claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Intent]:
+def _set_claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Action]:
     """Return the PVC's status update, if the status changed."""
     status = {**(claim.get("status") or {}), "phase": phase}
     if volume is None:
@@ -283,7 +283,7 @@ def _set_claim_phase(claim: Object, phase: str, volume: Object | None) -> list[I
 # Volumes
 
 
-def sync_volume(volume: Object, view: View) -> Sequence[Intent]:
+def sync_volume(volume: Object, view: View) -> Sequence[Action]:
     """Sync a PV: mark it Available, Bound or Released, and reclaim a released one."""
     reference = volume["spec"].get("claimRef")
     if reference is None or not reference.get("uid"):
@@ -306,7 +306,7 @@ def sync_volume(volume: Object, view: View) -> Sequence[Intent]:
     return _unbind(volume)
 
 
-def _unbind(volume: Object) -> Sequence[Intent]:
+def _unbind(volume: Object) -> Sequence[Action]:
     """Unbind a PV whose claim is bound to another PV. A ``claimRef`` that a user set is kept, without the uid."""
     annotations, spec = annotations_of(volume), {**volume["spec"]}
     metadata = {**volume["metadata"]}
@@ -318,7 +318,7 @@ def _unbind(volume: Object) -> Sequence[Intent]:
     return [update(VOLUMES, {**volume, "metadata": metadata, "spec": spec})]
 
 
-def _reclaim(volume: Object) -> Sequence[Intent]:
+def _reclaim(volume: Object) -> Sequence[Action]:
     """Apply a released PV's reclaim policy. CSI and dynamically provisioned volumes are left to their provisioner."""
     policy = volume["spec"].get("persistentVolumeReclaimPolicy")
     if (
@@ -336,7 +336,7 @@ def _reclaim(volume: Object) -> Sequence[Intent]:
     else:
         message = f"host_path deleter only supports /tmp/.+ but received provided {path}"
     writes = _set_volume_phase(volume, "Failed", message)
-    return [*writes, EventIntent(volume, "Warning", "VolumeFailedDelete", message)] if writes else ()
+    return [*writes, RecordEvent(volume, "Warning", "VolumeFailedDelete", message)] if writes else ()
 
 
 def _set_volume_phase(volume: Object, phase: str, message: str) -> list[Request]:

@@ -9,12 +9,12 @@ from kubesim.api import quantity
 from kubesim.api.csi import MIGRATED
 from kubesim.api.meta import key_of
 from kubesim.client.informer import looks_at
-from kubesim.controllers.contract import DONE, ControllerBase, EventIntent, Mapper, Result, View, nobody
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RecordEvent, Result, View, enqueue_nothing
 from kubesim.controllers.volume import CLAIMS, VOLUMES, size_of
 from kubesim.types import Object
 
 
-def has_bytes(claim: Object) -> int:
+def capacity_bytes_of(claim: Object) -> int:
     """Return a PVC's ``status.capacity`` in bytes."""
     return quantity.value(((claim.get("status") or {}).get("capacity") or {}).get("storage", "0"))
 
@@ -22,7 +22,7 @@ def has_bytes(claim: Object) -> int:
 @looks_at("spec.resources")
 def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
-    if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= has_bytes(new):
+    if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= capacity_bytes_of(new):
         return ()
     return (key_of(new),)
 
@@ -33,18 +33,18 @@ class PersistentVolumeExpander(ControllerBase):
     name = "persistentvolume-expander-controller"
     component = "volume_expand"
     resource = CLAIMS
-    dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: nobody}
+    activated_by = (resource,)
+    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: enqueue_nothing}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Record the ExternalExpanding Event."""
         claim = view.get(CLAIMS, key)
         volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
-        if claim is None or volume is None or size_of(claim) <= has_bytes(claim):
+        if claim is None or volume is None or size_of(claim) <= capacity_bytes_of(claim):
             return DONE
         plugin = next((source for source in MIGRATED if source in volume["spec"]), "")
         text = f"CSI migration enabled for {PLUGINS[plugin]}; waiting for external resizer to expand the pvc" if plugin else WAITING_MESSAGE
-        return Result([EventIntent(claim, "Normal", "ExternalExpanding", text)])
+        return Result([RecordEvent(claim, "Normal", "ExternalExpanding", text)])
 
 
 WAITING_MESSAGE = "waiting for an external controller to expand this PVC"

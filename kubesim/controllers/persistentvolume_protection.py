@@ -6,7 +6,7 @@ Upstream: pkg/controller/volume/pvprotection.
 from collections.abc import Mapping
 
 from kubesim.apiserver.requests import update
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.volume import VOLUMES
 from kubesim.controllers.volume_protection import with_finalizer
 
@@ -18,8 +18,8 @@ class VolumeProtectionController(ControllerBase):
 
     name = "persistentvolume-protection-controller"
     resource = VOLUMES
-    dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {VOLUMES: own_key}
+    activated_by = (resource,)
+    watches: Mapping[str, Mapper] = {VOLUMES: enqueue_own_key}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Add the finalizer, or remove it from a terminating PV that is not bound."""

@@ -16,7 +16,7 @@ from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import delete, get
 from kubesim.client.informer import looks_at, told_by
-from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import ENDED_MAX, PodsByNode
 from kubesim.controllers.view import PODS_BY_NODE
@@ -79,7 +79,7 @@ class PodGarbageCollector(ControllerBase):
     name = "pod-garbage-collector-controller"
     resource = ""
     watches: Mapping[str, Mapper] = {"pods": pod_to_key, "nodes": node_to_key}
-    derives: Sequence[Callable[[Any], Any]] = (PodsByNode,)
+    derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)
 
     def __init__(self) -> None:
         self._missing_since_ns: dict[str, int] = {}  # node -> the tick at which it was first missing
@@ -101,24 +101,24 @@ class PodGarbageCollector(ControllerBase):
             return Result(_collect_out_of_service(name, view, now_ns))
         return Result(_collect_terminal(view) if task == ENDED_KEY else _collect_unscheduled(name, view, now_ns))
 
-    def _collect_orphaned(self, node: str, view: View, now_ns: int) -> Intent:
+    def _collect_orphaned(self, node: str, view: View, now_ns: int) -> Action:
         """GET the node and, if it is NotFound, fail and delete its Pods."""
 
-        def on_not_found(_: ApiError) -> Sequence[Intent]:
+        def on_not_found(_: ApiError) -> Sequence[Action]:
             self._missing_since_ns.pop(node, None)  # if more Pods are bound to this node later, the quarantine starts again
-            intents: list[Intent] = []
+            actions: list[Action] = []
             for key in view.derived(PodsByNode).on(node):
                 pod = view.get("pods", key)
                 if pod is not None:
                     message = "PodGC: node no longer exists"
-                    intents += disruption_requests(pod, "DeletionByPodGC", message, now_ns, fail=True, gracePeriodSeconds=0)
-            return intents
+                    actions += disruption_requests(pod, "DeletionByPodGC", message, now_ns, fail=True, gracePeriodSeconds=0)
+            return actions
 
-        def on_found(_: Object) -> Sequence[Intent]:
+        def on_found(_: Object) -> Sequence[Action]:
             self._missing_since_ns.pop(node, None)
-            return [Again(PERIOD_NS)]
+            return [Requeue(PERIOD_NS)]
 
-        return Burst([get("nodes", "", node)], on_found, on_not_found, expected=("NotFound",))
+        return RequestBatch([get("nodes", "", node)], on_found, on_not_found, expected=("NotFound",))
 
 
 def _deletion_order(pod: Object) -> tuple[bool, str, str]:
@@ -126,14 +126,14 @@ def _deletion_order(pod: Object) -> tuple[bool, str, str]:
     return pod["status"].get("reason") != "Evicted", pod["metadata"].get("creationTimestamp", ""), pod["metadata"]["name"]
 
 
-def _collect_terminal(view: View) -> list[Intent]:
+def _collect_terminal(view: View) -> list[Action]:
     """Delete the terminal Pods above the threshold: evicted ones first, then the oldest."""
     pods = [pod for key in view.derived(PodsByNode).ended if (pod := view.get("pods", key)) is not None]
     chosen = sorted(pods, key=_deletion_order)[: max(len(pods) - ENDED_MAX, 0)]
     return [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"], gracePeriodSeconds=0) for pod in chosen]
 
 
-def _collect_unscheduled(key: str, view: View, now_ns: int) -> list[Intent]:
+def _collect_unscheduled(key: str, view: View, now_ns: int) -> list[Action]:
     """Fail and force-delete a terminating Pod that was never scheduled."""
     pod = view.get("pods", key)
     if pod is None or pod["spec"].get("nodeName") or not pod["metadata"].get("deletionTimestamp"):
@@ -141,7 +141,7 @@ def _collect_unscheduled(key: str, view: View, now_ns: int) -> list[Intent]:
     return [*disruption_requests(pod, "", "", now_ns, fail=True, gracePeriodSeconds=0)]
 
 
-def _collect_out_of_service(node: str, view: View, now_ns: int) -> list[Intent]:
+def _collect_out_of_service(node: str, view: View, now_ns: int) -> list[Action]:
     """Fail and force-delete the terminating Pods of an out-of-service node."""
     if not is_out_of_service(view.get("nodes", node)):
         return []

@@ -11,7 +11,7 @@ Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go).
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from kubesim._core.support.members import state_of
+from kubesim._core.support.pod_counts import state_of
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import make_room
 from kubesim.api.meta import controller_reference, key_of
@@ -19,7 +19,7 @@ from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, get, update
 from kubesim.client.informer import IndexFunction, looks_at, told_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
 from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.owned_pods import ACTIVE, OwnedPods, PodGroup
 from kubesim.controllers.view import OWNED_PODS
@@ -72,10 +72,10 @@ class ReplicaSetController(ControllerBase):
     resource = RESOURCE
     selector_of: SelectorOf = staticmethod(selector_of)
     has_terminating = True  # whether the status has ``terminatingReplicas``
-    watches: Mapping[str, Mapper] = {RESOURCE: own_key, "pods": pod_mapper("ReplicaSet", RESOURCE, selector_of)}
+    watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicaSet", RESOURCE, selector_of)}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"controller": by_controller}}
-    derives: Sequence[Callable[[Any], Any]] = (OwnedPods,)
-    rationed = frozenset((RESOURCE,))
+    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
+    rate_limited_resources = frozenset((RESOURCE,))
     defers_status = True
 
     def __init__(self) -> None:
@@ -101,18 +101,18 @@ class ReplicaSetController(ControllerBase):
             return Result(_status_update(self.resource, replica_set, status, None, surplus, now_ns), wait_ns)
         if surplus < 0:
             requests: Sequence[Request] = [self._create_request(replica_set)] * min(-surplus, BURST_REPLICAS)
-            event = EventIntent(replica_set, "Normal", "SuccessfulCreate", "Created pod: ")
+            event = RecordEvent(replica_set, "Normal", "SuccessfulCreate", "Created pod: ")
             on_failure = _failure_callback(replica_set, "FailedCreate", "Error creating")
         else:
             assert group is not None
             requests = _delete_requests(replica_set, group, view, min(surplus, BURST_REPLICAS), now_ns)
-            event = EventIntent(replica_set, "Normal", "SuccessfulDelete", "Deleted pod: ")
+            event = RecordEvent(replica_set, "Normal", "SuccessfulDelete", "Deleted pod: ")
             on_failure = _failure_callback(replica_set, "FailedDelete", "Error deleting")
 
-        def after(error: ApiError | None) -> Sequence[Intent]:
+        def after(error: ApiError | None) -> Sequence[Action]:
             return _status_update(self.resource, replica_set, status, error, surplus, now_ns)
 
-        return Result([Burst(requests, None, on_failure, after, event=event)], wait_ns)
+        return Result([RequestBatch(requests, None, on_failure, after, event=event)], wait_ns)
 
     def _create_request(self, replica_set: Object) -> Request:
         """Return the Pod create request, which is cached and reused for every Pod of the template."""
@@ -139,29 +139,29 @@ def pod_of_template(owner: Object, template: Object) -> Object:
 
 def _adopt_and_release(
     resource: str, replica_set: Object, selector: Selector, owned: OwnedPods, group: PodGroup | None, view: View
-) -> list[Intent]:
+) -> list[Action]:
     """Return the actions that adopt matching orphans and release the Pods that no longer match the selector."""
     orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches)
-    intents = _adoptions(resource, replica_set, orphans) if orphans else []
+    actions = _adoptions(resource, replica_set, orphans) if orphans else []
     if group is not None and not all(map(selector.matches, map(dict, group.labels_all))):
         for key, state in group.states.items():
             pod = view.get("pods", key)
             if pod is not None and state in ACTIVE and not selector.matches(pod["metadata"].get("labels") or {}):
-                intents.append(release_request(replica_set, "pods", pod))
-    return intents
+                actions.append(release_request(replica_set, "pods", pod))
+    return actions
 
 
-def _adoptions(resource: str, replica_set: Object, orphans: list[Object]) -> list[Intent]:
+def _adoptions(resource: str, replica_set: Object, orphans: list[Object]) -> list[Action]:
     """Adopt the active orphans, after an uncached read shows that the ReplicaSet still exists."""
     metadata = replica_set["metadata"]
     active = [pod for pod in orphans if state_of(pod) in ACTIVE]
 
-    def adopt(live: Object) -> Sequence[Intent]:
+    def adopt(live: Object) -> Sequence[Action]:
         if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
             return ()
         return [adopt_request(replica_set, "pods", pod) for pod in active]
 
-    return [Burst([get(resource, metadata["namespace"], metadata["name"])], on_success=adopt)] if active else []
+    return [RequestBatch([get(resource, metadata["namespace"], metadata["name"])], on_success=adopt)] if active else []
 
 
 def _delete_requests(replica_set: Object, group: PodGroup, view: View, count: int, now_ns: int) -> list[Request]:
@@ -188,8 +188,8 @@ def _related_pods_per_node(replica_set: Object, view: View) -> dict[str, int]:
     return on_node
 
 
-def _failure_callback(replica_set: Object, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Intent]]:
-    return lambda error: (EventIntent(replica_set, "Warning", reason, f"{prefix}: {error.message}"),)
+def _failure_callback(replica_set: Object, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Action]]:
+    return lambda error: (RecordEvent(replica_set, "Warning", reason, f"{prefix}: {error.message}"),)
 
 
 def status_counts(replica_set: Object, group: PodGroup | None, now_ns: int) -> tuple[Object, int | None]:
@@ -218,7 +218,7 @@ def status_counts(replica_set: Object, group: PodGroup | None, now_ns: int) -> t
 
 def _status_update(
     resource: str, replica_set: Object, status: Object, error: ApiError | None, surplus: int, now_ns: int
-) -> Sequence[Intent]:
+) -> Sequence[Action]:
     """Return the status update, if the status changed. An ``error`` from creating or deleting Pods sets ReplicaFailure."""
     old = replica_set.get("status") or {}
     new = {**status, "observedGeneration": replica_set["metadata"].get("generation", 0)}

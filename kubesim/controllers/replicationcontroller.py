@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from kubesim.api.selectors import Selector, from_labels
 from kubesim.client.informer import IndexFunction
-from kubesim.controllers.contract import Mapper, own_key
+from kubesim.controllers.contract import Mapper, enqueue_own_key
 from kubesim.controllers.replicaset import RESOURCE as REPLICA_SETS
 from kubesim.controllers.replicaset import ReplicaSetController, SelectorOf, by_controller, pod_mapper
 from kubesim.types import Object
@@ -26,12 +26,12 @@ class ReplicationControllerController(ReplicaSetController):
     name = "replicationcontroller-controller"
     component = "replication-controller"
     resource = RESOURCE
-    dormant_without = (resource,)
+    activated_by = (resource,)
     selector_of: SelectorOf = staticmethod(selector_of)
     has_terminating = False
-    watches: Mapping[str, Mapper] = {RESOURCE: own_key, "pods": pod_mapper("ReplicationController", RESOURCE, selector_of)}
+    watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicationController", RESOURCE, selector_of)}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REPLICA_SETS: {"controller": by_controller}}
-    rationed = frozenset((RESOURCE,))
+    rate_limited_resources = frozenset((RESOURCE,))
 
 
 CONTROLLER = ReplicationControllerController

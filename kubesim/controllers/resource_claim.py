@@ -13,7 +13,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, is_controlled_by, key_of
 from kubesim.apiserver.requests import Request, create, update
 from kubesim.client.informer import IndexFunction, looks_at, only_for
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.types import Object
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
@@ -79,8 +79,8 @@ class ResourceClaimController(ControllerBase):
             for claim in view.indexed(CLAIMS, "pod", key).values()
             if is_controlled_by(claim, pod) and not claim["metadata"].get("deletionTimestamp")
         }
-        creations: list[Burst] = []
-        intents: list[Intent] = []
+        creations: list[RequestBatch] = []
+        actions: list[Action] = []
         statuses = dict(recorded)
         for pod_claim in pod["spec"].get("resourceClaims") or ():
             template_name = pod_claim.get("resourceClaimTemplateName")
@@ -94,25 +94,25 @@ class ResourceClaimController(ControllerBase):
             if template is None:
                 cause = f'resource claim template "{template_name}": resourceclaimtemplate.resource.k8s.io "{template_name}" not found'
                 text = f"PodResourceClaim {pod_claim['name']}: {cause}"
-                intents.append(EventIntent(pod, "Warning", "FailedResourceClaimCreation", text))
+                actions.append(RecordEvent(pod, "Warning", "FailedResourceClaimCreation", text))
                 continue
             creations.append(
-                Burst(
+                RequestBatch(
                     [_create_claim_request(pod, pod_claim["name"], template)],
                     on_failure=partial(_creation_failed_events, pod, pod_claim["name"]),
                 )
             )
         if creations:
-            return Result([*intents, *creations])
+            return Result([*actions, *creations])
         if statuses != recorded:
             body = {**pod, "status": {**status, "resourceClaimStatuses": [statuses[name] for name in sorted(statuses)]}}
-            intents.append(update("pods", body, "status"))
-        return Result(intents)
+            actions.append(update("pods", body, "status"))
+        return Result(actions)
 
 
-def _creation_failed_events(pod: Object, name: str, error: ApiError) -> list[Intent]:
+def _creation_failed_events(pod: Object, name: str, error: ApiError) -> list[Action]:
     text = f"PodResourceClaim {name}: create ResourceClaim : {error.message}"  # upstream prints the name before it is generated
-    return [EventIntent(pod, "Warning", "FailedResourceClaimCreation", text)]
+    return [RecordEvent(pod, "Warning", "FailedResourceClaimCreation", text)]
 
 
 def _create_claim_request(pod: Object, name: str, template: Object) -> Request:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import delete, update
 from kubesim.client.informer import IndexFunction, looks_at, only_for
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_own_key
 from kubesim.controllers.resource_claim import CLAIMS, ENDED, pod_of_claim
 from kubesim.types import Object
 
@@ -49,8 +49,8 @@ class ResourceClaimReservations(ControllerBase):
     name = "resourceclaim-reservations"
     component = "resource_claim"
     resource = CLAIMS
-    dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLAIMS: own_key, "pods": ended_pod_to_claims}
+    activated_by = (resource,)
+    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_own_key, "pods": ended_pod_to_claims}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"reserved": reserved_for, "pod": pod_of_claim}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -77,7 +77,7 @@ class ResourceClaimReservations(ControllerBase):
             pod = view.get("pods", owners[0])
             if pod is not None and is_pod_done(pod):
                 request = delete(CLAIMS, metadata["namespace"], metadata["name"], preconditions={"uid": metadata["uid"]})
-                return Result([Burst([request], expected=("NotFound",))])
+                return Result([RequestBatch([request], expected=("NotFound",))])
         return DONE
 
     def _is_stale_reservation(self, view: View, namespace: str, reservation: Object) -> bool:

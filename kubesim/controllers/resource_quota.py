@@ -22,7 +22,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.apiserver.quota import DEVICE_CLAIMS, DEVICES_SUFFIX, PLAIN_COUNTS, RESOURCE, count_name
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import looks_at, only_while_any
-from kubesim.controllers.contract import DONE, Again, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.controllers.quota_usage import QuotaUsage
@@ -70,8 +70,8 @@ def on_quota(view: View, old: Object | None, new: Object | None) -> Iterable[str
     Recalculating right after an admission charge would undo it, because the cache does not have the new object yet.
     """
     if old is not None and new is not None and old["spec"].get("hard") == new["spec"].get("hard"):
-        return [f"{CHARGED}{key}" for key in own_key(view, old, new)]
-    return own_key(view, old, new)
+        return [f"{CHARGED}{key}" for key in enqueue_own_key(view, old, new)]
+    return enqueue_own_key(view, old, new)
 
 
 class ResourceQuotaController(ControllerBase):
@@ -79,9 +79,9 @@ class ResourceQuotaController(ControllerBase):
 
     name = "resourcequota-controller"
     resource = RESOURCE
-    dormant_without = (resource,)
-    rationed = frozenset((RESOURCE,))
-    derives: Sequence[Callable[[Any], Any]] = (Discovery,)
+    activated_by = (resource,)
+    rate_limited_resources = frozenset((RESOURCE,))
+    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
     built_in_resources = counted_resources()
     watches: Mapping[str, Mapper] = {name: mapper_of(name) for name in built_in_resources} | {RESOURCE: on_quota}
 
@@ -97,7 +97,7 @@ class ResourceQuotaController(ControllerBase):
         if key.startswith(CHARGED):
             due_ns = self._due_ns.setdefault(key, now_ns + RESYNC_NS)
             if now_ns < due_ns:
-                return Result([Again(due_ns - now_ns, is_standing=True)])
+                return Result([Requeue(due_ns - now_ns, is_background=True)])
             del self._due_ns[key]
         quota = view.get(RESOURCE, key.removeprefix(CHARGED))
         if quota is None or quota["metadata"].get("deletionTimestamp"):

@@ -80,7 +80,7 @@ def with_equal_data(revisions: Iterable[Object], data: Object) -> list[Object]:
     return [revision for revision in revisions if equality.equal(revision["data"], data, DATA_SCHEMA)]
 
 
-class PatchMemo:
+class CurrentRevisionCache:
     """Caches each owner's current revision, so that an unchanged template is compared with the revisions only once."""
 
     __slots__ = ("_cache",)

@@ -6,7 +6,7 @@ Upstream: pkg/controller/certificates/rootcacertpublisher/publisher.go.
 from collections.abc import Iterable, Mapping
 
 from kubesim.apiserver.requests import create, update
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_own_key
 from kubesim.types import Object
 
 NAME = "kube-root-ca.crt"
@@ -32,7 +32,7 @@ class RootCaPublisher(ControllerBase):
 
     name = "root-ca-certificate-publisher-controller"
     resource = "namespaces"
-    watches: Mapping[str, Mapper] = {"namespaces": own_key, "configmaps": config_map_to_namespace}
+    watches: Mapping[str, Mapper] = {"namespaces": enqueue_own_key, "configmaps": config_map_to_namespace}
 
     def __init__(self, root_ca: str = ROOT_CA) -> None:
         self.data = {"ca.crt": root_ca}
@@ -48,7 +48,7 @@ class RootCaPublisher(ControllerBase):
         if existing is None:
             metadata = {"name": NAME, "namespace": key, "annotations": ANNOTATIONS}
             config_map = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": self.data}
-            return Result([Burst([create("configmaps", key, config_map)])])
+            return Result([RequestBatch([create("configmaps", key, config_map)])])
         annotations = existing["metadata"].get("annotations") or {}
         has_other_servers_ca = not self.is_only_publisher and (existing.get("data") or {}).get("ca.crt", ROOT_CA) != ROOT_CA
         if (existing.get("data") == self.data or has_other_servers_ca) and ANNOTATIONS.items() <= annotations.items():

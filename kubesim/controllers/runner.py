@@ -17,7 +17,7 @@ from kubesim.client.contract import Link
 from kubesim.client.informer import Informer, InformerFactory
 from kubesim.controllers.contract import Controller
 from kubesim.controllers.discovery import Discovery
-from kubesim.controllers.ration import Ration
+from kubesim.controllers.rate_limiter import RateLimiter
 from kubesim.controllers.view import Caches
 from kubesim.controllers.worker import AddKey, Worker
 from kubesim.kernel import MILLISECOND, Kernel
@@ -56,7 +56,7 @@ class ControllerManager:
         self.kernel = kernel
         self.link = link
         self.busy_ns = busy_ns
-        self.new_ration: Callable[[], Ration] = partial(Ration, updates_per_second, updates_burst)
+        self.new_rate_limiter: Callable[[], RateLimiter] = partial(RateLimiter, updates_per_second, updates_burst)
         self.informers = InformerFactory(link)
         self.caches = Caches(self.informers.informer, self.informers.when_needed)
         self.observers: list[Observer] = []  # called before each reconcile

@@ -6,7 +6,7 @@ Upstream: pkg/controller/serviceaccount/serviceaccounts_controller.go.
 from collections.abc import Iterable, Mapping
 
 from kubesim.apiserver.requests import create
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_own_key
 from kubesim.types import Object
 
 NAME = "default"
@@ -24,7 +24,7 @@ class ServiceAccountController(ControllerBase):
 
     name = "serviceaccount-controller"
     resource = "namespaces"
-    watches: Mapping[str, Mapper] = {"namespaces": own_key, "serviceaccounts": deleted_to_namespace}
+    watches: Mapping[str, Mapper] = {"namespaces": enqueue_own_key, "serviceaccounts": deleted_to_namespace}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the ServiceAccount if it is not there."""
@@ -34,7 +34,7 @@ class ServiceAccountController(ControllerBase):
         if view.get("serviceaccounts", f"{key}/{NAME}") is not None:
             return DONE
         account = {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": NAME, "namespace": key}}
-        return Result([Burst([create("serviceaccounts", key, account)])])
+        return Result([RequestBatch([create("serviceaccounts", key, account)])])
 
 
 CONTROLLER = ServiceAccountController

@@ -15,7 +15,7 @@ import orjson
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import delete, update
 from kubesim.client.informer import IndexFunction
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.root_ca_publisher import ROOT_CA
 from kubesim.types import Object
 
@@ -45,8 +45,8 @@ class TokensController(ControllerBase):
 
     name = "serviceaccount-token-controller"
     resource = "secrets"
-    dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {"secrets": own_key, "serviceaccounts": account_to_secrets}
+    activated_by = (resource,)
+    watches: Mapping[str, Mapper] = {"secrets": enqueue_own_key, "serviceaccounts": account_to_secrets}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"secrets": {"account": account_of}}
 
     def __init__(self) -> None:

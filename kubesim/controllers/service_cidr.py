@@ -37,7 +37,7 @@ class ServiceCidrController(ControllerBase):
     name = "service-cidr-controller"
     resource = RANGES
     watches: Mapping[str, Mapper] = {RANGES: range_to_keys, ADDRESSES: address_to_keys}
-    only_deleted = frozenset((ADDRESSES,))
+    delete_only_watches = frozenset((ADDRESSES,))
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Add the finalizer and the Ready condition, or remove the finalizer from a terminating range that is no longer needed."""

@@ -104,22 +104,22 @@ def slice_ports_key(slice_: Object) -> PortsKey:
     return tuple((p.get("name") or "", p.get("protocol", "TCP"), p.get("port") or 0, p.get("appProtocol") or "") for p in ports)
 
 
-class Family:
+class FamilyEndpoints:
     """The endpoints of a Service in one IP family, by Pod key: the ``desired`` ones, and the ``actual`` ones that its slices contain."""
 
-    __slots__ = ("actual", "changes", "desired", "different", "groups", "odd", "slices", "type")
+    __slots__ = ("actual", "changes", "desired", "groups", "irregular_slices", "out_of_sync", "slices", "type")
 
     def __init__(self, type_: str) -> None:
         self.type = type_  # IPv4 or IPv6
         self.desired: dict[str, Endpoint] = {}
         self.groups: dict[PortsKey, int] = {}  # how many desired endpoints have these ports
         self.actual: dict[str, tuple[str, Endpoint]] = {}  # Pod key -> (slice key, the endpoint in that slice)
-        self.different: dict[str, None] = {}  # keys of Pods whose two endpoints differ, in the order in which they diverged
+        self.out_of_sync: dict[str, None] = {}  # keys of Pods whose two endpoints differ, in the order in which they diverged
         self.changes: dict[str, None] | None = None  # None until the first ``take_changes``
         self.slices: dict[str, Object] = {}  # by slice key
-        self.odd: dict[str, None] = {}  # keys of slices that have a duplicate endpoint, or one that is not a Pod
+        self.irregular_slices: dict[str, None] = {}  # keys of slices that have a duplicate endpoint, or one that is not a Pod
 
-    def want(self, key: str, endpoint: Endpoint | None) -> None:
+    def set_desired(self, key: str, endpoint: Endpoint | None) -> None:
         """Set a Pod's desired endpoint, or remove it with None."""
         old = self.desired.pop(key, None)
         if old is not None:
@@ -144,14 +144,14 @@ class Family:
         """Record whether a Pod's desired and actual endpoints differ."""
         desired, actual = self.desired.get(key), self.actual.get(key)
         if (desired is None and actual is None) or (desired is not None and actual is not None and desired == actual[1]):
-            self.different.pop(key, None)
+            self.out_of_sync.pop(key, None)
         else:
-            self.different.setdefault(key)
+            self.out_of_sync.setdefault(key)
 
-    def show(self, slice_key: str, new: Object | None) -> None:
+    def update_slice(self, slice_key: str, new: Object | None) -> None:
         """Update the actual endpoints from a slice, or None if it was deleted. O(endpoints of the slice)."""
         old_slice = self.slices.pop(slice_key, None)
-        self.odd.pop(slice_key, None)
+        self.irregular_slices.pop(slice_key, None)
         affected: dict[str, None] = {}
         for endpoint in (old_slice.get("endpoints") or ()) if old_slice is not None else ():
             key = pod_key_of(endpoint)
@@ -162,7 +162,7 @@ class Family:
         if new is not None:
             self.slices[slice_key] = new
             self._index_slice(slice_key, affected)
-        for irregular_key in list(self.odd):  # an endpoint that left this slice may have had a duplicate in another
+        for irregular_key in list(self.irregular_slices):  # an endpoint that left this slice may have had a duplicate in another
             self._index_slice(irregular_key, affected)
         for key in affected:
             self.compare(key)
@@ -184,9 +184,9 @@ class Family:
                 self.actual[key] = (slice_key, Endpoint(ports, endpoint))
                 affected[key] = None
         if is_irregular:
-            self.odd[slice_key] = None
+            self.irregular_slices[slice_key] = None
         else:
-            self.odd.pop(slice_key, None)
+            self.irregular_slices.pop(slice_key, None)
 
 
 def pod_key_of(endpoint: Object) -> str:
@@ -203,14 +203,14 @@ class ServiceState:
     def __init__(self, service: Object) -> None:
         self.service = service
         self.selector: Selector = from_labels(service["spec"]["selector"])
-        self.families = {type_: Family(type_) for type_ in service["spec"].get("ipFamilies") or ["IPv4"]}
+        self.families = {type_: FamilyEndpoints(type_) for type_ in service["spec"].get("ipFamilies") or ["IPv4"]}
         self.unsupported: dict[str, None] = {}  # keys of its slices whose address type is none of its IP families
 
-    def show(self, key: str, slice_: Object, exists: bool) -> None:
+    def update_slice(self, key: str, slice_: Object, exists: bool) -> None:
         """Add or update a slice of this Service, or remove it if ``exists`` is false."""
         family = self.families.get(slice_["addressType"])
         if family is not None:
-            family.show(key, slice_ if exists else None)
+            family.update_slice(key, slice_ if exists else None)
         elif exists:
             self.unsupported[key] = None
         else:
@@ -261,7 +261,7 @@ class ServiceEndpoints:
             self._selectors.set(key, state.selector, (namespace,))
             slice_selector = from_labels({SERVICE_LABEL: new["metadata"]["name"], MANAGED_BY: MANAGER})
             for slice_key, slice_ in self._caches.selected(SLICES, namespace, slice_selector).items():
-                state.show(slice_key, slice_, True)
+                state.update_slice(slice_key, slice_, True)
             pods.update(self._caches.selected("pods", namespace, state.selector))
         for pod_key, pod in pods.items():
             self._refresh(pod_key, pod)
@@ -330,7 +330,7 @@ class ServiceEndpoints:
             endpoint = None
             if fields is not None and pod is not None:
                 endpoint = endpoint_of(state.service, pod, fields, node, family.type)
-            family.want(key, endpoint)
+            family.set_desired(key, endpoint)
 
     # -- Nodes and slices --
 
@@ -363,9 +363,9 @@ class ServiceEndpoints:
             if state is None:
                 continue
             if new is not None and is_managed(new) and service_key_of(new) == service_key:
-                state.show(key, new, True)
+                state.update_slice(key, new, True)
             elif old is not None:
-                state.show(key, old, False)
+                state.update_slice(key, old, False)
         self.touched = keys
         self._flag_event(SLICES)
 

@@ -11,7 +11,7 @@ from kubesim.api.meta import key_of
 from kubesim.api.names import network_of
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume_protection import with_finalizer
 from kubesim.types import Object
 
@@ -68,36 +68,36 @@ class ServiceLoadBalancer(ControllerBase):
             return Result(self._release(service)) if has_balancer(service) else DONE
         if has_balancer(service) and addresses_of(service):
             return DONE
-        start_event = EventIntent(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer")
+        start_event = RecordEvent(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer")
         address = self._allocate(key, service["spec"].get("loadBalancerIP") or "")
         if not address:
             text = "Error syncing load balancer: failed to ensure load balancer: the pool has no such address left"
-            return Result([start_event, EventIntent(service, "Warning", "SyncLoadBalancerFailed", text)])
-        done_event = EventIntent(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer")
+            return Result([start_event, RecordEvent(service, "Warning", "SyncLoadBalancerFailed", text)])
+        done_event = RecordEvent(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer")
 
-        def write_status(stored: Object) -> Sequence[Intent]:
+        def write_status(stored: Object) -> Sequence[Action]:
             ingress = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}
             return [update("services", {**stored, "status": {**(stored.get("status") or {}), **ingress}}, "status"), done_event]
 
         with_cleanup_finalizer = with_finalizer(service, FINALIZER, True)
         if with_cleanup_finalizer is None:
             return Result([start_event, *write_status(service)])
-        return Result([start_event, Burst([update("services", with_cleanup_finalizer)], on_success=write_status)])
+        return Result([start_event, RequestBatch([update("services", with_cleanup_finalizer)], on_success=write_status)])
 
-    def _release(self, service: Object) -> Sequence[Intent]:
+    def _release(self, service: Object) -> Sequence[Action]:
         assert self._service_by_address is not None
         self._service_by_address.pop(self._address_by_service.pop(key_of(service), ""), None)
-        start_event = EventIntent(service, "Normal", "DeletingLoadBalancer", "Deleting load balancer")
-        done_event = EventIntent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
+        start_event = RecordEvent(service, "Normal", "DeletingLoadBalancer", "Deleting load balancer")
+        done_event = RecordEvent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
 
-        def remove_finalizer(stored: Object) -> Sequence[Intent]:
+        def remove_finalizer(stored: Object) -> Sequence[Action]:
             updated = with_finalizer(stored, FINALIZER, False)
             return [done_event] if updated is None else [update("services", updated), done_event]
 
         if not addresses_of(service):
             return [start_event, *remove_finalizer(service)]
         cleared = {**service, "status": {**service["status"], "loadBalancer": {}}}
-        return [start_event, Burst([update("services", cleared, "status")], on_success=remove_finalizer)]
+        return [start_event, RequestBatch([update("services", cleared, "status")], on_success=remove_finalizer)]
 
     def _allocate(self, key: str, requested: str) -> str:
         """Allocate a Service's current or requested address, else the next free one. Return "" if it is unavailable."""

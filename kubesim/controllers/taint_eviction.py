@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim.client.informer import looks_at, only_while_any, told_by
-from kubesim.controllers.contract import DONE, ControllerBase, EventIntent, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.controllers.view import PODS_BY_NODE
@@ -69,11 +69,11 @@ def tolerated_seconds(pod: Object, taints: Sequence[Object]) -> int | None:
     return shortest
 
 
-def _event(key: str, prefix: str) -> EventIntent:
+def _event(key: str, prefix: str) -> RecordEvent:
     """Return a TaintManagerEviction Event. As upstream, its Pod reference has no uid."""
     namespace, _, name = key.partition("/")
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}}
-    return EventIntent(pod, "Normal", "TaintManagerEviction", f"{prefix} Pod {key}")
+    return RecordEvent(pod, "Normal", "TaintManagerEviction", f"{prefix} Pod {key}")
 
 
 class TaintEvictionController(ControllerBase):
@@ -82,7 +82,7 @@ class TaintEvictionController(ControllerBase):
     name = "taint-eviction-controller"
     resource = "pods"
     watches: Mapping[str, Mapper] = {"pods": pod_to_key, "nodes": node_to_pods}
-    derives: Sequence[Callable[[Any], Any]] = (PodsByNode,)
+    derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)
 
     def __init__(self) -> None:
         self._scheduled_evictions: dict[str, tuple[str, int]] = {}  # Pod key -> (uid, scheduled eviction time)
@@ -102,7 +102,7 @@ class TaintEvictionController(ControllerBase):
             return Result(self._cancel(key, now_ns))
         if scheduled is None and metadata.get("deletionTimestamp"):
             return DONE
-        events: list[Intent] = []
+        events: list[Action] = []
         if seconds:
             _, due_ns = scheduled or self._scheduled_evictions.setdefault(key, (metadata["uid"], now_ns + seconds * SECOND))
             if now_ns < due_ns:
@@ -113,7 +113,7 @@ class TaintEvictionController(ControllerBase):
         message = "Taint manager: deleting due to NoExecute taint"
         return Result([*events, *disruption_requests(pod, "DeletionByTaintManager", message, now_ns)])
 
-    def _cancel(self, key: str, now_ns: int) -> list[Intent]:
+    def _cancel(self, key: str, now_ns: int) -> list[Action]:
         """Cancel a Pod's scheduled eviction. Record an Event if it was still pending, even if the Pod is gone."""
         _, due_ns = self._scheduled_evictions.pop(key, ("", 0))
         return [_event(key, "Cancelling deletion of")] if now_ns < due_ns else []

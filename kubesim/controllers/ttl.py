@@ -9,7 +9,7 @@ Upstream: pkg/controller/ttl/ttl_controller.go.
 from collections.abc import Mapping
 
 from kubesim.apiserver.requests import patch
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_own_key
 
 ANNOTATION = "node.alpha.kubernetes.io/ttl"
 # (minimum nodes, maximum nodes, TTL in seconds)
@@ -22,7 +22,7 @@ class TtlController(ControllerBase):
     name = "ttl-controller"
     is_for_clients = True
     resource = "nodes"
-    watches: Mapping[str, Mapper] = {"nodes": own_key}
+    watches: Mapping[str, Mapper] = {"nodes": enqueue_own_key}
 
     def __init__(self) -> None:
         self._range_index = 0  # the index of the current range in SIZE_RANGES
@@ -39,7 +39,7 @@ class TtlController(ControllerBase):
         if node is None or (node["metadata"].get("annotations") or {}).get(ANNOTATION) == ttl:
             return DONE
         body = {"metadata": {"annotations": {ANNOTATION: ttl}}}
-        return Result([Burst([patch("nodes", "", key, body, "strategic")], expected=("NotFound",))])
+        return Result([RequestBatch([patch("nodes", "", key, body, "strategic")], expected=("NotFound",))])
 
 
 CONTROLLER = TtlController

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import delete, get
-from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.types import Object
 
@@ -40,7 +40,7 @@ class TtlAfterFinishedController(ControllerBase):
 
     name = "ttl-after-finished-controller"
     resource = RESOURCE
-    dormant_without = (resource,)
+    activated_by = (resource,)
     watches: Mapping[str, Mapper] = {RESOURCE: job_to_keys}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -50,19 +50,19 @@ class TtlAfterFinishedController(ControllerBase):
         if job is None or wait_ns is None:
             return DONE
         if wait_ns:
-            return Result([Again(wait_ns, is_standing=True)])
+            return Result([Requeue(wait_ns, is_background=True)])
         namespace, name, uid = job["metadata"]["namespace"], job["metadata"]["name"], job["metadata"]["uid"]
 
-        def delete_if_expired(live: Object) -> Sequence[Intent]:
+        def delete_if_expired(live: Object) -> Sequence[Action]:
             if live["metadata"]["uid"] != uid:
                 return ()
             wait_ns = time_left_ns(live, now_ns)
             if wait_ns:
-                return [Again(wait_ns, is_standing=True)]
+                return [Requeue(wait_ns, is_background=True)]
             preconditions = {"uid": uid}
             return [delete(RESOURCE, namespace, name, propagationPolicy="Foreground", preconditions=preconditions)] if wait_ns == 0 else ()
 
-        return Result([Burst([get(RESOURCE, namespace, name)], on_success=delete_if_expired, expected=("NotFound",))])
+        return Result([RequestBatch([get(RESOURCE, namespace, name)], on_success=delete_if_expired, expected=("NotFound",))])
 
 
 CONTROLLER = TtlAfterFinishedController

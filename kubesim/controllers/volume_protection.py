@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import IndexFunction, only_for
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
 
@@ -39,9 +39,9 @@ class ClaimProtectionController(ControllerBase):
 
     name = "persistentvolumeclaim-protection-controller"
     resource = CLAIMS
-    dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLAIMS: own_key, "pods": deleted_pod_to_claims}
-    only_deleted = frozenset(("pods",))
+    activated_by = (resource,)
+    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_own_key, "pods": deleted_pod_to_claims}
+    delete_only_watches = frozenset(("pods",))
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

@@ -15,10 +15,10 @@ from kubesim.api.meta import key_of
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.volume import CLAIMS, VOLUMES, annotations_of
-from kubesim.controllers.volume.drivers import Operations
+from kubesim.controllers.volume.drivers import PendingOperations
 from kubesim.controllers.volume.snapshots import CLASSES, CONTENTS, GROUP, SNAPSHOTS
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -73,10 +73,10 @@ class SnapshotController(ControllerBase):
 
     name = "snapshot-controller"
     resource = CLAIMS
-    watches: Mapping[str, Mapper] = {CLAIMS: claim_to_snapshots, VOLUMES: nobody, DRIVERS: driver_to_contents}
+    watches: Mapping[str, Mapper] = {CLAIMS: claim_to_snapshots, VOLUMES: enqueue_nothing, DRIVERS: driver_to_contents}
 
     def __init__(self) -> None:
-        self._operations = Operations()
+        self._operations = PendingOperations()
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Watch the three snapshot resources once their CRDs are established."""
@@ -148,7 +148,7 @@ def _class_of(snapshot: Object, driver: str, view: View) -> Object | str:
     return defaults[0] if len(defaults) == 1 else "more than one default snapshot class"
 
 
-def _create_content(snapshot: Object, name: str, view: View, now_ns: int) -> Sequence[Intent]:
+def _create_content(snapshot: Object, name: str, view: View, now_ns: int) -> Sequence[Action]:
     """Create the VolumeSnapshotContent ``name`` for a snapshot of a PVC, or report why that is not possible."""
     metadata, source = snapshot["metadata"], snapshot["spec"]["source"]
     if "volumeSnapshotContentName" in source:
@@ -175,19 +175,22 @@ def _create_content(snapshot: Object, name: str, view: View, now_ns: int) -> Seq
     }
     content = {"apiVersion": f"{GROUP}/v1", "kind": "VolumeSnapshotContent", "metadata": {"name": name}, "spec": spec}
     text = f"Waiting for a snapshot {key_of(snapshot)} to be created by the CSI driver."
-    return [Burst([create(CONTENTS, "", content)], expected=("AlreadyExists",)), EventIntent(snapshot, "Normal", "CreatingSnapshot", text)]
+    return [
+        RequestBatch([create(CONTENTS, "", content)], expected=("AlreadyExists",)),
+        RecordEvent(snapshot, "Normal", "CreatingSnapshot", text),
+    ]
 
 
-def _report_error(snapshot: Object, reason: str, message: str, now_ns: int) -> list[Intent]:
+def _report_error(snapshot: Object, reason: str, message: str, now_ns: int) -> list[Action]:
     """Record a snapshot error in the status and an Event, unless the status already has it."""
     status = snapshot.get("status") or {}
     if (status.get("error") or {}).get("message") == message:
         return []
     error_status = {**status, "error": {"message": message, "time": format_time(now_ns)}, "readyToUse": False}
-    return [update(SNAPSHOTS, {**snapshot, "status": error_status}, "status"), EventIntent(snapshot, "Warning", reason, message)]
+    return [update(SNAPSHOTS, {**snapshot, "status": error_status}, "status"), RecordEvent(snapshot, "Warning", reason, message)]
 
 
-def _sync_snapshot_status(snapshot: Object, content: Object, now_ns: int) -> Sequence[Intent]:
+def _sync_snapshot_status(snapshot: Object, content: Object, now_ns: int) -> Sequence[Action]:
     """Copy the content's status to the snapshot."""
     old_status, content_status = snapshot.get("status") or {}, content.get("status") or {}
     if content_status.get("error"):
@@ -200,15 +203,15 @@ def _sync_snapshot_status(snapshot: Object, content: Object, now_ns: int) -> Seq
         }
     if new_status == old_status:
         return ()
-    intents: list[Intent] = [update(SNAPSHOTS, {**snapshot, "status": new_status}, "status")]
+    actions: list[Action] = [update(SNAPSHOTS, {**snapshot, "status": new_status}, "status")]
     if new_status["readyToUse"]:
         name = key_of(snapshot)
-        intents.append(EventIntent(snapshot, "Normal", "SnapshotCreated", f"Snapshot {name} was successfully created by the CSI driver."))
-        intents.append(EventIntent(snapshot, "Normal", "SnapshotReady", f"Snapshot {name} is ready to use."))
-    return intents
+        actions.append(RecordEvent(snapshot, "Normal", "SnapshotCreated", f"Snapshot {name} was successfully created by the CSI driver."))
+        actions.append(RecordEvent(snapshot, "Normal", "SnapshotReady", f"Snapshot {name} is ready to use."))
+    return actions
 
 
-def _finalize(snapshot: Object, content: Object | None) -> Sequence[Intent]:
+def _finalize(snapshot: Object, content: Object | None) -> Sequence[Action]:
     """Finalize a terminating snapshot. With deletionPolicy Delete, delete its content first."""
     finalizers = [each for each in snapshot["metadata"].get("finalizers") or () if each not in FINALIZERS]
     is_bound_to_snapshot = content is not None and content["spec"]["volumeSnapshotRef"].get("uid") == snapshot["metadata"]["uid"]

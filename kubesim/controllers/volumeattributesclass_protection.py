@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import IndexFunction, looks_at
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.volume import CLAIMS, VOLUMES
 from kubesim.controllers.volume_protection import with_finalizer
 from kubesim.types import Object
@@ -36,8 +36,8 @@ class AttributesClassProtection(ControllerBase):
 
     name = "volumeattributesclass-protection-controller"
     resource = CLASSES
-    dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLASSES: own_key, CLAIMS: claim_or_volume_to_classes, VOLUMES: claim_or_volume_to_classes}
+    activated_by = (resource,)
+    watches: Mapping[str, Mapper] = {CLASSES: enqueue_own_key, CLAIMS: claim_or_volume_to_classes, VOLUMES: claim_or_volume_to_classes}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"attributes": classes_of}, VOLUMES: {"attributes": classes_of}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

@@ -17,12 +17,12 @@ from kubesim._core.support.delivery import KeyHandler
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
 from kubesim.client.expectations import Expectations
-from kubesim.client.informer import ADDED, GONE, Informer, told_by
+from kubesim.client.informer import ADDED, DELETED, Informer, told_by
 from kubesim.client.workqueue import WorkQueue
 from kubesim.controllers.contract import Controller, Mapper
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.execution import Execution
-from kubesim.controllers.ration import Ration
+from kubesim.controllers.rate_limiter import RateLimiter
 from kubesim.kernel import Kernel, Wakeup
 from kubesim.types import Object
 
@@ -64,15 +64,15 @@ class Worker:
         self.reads_own_writes: bool = manager.reads_own_writes
         self.keys_with_token: set[str] = set()  # keys with a rate-limiter token reserved for their next status update
         self.reconcile_count = 0
-        self._batch_timers: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``gather``
+        self._batch_timers: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``enqueue_batched``
         self._is_running = False
         self._is_connected = False  # whether the event handlers are registered
 
     wakeup: _Lazy[Wakeup] = _Lazy(lambda self: Wakeup(self.kernel, self.process))
     queue: _Lazy[WorkQueue] = _Lazy(lambda self: WorkQueue(self.kernel, self.wakeup.set))
     recorder: _Lazy[EventRecorder] = _Lazy(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
-    expectations: _Lazy[Expectations] = _Lazy(lambda self: Expectations(self._watched_informer, patient=self.reads_own_writes))
-    ration: _Lazy[Ration] = _Lazy(lambda self: self.manager.new_ration())
+    expectations: _Lazy[Expectations] = _Lazy(lambda self: Expectations(self._watched_informer, waits_forever=self.reads_own_writes))
+    rate_limiter: _Lazy[RateLimiter] = _Lazy(lambda self: self.manager.new_rate_limiter())
 
     def _watched_informer(self, resource: str) -> Informer | None:
         return self.manager.caches.cached(resource) if resource in self._watched else None
@@ -80,15 +80,15 @@ class Worker:
     def register_handlers(self) -> None:
         """Register the controller's indexes and event handlers.
 
-        If it lists resources in ``dormant_without``, the handlers are added only when one of those resources has an object.
+        If it lists resources in ``activated_by``, the handlers are added only when one of those resources has an object.
         """
         if self.controller.indexes:  # other controllers may read them too
             self.manager.caches.when_needed(self.controller.indexes, self._add_indexes)
-        resources: tuple[str, ...] = getattr(self.controller, "dormant_without", ())
+        resources: tuple[str, ...] = getattr(self.controller, "activated_by", ())
         if not resources or not self.manager.informers.can_defer:
             self._connect()
             return
-        if Discovery in self.controller.derives:
+        if Discovery in self.controller.derived_views:
             self.manager.caches.derived(Discovery)
         self.manager.caches.when_needed(resources, self._add_activation_handler)
 
@@ -105,11 +105,11 @@ class Worker:
             return
         self._is_connected = True
         caches, controller = self.manager.caches, self.controller
-        for build in controller.derives:
+        for build in controller.derived_views:
             caches.derived(build)
         self.watch(controller.watches, self.queue.add)
-        if controller.late_watches:
-            self.watch(controller.late_watches, self.gather)
+        if controller.batched_watches:
+            self.watch(controller.batched_watches, self.enqueue_batched)
         if controller.resource in self._watched:
             caches.when_needed((controller.resource,), self._add_deletion_handler)
 
@@ -128,15 +128,15 @@ class Worker:
         caches, mapper = self.manager.caches, mappers[informer.resource]
         required_resource: str | None = getattr(mapper, "only_while_any", None)  # the mapper is skipped while this resource has no objects
         event_filter: object = mapper  # the object whose attributes, set by the informer's decorators, filter the events
-        if informer.resource in self.controller.only_deleted:
-            event_filter = SimpleNamespace(told_by=GONE, only_for=getattr(mapper, "only_for", None))
+        if informer.resource in self.controller.delete_only_watches:
+            event_filter = SimpleNamespace(told_by=DELETED, only_for=getattr(mapper, "only_for", None))
         while_any = None if required_resource is None else caches.informer(required_resource).objects
         informer.add_handler(KeyHandler(mapper, caches, add), while_any, event_filter)
 
     def _add_deletion_handler(self, informer: Informer) -> None:
         informer.add_keyed_handler(self._forget_expectations)
 
-    @told_by(GONE)
+    @told_by(DELETED)
     def _forget_expectations(self, key: str, old: Object | None, new: Object | None) -> None:
         """Drop the expectations of a deleted object of the controller's own resource."""
         self.expectations.forget(key)
@@ -173,11 +173,11 @@ class Worker:
         if len(queue):
             self.wakeup.set()
 
-    def gather(self, key: str) -> None:
-        """Enqueue a key after the controller's ``late_ns``, so that all changes in that time cause one reconcile."""
+    def enqueue_batched(self, key: str) -> None:
+        """Enqueue a key after the controller's ``batch_period_ns``, so that all changes in that time cause one reconcile."""
         # Use a separate timer: a finishing reconcile overwrites the queue's delay for its key, which would lose a change made meanwhile.
         if key not in self._batch_timers:
-            self._batch_timers[key] = self.kernel.after(self.controller.late_ns, self._on_batch_timer, key)
+            self._batch_timers[key] = self.kernel.after(self.controller.batch_period_ns, self._on_batch_timer, key)
 
     def _on_batch_timer(self, key: str) -> None:
         del self._batch_timers[key]
@@ -197,9 +197,9 @@ class Worker:
         result = self.controller.reconcile(key, self.manager.caches, now_ns)
         has_reserved_token = key in self.keys_with_token
         self.keys_with_token.discard(key)
-        if result.intents:
+        if result.actions:
             Execution(self, key, result, has_reserved_token).step()
         else:
             self.queue.forget(key)
-            self.queue.set_after(key, result.requeue_after_ns, result.is_standing)
+            self.queue.set_after(key, result.requeue_after_ns, result.is_background)
             self.queue.done(key)

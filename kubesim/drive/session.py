@@ -35,7 +35,7 @@ def session(kernel: Kernel) -> Iterator[None]:
 
 
 @contextmanager
-def steady_collector() -> Iterator[None]:
+def infrequent_gc() -> Iterator[None]:
     """Run Python's garbage collector rarely inside this block.
 
     The setting is process-wide, so only the owner of the process uses it: the CLI, or a script that opts in. The library never does.

@@ -2,12 +2,12 @@
 
 from collections.abc import Callable
 
-from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim.collector import POSTPONEMENT
-from kubesim.drive.session import DEADLINE, PREDICATE, QUIET, STOPPED, session, steady_collector
+from kubesim.drive.session import DEADLINE, PREDICATE, QUIET, STOPPED, infrequent_gc, session
 from kubesim.kernel.loop import Kernel
 
-__all__ = ["BATCH_EVENTS", "DEADLINE", "POSTPONEMENT", "PREDICATE", "QUIET", "STOPPED", "run", "session", "steady_collector"]
+__all__ = ["BATCH_EVENTS", "DEADLINE", "POSTPONEMENT", "PREDICATE", "QUIET", "STOPPED", "infrequent_gc", "run", "session"]
 
 BATCH_EVENTS = 8192  # events between two calls of progress()
 
@@ -18,11 +18,11 @@ def run(
     predicate: Callable[[], bool] | None = None,
     progress: Callable[[], object] | None = None,
     *,
-    until_quiet: bool = False,
+    until_idle: bool = False,
 ) -> str:
     """Run until no events remain, the time ``until_ns`` is reached, or ``predicate()`` is true.
 
-    Returns QUIET, DEADLINE, PREDICATE or STOPPED. With ``until_quiet`` it also returns QUIET once only background timers remain, which is
+    Returns QUIET, DEADLINE, PREDICATE or STOPPED. With ``until_idle`` it also returns QUIET once only background timers remain, which is
     the cheapest way to wait for an idle cluster.
 
     ``predicate`` is called at the start and after each instant (all the events of one virtual time), so it must be cheap.
@@ -34,7 +34,7 @@ def run(
     if until_ns is not None and until_ns < kernel.now_ns:
         raise ValueError(f"until_ns is {until_ns}; expected at least the present time, {kernel.now_ns}")
     with session(kernel):
-        return _run(kernel, until_ns, predicate, progress, until_quiet)
+        return _run(kernel, until_ns, predicate, progress, until_idle)
 
 
 def _run(
@@ -42,7 +42,7 @@ def _run(
     until_ns: int | None,
     predicate: Callable[[], bool] | None,
     progress: Callable[[], object] | None,
-    until_quiet: bool,
+    until_idle: bool,
 ) -> str:
     # Without a predicate there is nothing to check between instants, so the kernel drains many of them in one call.
     limit_ns = TIME_NS_MAX if until_ns is None else until_ns
@@ -51,7 +51,7 @@ def _run(
         if predicate is not None and predicate():
             return PREDICATE
         next_event_ns = kernel.next_time()  # negative if there are no events
-        if until_quiet and kernel.quiet and next_event_ns != kernel.now_ns:
+        if until_idle and kernel.is_idle and next_event_ns != kernel.now_ns:
             return QUIET
         if next_event_ns < 0 or next_event_ns > limit_ns:
             if until_ns is None:
@@ -59,7 +59,7 @@ def _run(
             kernel.run_due(until_ns)
             return DEADLINE
         if predicate is None:
-            kernel.drain(limit_ns, next_progress - kernel.dispatched_count, until_quiet)
+            kernel.drain(limit_ns, next_progress - kernel.dispatched_count, until_idle)
         else:
             kernel.drain(next_event_ns)
         if kernel.stopped():

@@ -50,7 +50,7 @@ class Alarms:
         """Whether an alarm of this kind is active for any member."""
         return any(kind == other for other, _ in self.active)
 
-    def listed(self, kind: str = "NONE") -> list[tuple[str, int]]:
+    def list_active(self, kind: str = "NONE") -> list[tuple[str, int]]:
         """Return the active alarms of one kind, or of all kinds for "NONE", as sorted (kind, member ID) pairs."""
         return [alarm for alarm in sorted(self.active, key=_sort_key) if kind in ("NONE", alarm[0])]
 

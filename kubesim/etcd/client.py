@@ -5,7 +5,7 @@ is it certain that the write was not executed. A write that fails with ``Deadlin
 watches resume at another member, after the last revision that they received.
 
 Requests are the tuples of ``requests.py``, and watch messages are described in ``streams.py``. All timers of the client are background
-timers (``PRIORITY_STANDING``), which do not keep a simulation from being idle.
+timers (``PRIORITY_BACKGROUND``), which do not keep a simulation from being idle.
 
 Upstream: etcd ``client/v3/retry_interceptor.go``, ``retry.go``, ``watch.go``.
 """
@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubesim._core.kernel.agenda import PRIORITY_STANDING
+from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim._core.store.records import Change
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.requests import Request
@@ -108,7 +108,7 @@ class EtcdClient:
     def submit(self, request: Request, done: Done, serializable: bool = False) -> None:
         """Send a request to a member, and call ``done(response, None)`` or ``done(None, error)`` once."""
         call = _Call(request, done, serializable)
-        call.deadline_handle = self.kernel.after(self.timeout_ns, self._time_out, call, priority=PRIORITY_STANDING)
+        call.deadline_handle = self.kernel.after(self.timeout_ns, self._time_out, call, priority=PRIORITY_BACKGROUND)
         self._attempt(call)
 
     def _attempt(self, call: _Call) -> None:
@@ -179,7 +179,7 @@ class EtcdClient:
         factor = call.backoff_factor if isinstance(error, ConnectionRefused) else 1
         call.backoff_factor = min(2 * factor, BACKOFF_FACTOR_MAX)
         call.attempt_count += (factor - 1) * len(self.endpoints)  # a longer pause counts as the rounds that it replaces
-        self.kernel.after(factor * BACKOFF_NS, self._attempt, call, priority=PRIORITY_STANDING)
+        self.kernel.after(factor * BACKOFF_NS, self._attempt, call, priority=PRIORITY_BACKGROUND)
 
     @staticmethod
     def is_repeatable(request: Request, error: Exception) -> bool:
@@ -268,7 +268,7 @@ class EtcdClient:
     def _on_watch_message(self, watch: Watch, kind: str, message: tuple[Any, ...]) -> None:
         if kind in ("reset", "watch_refused"):
             self._avoid(watch.endpoint)
-            self.kernel.after(watch.backoff_factor * BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_STANDING)
+            self.kernel.after(watch.backoff_factor * BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_BACKGROUND)
             if len(self._avoided) >= len(self.endpoints):
                 watch.backoff_factor = min(2 * watch.backoff_factor, BACKOFF_FACTOR_MAX)
             return
@@ -286,7 +286,7 @@ class EtcdClient:
                 watch.next_revision = revision_or_error + 1
                 watch.on_changes(changes, revision_or_error)
         elif status_of(revision_or_error)[0] == UNAVAILABLE:
-            self.kernel.after(BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_STANDING)
+            self.kernel.after(BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_BACKGROUND)
         else:
             del self._watches[watch.stream]
             watch.on_end(revision_or_error)

@@ -83,7 +83,7 @@ class EtcdCluster:
         if self.in_turns:
             member = machine.member
             member.merges_messages = True
-            member.defer = Wakeup(self.kernel, partial(member.enter, member.end_turn)).set
+            member.schedule_batch = Wakeup(self.kernel, partial(member.call_in_process, member.process_batch)).set
         for other in self.machines:
             self.network.set_link(host, other, self.link)
         self.machines[host] = machine
@@ -125,7 +125,7 @@ class EtcdCluster:
 
     def _connect(self, client: str, host: str) -> None:
         # Like a TCP connection, the link never loses, duplicates or reorders. With standing=False, idle detection waits for its messages.
-        self.network.set_link(client, host, replace(self.link, loss=0.0, duplication=0.0, reorder=0.0, standing=False))
+        self.network.set_link(client, host, replace(self.link, loss=0.0, duplication=0.0, reorder=0.0, is_background=False))
 
     def set_links(self, link: LinkProfile) -> None:
         """Change the links between all members."""

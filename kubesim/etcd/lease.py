@@ -93,7 +93,7 @@ class Leases:
         lease = self.by_id.get(lease_id)
         if lease is None:
             return []
-        return sorted(dict.fromkeys(self._store.leased(lease.keys, lease_id)))
+        return sorted(dict.fromkeys(self._store.keys_with_lease(lease.keys, lease_id)))
 
     def revoke(self, lease_id: int) -> int:
         """End a lease and delete its keys, in key order, as one revision; return the store's revision. Raises LeaseNotFound."""
@@ -113,7 +113,7 @@ class Leases:
             return -1, 0
         return max(lease.deadline_ns - now_ns, 0) // SECOND, lease.ttl_seconds
 
-    def listed(self) -> list[int]:
+    def ids_by_deadline(self) -> list[int]:
         """Return the IDs of all leases, in the order of their deadlines."""
         return [lease.lease_id for lease in sorted(self.by_id.values(), key=lambda lease: (lease.deadline_ns, lease.lease_id))]
 

@@ -25,7 +25,7 @@ REVOKED_PER_CHECK_MAX = 500
 Done = Callable[[Any, Exception | None], object]
 
 
-class Leasing:
+class LeaseManager:
     """The lease handling of one member: it expires and renews leases while it leads, and otherwise forwards requests to the leader."""
 
     def __init__(self, member: Member) -> None:
@@ -113,7 +113,7 @@ class Leasing:
         if member.clock.now_ns >= deadline_ns:
             self._complete(request_id, None, RequestTimeout())
             return
-        member.after_standing(RETRY_NS, self._attempt, request_id)
+        member.after_background(RETRY_NS, self._attempt, request_id)
         lead = member.node.raft.lead
         if lead == member.member_id:
             self._serve(request, lambda response: self._complete(request_id, response, None))

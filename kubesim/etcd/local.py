@@ -1,12 +1,12 @@
 """A single etcd member without Raft or a network. Requests are executed at once, and leases expire on the simulation kernel's clock.
 
 ``LocalEtcd`` wraps ``requests.execute``: it supplies the time, chooses lease IDs and revokes expired leases. One timer, set to the earliest
-deadline, serves all leases. It is a background timer (``PRIORITY_STANDING``), so a lease does not keep a cluster from being idle.
+deadline, serves all leases. It is a background timer (``PRIORITY_BACKGROUND``), so a lease does not keep a cluster from being idle.
 """
 
 from typing import Any
 
-from kubesim._core.kernel.agenda import PRIORITY_STANDING, TIME_NS_MAX
+from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND, TIME_NS_MAX
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.etcd.lease import Leases
 from kubesim.etcd.requests import Request, execute, put_if
@@ -89,7 +89,7 @@ class LocalEtcd:
             self._kernel.cancel(self._expiry_handle)
         self._expiry_ns = expiry_ns
         if expiry_ns is not None:
-            self._expiry_handle = self._kernel.at(expiry_ns, self._expire, priority=PRIORITY_STANDING)
+            self._expiry_handle = self._kernel.at(expiry_ns, self._expire, priority=PRIORITY_BACKGROUND)
 
     def _expire(self) -> None:
         self._expiry_ns = None

@@ -50,7 +50,7 @@ class Machine:
         self._booted_ns = self.network.kernel.now_ns
         self._forwarded.clear()
         self.member.start(self.peers)
-        self.member.enter(self.service.publish)
+        self.member.call_in_process(self.service.publish)
 
     def send(self, destination: str, message: Any) -> None:
         """Send a message for the member. A forwarded proposal is wrapped with its send time, which ``_take_once`` needs."""

@@ -157,7 +157,7 @@ class Member(MemberProcess):
         self.members = Members()
         self.state = State()
         self.applied_index = 0
-        self.begun_term = 0  # the last term in which this member led and applied that term's first entry
+        self.established_term = 0  # the last term in which this member led and applied that term's first entry
 
         self.on_state: list[Callable[[], object]] = []  # called when ``state`` is replaced: at a start, or by a snapshot
         self.on_leader: list[Callable[[], object]] = []  # called when the leader or the role changes
@@ -167,10 +167,10 @@ class Member(MemberProcess):
         self.on_message: dict[str, Callable[..., object]] = {}  # handlers of non-Raft messages, by the tuple's first field
         self.wake: Callable[[], object] | None = None  # set by ``suspend_ticks``; called before Raft gets any input
 
-        # If this is set, input is batched instead of handled at once. Calling it schedules one call of ``end_turn``.
-        self.defer: Callable[[], object] | None = None
+        # If this is set, input is batched instead of handled at once. Calling it schedules one call of ``process_batch``.
+        self.schedule_batch: Callable[[], object] | None = None
         self.merges_messages = False  # whether consecutive appends, and consecutive acknowledgements, are sent as one
-        self._batched_proposals: list[Entry] = []  # proposed together by ``end_turn``
+        self._batched_proposals: list[Entry] = []  # proposed together by ``process_batch``
         self._random = kernel.rng(f"etcd/{self.name}/election")
         self._is_writing = False  # whether a Ready is being handled or waits for its fsync
         self._pending_ready: tuple[Ready, bool]  # that Ready, and whether the member was the leader when it got the Ready
@@ -218,7 +218,7 @@ class Member(MemberProcess):
         self.is_running = self._is_trusted = True
         self.is_paused = self._is_writing = self._is_processing = self._has_pending_tick = False
         self._fsync_callback = partial(self._call_in_epoch, self.epoch, self._after_fsync, ())
-        self.begun_term = 0
+        self.established_term = 0
         self.on_apply = {}
         self._backlog = []
         self._batched_proposals = []
@@ -327,7 +327,7 @@ class Member(MemberProcess):
         self._awake_node().transfer_leader(target)
         self._process_readys()
 
-    def lost(self, host: str) -> None:
+    def report_member_down(self, host: str) -> None:
         """Report that the member on ``host`` is down, because its machine refuses connections.
 
         If that member was the leader, an election starts without waiting for the timeout. This is safe: the election needs the usual votes,
@@ -385,8 +385,8 @@ class Member(MemberProcess):
             self.node.step(message)
         except RaftError:
             return  # Raft has dropped a forwarded proposal, or a response from a removed member
-        if self.defer is not None:
-            self.defer()
+        if self.schedule_batch is not None:
+            self.schedule_batch()
         elif not self._is_writing or self.observer is not None:
             self._process_readys()
 
@@ -396,9 +396,9 @@ class Member(MemberProcess):
         While input is batched, this always returns True. If the batch is dropped later, the callback in ``on_apply`` gets ProposalDropped.
         """
         node = self._awake_node()
-        if self.defer is not None:
+        if self.schedule_batch is not None:
             self._batched_proposals.append(Entry(0, 0, NORMAL, proposal, size_bytes))
-            self.defer()
+            self.schedule_batch()
             return True
         try:
             node.propose(proposal, size_bytes)
@@ -422,7 +422,7 @@ class Member(MemberProcess):
         self._awake_node().read_index(context)
         self._process_readys_or_defer()
 
-    def end_turn(self) -> None:
+    def process_batch(self) -> None:
         """Handle the batched input: its proposals become one Raft step, one disk write and one round of messages."""
         if self.is_running and not self.is_paused:
             self._propose_batch()
@@ -443,8 +443,8 @@ class Member(MemberProcess):
     # -- handling Readys
 
     def _process_readys_or_defer(self) -> None:
-        if self.defer is not None:
-            self.defer()
+        if self.schedule_batch is not None:
+            self.schedule_batch()
         else:
             self._process_readys()
 
@@ -546,8 +546,8 @@ class Member(MemberProcess):
         if self.observer is not None:
             self.observer.applied(self, entry, None, None)
         raft = self.node.raft
-        if raft.role == LEADER and entry.term == raft.term and raft.term != self.begun_term:
-            self.begun_term = entry.term
+        if raft.role == LEADER and entry.term == raft.term and raft.term != self.established_term:
+            self.established_term = entry.term
             for listener in self.on_term_established:
                 listener()
 
@@ -561,7 +561,7 @@ class Member(MemberProcess):
                 response = execute(self.state, self.clock.now_ns, request)
             except (EtcdError, Compacted, FutureRevision) as refusal:
                 error = refusal.with_traceback(None)
-        self._answer(entry, proposal, response, error)
+        self._report_result(entry, proposal, response, error)
 
     def _apply_conf_change(self, entry: Entry) -> None:
         """Change the configuration, unless the change has become invalid since it was proposed."""
@@ -572,16 +572,16 @@ class Member(MemberProcess):
         except EtcdError as error:
             # As in etcd, a rejected change is passed to Raft with the node ID NONE, which changes nothing.
             self._conf_state = self.node.apply_conf_change(ConfChange((("voter", NONE),)))
-            self._answer(entry, proposal, None, error)
+            self._report_result(entry, proposal, None, error)
             return
         self._conf_state = self.node.apply_conf_change(change)
         self.members.change(proposal.request)
-        self._answer(entry, proposal, list(self.members.by_id.values()), None)
+        self._report_result(entry, proposal, list(self.members.by_id.values()), None)
         if self.member_id in self.members.removed and not self.is_removed:
             self.is_removed = True
             self.after(REMOVED_STOP_NS, self.stop)
 
-    def _answer(self, entry: Entry, proposal: Proposal, response: Any, error: Exception | None) -> None:
+    def _report_result(self, entry: Entry, proposal: Proposal, response: Any, error: Exception | None) -> None:
         """Pass the result of an applied entry to the observer, and to the request that waits for it on this member."""
         if self.observer is not None:
             self.observer.applied(self, entry, response, error)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kubesim.etcd.clock import MemberClock
-from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.timer import Timer
 
 
@@ -55,20 +55,20 @@ class MemberProcess:
         """Schedule ``call_in_process`` after an interval of the member's clock. Return a handle for ``cancel``."""
         return self.kernel.after(self.clock.delay_ns(interval_ns), self._call_in_epoch, self.epoch, function, arguments)
 
-    def after_standing(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
+    def after_background(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
         """Like ``after``, but with a background timer, which does not keep the simulation from being idle."""
         delay_ns = self.clock.delay_ns(interval_ns)
-        return self.kernel.after(delay_ns, self._call_in_epoch, self.epoch, function, arguments, priority=PRIORITY_STANDING)
+        return self.kernel.after(delay_ns, self._call_in_epoch, self.epoch, function, arguments, priority=PRIORITY_BACKGROUND)
 
     def start_timer(self, timer: Timer, interval_ns: int, function: Callable[..., object], *arguments: Any) -> None:
-        """Like ``after_standing``, with a timer that can be suspended."""
+        """Like ``after_background``, with a timer that can be suspended."""
         timer.start(self.clock.delay_ns(interval_ns), self._call_in_epoch, self.epoch, function, arguments)
 
     def cancel(self, handle: int) -> None:
-        """Cancel a call of ``after`` or ``after_standing``."""
+        """Cancel a call of ``after`` or ``after_background``."""
         self.kernel.cancel(handle)
 
-    def enter(self, function: Callable[..., object], *arguments: Any) -> None:
+    def call_in_process(self, function: Callable[..., object], *arguments: Any) -> None:
         """Call a function now if the process runs. Queue the call if the process is paused, and drop it if the process has stopped."""
         self._call_in_epoch(self.epoch, function, arguments)
 

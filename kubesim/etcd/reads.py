@@ -26,7 +26,7 @@ class ReadingMember(Protocol):
     def request_read_index(self, context: Any) -> None:
         """Start a round at the leader."""
 
-    def after_standing(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
+    def after_background(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
         """Set a background timer by the member's clock."""
 
     def cancel(self, handle: int) -> None:
@@ -58,14 +58,14 @@ class Reads:
         self._round_count += 1
         context = self._context = (member.member_id, member.epoch, self._round_count)
         self._timer_handles = (
-            member.after_standing(RETRY_NS, self._retry, context),
-            member.after_standing(self._timeout_ns, self._fail, context, RequestTimeout),
+            member.after_background(RETRY_NS, self._retry, context),
+            member.after_background(self._timeout_ns, self._fail, context, RequestTimeout),
         )
         member.request_read_index(context)
 
     def _retry(self, context: Any) -> None:
         if context == self._context:
-            self._timer_handles = (self._member.after_standing(RETRY_NS, self._retry, context), self._timer_handles[1])
+            self._timer_handles = (self._member.after_background(RETRY_NS, self._retry, context), self._timer_handles[1])
             self._member.request_read_index(context)
 
     def confirmed(self, context: Any, index: int) -> None:

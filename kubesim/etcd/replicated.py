@@ -156,7 +156,7 @@ def _alarm(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields
     member_id = message.get("memberID", 0)
     alarms: list[tuple[str, int]] = []
     if action == "GET":
-        alarms = state.alarms.listed(kind)
+        alarms = state.alarms.list_active(kind)
     elif action == "ACTIVATE" and kind != "NONE":
         alarms = [state.alarms.activate(kind, member_id)]
     elif action == "DEACTIVATE":
@@ -186,7 +186,7 @@ def _authenticate(state: State, now_ns: int, message: Fields, caller: Caller) ->
     name = message.get("name", "")
     state.auth.check_login(name)
     token = f"{message.get('simple_token', '')}.{message['_id']}"
-    state.tokens.give(token, name, now_ns)
+    state.tokens.add(token, name, now_ns)
     return {"header": _header(state), "token": token}
 
 

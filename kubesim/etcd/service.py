@@ -18,7 +18,7 @@ from typing import Any
 from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.kv import RangeRequest
-from kubesim.etcd.leasing import Leasing
+from kubesim.etcd.leasing import LeaseManager
 from kubesim.etcd.local import LEASE_ID_MAX
 from kubesim.etcd.member import Member, Proposal, ProposalNumber
 from kubesim.etcd.membership import MemberInfo, member_id_of
@@ -81,7 +81,7 @@ class Service:
     def __init__(self, member: Member, token: str = "", client_urls: tuple[str, ...] = ()) -> None:
         self.member = member
         self.client_urls = client_urls
-        self.lease_manager = Leasing(member)
+        self.lease_manager = LeaseManager(member)
         self._token = token
         self._last_lease_id = 0
         self._proposal_count = 0
@@ -182,7 +182,7 @@ class Service:
         member = self.member
         self._proposal_count += 1
         number = (member.member_id, member.epoch, self._proposal_count)
-        handle = member.after_standing(member.settings.request_timeout_ns, self._timed_out, number, member.clock.now_ns)
+        handle = member.after_background(member.settings.request_timeout_ns, self._timed_out, number, member.clock.now_ns)
         self._pending[number] = (done, handle)
         member.on_apply[number] = partial(self._complete, number)
         return number
@@ -324,4 +324,4 @@ class Service:
             request = ("publish", member.member_id, member.name, self.client_urls)
             member.propose(Proposal(None, request), size_of(request))
             retry_ns = member.settings.request_timeout_ns
-        member.after_standing(retry_ns, self.publish)
+        member.after_background(retry_ns, self.publish)

@@ -54,7 +54,7 @@ class State:
     def dump(self) -> StateDump:
         """Return the replicated part. O(records)."""
         store = self.store
-        auth, alarms = self.auth.dump(), tuple(self.alarms.listed())
+        auth, alarms = self.auth.dump(), tuple(self.alarms.list_active())
         return StateDump(store.dump(), store.revision, store.compact_revision, self.leases.dump(), auth, alarms)
 
     def load(self, dump: StateDump, now_ns: int) -> None:

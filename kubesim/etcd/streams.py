@@ -104,7 +104,7 @@ class Streams:
 
         def ready() -> None:
             if epoch == self.member.epoch:
-                self.member.enter(self._send, stream)
+                self.member.call_in_process(self._send, stream)
 
         try:
             stream.watcher = self._hub.watch(stream.key, stream.range_end, stream.next_revision, ready)
@@ -152,7 +152,7 @@ class Streams:
             member.cancel(self._no_leader_timeout)
             self._no_leader_timeout = 0
         elif self._streams and not self._no_leader_timeout:
-            self._no_leader_timeout = member.after_standing(NO_LEADER_ELECTIONS * member.settings.election_ns, self._end_without_leader)
+            self._no_leader_timeout = member.after_background(NO_LEADER_ELECTIONS * member.settings.election_ns, self._end_without_leader)
 
     def _end_without_leader(self) -> None:
         self._no_leader_timeout = 0

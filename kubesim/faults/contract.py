@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Protocol
 from kubesim.api import checker
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector, parse
-from kubesim.faults.holds import End, Holds
+from kubesim.faults.effects import ActiveEffects, Undo
 from kubesim.faults.interceptor import Faults
 from kubesim.faults.node_states import NodeStates
 from kubesim.kernel.loop import Kernel
@@ -20,10 +20,10 @@ from kubesim.kernel.time import read_duration
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.network.links import NodeLinks
 
-__all__ = ["CONTROL_PLANE", "End", "Fault", "Kind", "Parameter", "Parameters", "Provider", "Target"]
+__all__ = ["CONTROL_PLANE", "Fault", "Kind", "Parameter", "Parameters", "Provider", "Target", "Undo"]
 
 Parameters = Mapping[str, Any]
-Begin = Callable[["Target", Parameters, Stream], End | None]
+Begin = Callable[["Target", Parameters, Stream], Undo | None]
 SEED_MAX = 2**64 - 1
 CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
 
@@ -34,7 +34,7 @@ class Provider(Protocol):
     def places(self) -> Collection[tuple[str, str, str]]:
         """Return the (pool, zone, capacity type) of each kind of node that the provider offers."""
 
-    def sell_out(self, pool: str, zone: str, capacity_type: str) -> End:
+    def sell_out(self, pool: str, zone: str, capacity_type: str) -> Undo:
         """Make launches of the matching nodes fail for lack of capacity. Return a function that undoes this."""
 
     def spot_nodes(self, pool: str, zone: str) -> Sequence[str]:
@@ -60,7 +60,7 @@ class Target(Protocol):
     kernel: Kernel
     kubelets: Kubelets
     api: Faults
-    holds: Holds
+    effects: ActiveEffects
     nodes: NodeStates
     links: NodeLinks
 
@@ -89,13 +89,13 @@ class Target(Protocol):
     def components(self) -> Sequence[str]:
         """The names of the components that can crash or be paused."""
 
-    def crash(self, component: str, host: str) -> End:
+    def crash(self, component: str, host: str) -> Undo:
         """Kill a component on one host, or on all if ``host`` is empty. Return a function that restarts it."""
 
-    def pause(self, component: str, host: str) -> End:
+    def pause(self, component: str, host: str) -> Undo:
         """Freeze a component and queue its incoming messages. Return a function that resumes it."""
 
-    def slow_disk(self, host: str, latency_ns: int) -> End:
+    def slow_disk(self, host: str, latency_ns: int) -> Undo:
         """Set the fsync latency of the etcd member on a host. Return a function that restores the latency."""
 
     def delete_pod(self, namespace: str, name: str) -> None:

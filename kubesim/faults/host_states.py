@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kubesim.faults.holds import End, Holds, end_all
+from kubesim.faults.effects import ActiveEffects, Undo, combine_undos
 from kubesim.kernel.durations import Nanoseconds
 
 if TYPE_CHECKING:
@@ -25,14 +25,14 @@ class HostStates:
 
     def __init__(self, hosts: "Hosts") -> None:
         self._hosts = hosts
-        self._holds = Holds()
+        self._effects = ActiveEffects()
 
-    def kill(self, name: str, process: str | None = None) -> End:
+    def kill(self, name: str, process: str | None = None) -> Undo:
         """Power off a host, or kill only ``process`` on it."""
         host = self._hosts[name]
         if process is None:
-            return self._holds.hold((OFF, name), host.kill, partial(self._boot, host))
-        return self._holds.hold((KILLED, name, process), partial(host.kill, process), partial(self._start, host, process))
+            return self._effects.hold((OFF, name), host.kill, partial(self._boot, host))
+        return self._effects.hold((KILLED, name, process), partial(host.kill, process), partial(self._start, host, process))
 
     def _boot(self, host: "Host") -> None:
         host.power_on()
@@ -40,75 +40,75 @@ class HostStates:
             self._start(host, process)
 
     def _start(self, host: "Host", process: str) -> None:
-        if host.is_up and (KILLED, host.name, process) not in self._holds:
+        if host.is_up and (KILLED, host.name, process) not in self._effects:
             host.restart(process)
-            if (PAUSED, host.name, process) in self._holds:
+            if (PAUSED, host.name, process) in self._effects:
                 host.pause(process)
 
-    def pause(self, name: str, process: str | None = None) -> End:
+    def pause(self, name: str, process: str | None = None) -> Undo:
         """Freeze all processes of a host, or only ``process``."""
         host = self._hosts[name]
         processes = host.processes if process is None else [process]
-        return end_all(
-            self._holds.hold((PAUSED, name, each), partial(host.pause, each), partial(host.resume, each)) for each in processes
+        return combine_undos(
+            self._effects.hold((PAUSED, name, each), partial(host.pause, each), partial(host.resume, each)) for each in processes
         )
 
-    def isolate(self, name: str) -> End:
+    def isolate(self, name: str) -> Undo:
         """Disconnect a host from all others."""
-        return self._holds.hold((ISOLATED, name), self._hosts[name].isolate, self._hosts[name].rejoin)
+        return self._effects.hold((ISOLATED, name), self._hosts[name].isolate, self._hosts[name].rejoin)
 
-    def cut(self, name: str, other: str, *, one_way: bool = False) -> End:
+    def cut(self, name: str, other: str, *, one_way: bool = False) -> Undo:
         """Drop the traffic from host ``name`` to ``other``, and in the reverse direction too unless ``one_way``."""
         directions = [(name, other)] if one_way else [(name, other), (other, name)]
-        return end_all(self._cut(*direction) for direction in directions)
+        return combine_undos(self._cut(*direction) for direction in directions)
 
-    def _cut(self, source: str, destination: str) -> End:
+    def _cut(self, source: str, destination: str) -> Undo:
         network = self._hosts.network
         on_links = partial(self._hosts.for_each_link, self._hosts[source], destination)
         cut = partial(network.cut, one_way=True)
         mend = partial(network.mend, one_way=True)
-        return self._holds.hold((CUT, source, destination), partial(on_links, cut), partial(on_links, mend))
+        return self._effects.hold((CUT, source, destination), partial(on_links, cut), partial(on_links, mend))
 
-    def slow(self, name: str, other: str, latency_ns: int) -> End:
+    def slow(self, name: str, other: str, latency_ns: int) -> Undo:
         """Set the latency between two hosts. If several faults slow the same link, the highest latency applies."""
 
         def set_latency(latency_ns: int) -> None:
             self._hosts[name].slow_link(other, Nanoseconds(latency_ns))
 
         restore = partial(set_latency, self._hosts.default_link.latency_ns)
-        return self._holds.hold_level((SLOW, *sorted((name, other))), latency_ns, set_latency, restore)
+        return self._effects.hold_level((SLOW, *sorted((name, other))), latency_ns, set_latency, restore)
 
-    def partition(self, groups: Iterable[Iterable[str]]) -> End:
+    def partition(self, groups: Iterable[Iterable[str]]) -> Undo:
         """Let messages pass only within groups. Two hosts reach each other if no partition separates them."""
         split = tuple(tuple(group) for group in groups)
         add = partial(self._hosts.add_partition, split)
         remove = partial(self._hosts.remove_partition, split)
-        return self._holds.hold((SPLIT, split), add, remove)
+        return self._effects.hold((SPLIT, split), add, remove)
 
     # -- manual repairs, which take effect even if the faults are still active --
 
     def restart(self, name: str, process: str | None = None) -> None:
         """Power on a host and start all its processes, or start only ``process``."""
         for each in self._hosts[name].process_names(process):
-            self._holds.release((KILLED, name, each))
+            self._effects.release((KILLED, name, each))
         if process is None:
-            self._holds.release((OFF, name))
+            self._effects.release((OFF, name))
 
     def resume(self, name: str, process: str | None = None) -> None:
         """Resume all processes of a host, or only ``process``."""
         for each in self._hosts[name].process_names(process):
-            self._holds.release((PAUSED, name, each))
+            self._effects.release((PAUSED, name, each))
 
     def rejoin(self, name: str) -> None:
         """End the isolation of a host."""
-        self._holds.release((ISOLATED, name))
+        self._effects.release((ISOLATED, name))
 
     def mend(self, name: str, other: str) -> None:
         """Repair the link between two hosts. Raises ValueError for an unknown host."""
         self._hosts.known(other)
         for key in ((CUT, name, other), (CUT, other, name), (SLOW, *sorted((name, other)))):
-            self._holds.release(key)
+            self._effects.release(key)
 
     def heal(self) -> None:
         """Repair everything."""
-        self._holds.release_all()
+        self._effects.release_all()

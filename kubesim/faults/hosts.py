@@ -18,7 +18,7 @@ from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND
 
 Partition = tuple[tuple[str, ...], ...]  # groups of host names
-INSIDE = LinkProfile(latency_ns=20 * MICROSECOND, quantum_ns=100 * MICROSECOND)  # between two processes of one host
+INTRA_HOST_LINK = LinkProfile(latency_ns=20 * MICROSECOND, quantum_ns=100 * MICROSECOND)  # between two processes of one host
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,7 +196,7 @@ class Hosts(Mapping[str, Host]):
         for address in places:
             for other in places:
                 if other != address:
-                    self.network.set_link(address, other, INSIDE, one_way=True)
+                    self.network.set_link(address, other, INTRA_HOST_LINK, one_way=True)
         return host
 
     def __getitem__(self, name: str) -> Host:
@@ -251,7 +251,7 @@ class Hosts(Mapping[str, Host]):
     def set_link(self, address: str, peer: str, profile: LinkProfile) -> None:
         """Set the profile of the link between two addresses.
 
-        A link between etcd members also gets their active losses. Its messages are background events (``standing``), because heartbeats
+        A link between etcd members also gets their active losses. Its messages are background events, because heartbeats
         would otherwise keep the cluster from ever being idle.
         """
         is_etcd = address.endswith("/etcd") and peer.endswith("/etcd")
@@ -260,7 +260,7 @@ class Hosts(Mapping[str, Host]):
             active = [Losses(), *self.losses.get(address, ()), *self.losses.get(peer, ())]
             loss, duplication, reorder = map(max, zip(*active, strict=True))
             profile = replace(profile, loss=loss, duplication=duplication, reorder=reorder)
-        self.network.set_link(address, peer, replace(profile, standing=is_etcd))
+        self.network.set_link(address, peer, replace(profile, is_background=is_etcd))
 
     def refresh_member_links(self, address: str) -> None:
         """Apply the current losses to the links between an etcd member and the others."""

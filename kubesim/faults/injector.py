@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api.problems import Problem
 from kubesim.faults.api import KINDS as API_KINDS
-from kubesim.faults.contract import End, Fault, Target
+from kubesim.faults.contract import Fault, Target, Undo
 from kubesim.faults.scenario import from_value
 from kubesim.kernel.rng import Stream
 
@@ -29,7 +29,7 @@ class Injector:
 
     def __init__(self, target: Target) -> None:
         self.target = target
-        self._active: dict[int, tuple[Fault, End]] = {}  # by number: the fault and the function that undoes it
+        self._active: dict[int, tuple[Fault, Undo]] = {}  # by number: the fault and the function that undoes it
         self._scheduled: dict[int, Fault] = {}  # by number: the faults that have not begun yet
         self._count = 0
         self._stream_counts: Counter[str] = Counter()

@@ -23,7 +23,7 @@ CATCH_UP_NS = 2 * SECOND  # for how long a lagging apiserver stays behind after 
 WatchFaults = Callable[[Mapping[str, Any]], Fault | None]
 
 
-class Attempt(NamedTuple):
+class RequestInfo(NamedTuple):
     """The attributes of a request that faults can match. ``version`` is its resourceVersion parameter."""
 
     verb: str
@@ -54,7 +54,7 @@ class Effects(Protocol):
     def restart(self, user: str, down_ns: int) -> None:
         """Kill the controller that runs as ``user``, and start it again after ``down_ns``."""
 
-    def touch(self, request: Attempt) -> None:
+    def touch(self, request: RequestInfo) -> None:
         """Give the object of a request a new resourceVersion."""
 
 
@@ -73,7 +73,7 @@ class Faults:
         self._lagging: dict[str, tuple[int, int]] = {}  # by user: (revision of its lagging apiserver, time when that catches up)
         self.held_until_ns = 0  # the time until which some watch events are delayed by a fault
         self.effects: Effects | None = None
-        self.observers: list[Callable[[Attempt, str], object]] = []
+        self.observers: list[Callable[[RequestInfo, str], object]] = []
         self.faults: list[Fault] = []
         self.log: deque[tuple[int, str, str, str, str, str]] = deque(maxlen=HITS_MAX)  # when, kind, verb, resource, namespace, name
 
@@ -85,7 +85,7 @@ class Faults:
     def add(self, faults: Iterable[Fault]) -> list[Fault]:
         """Add faults; each gets a number and a random stream. Raises ValueError when there are too many."""
         added = list(faults)
-        self.check_room(len(added))
+        self.check_limit(len(added))
         for fault in added:
             self._added_count += 1
             fault.id = self._added_count
@@ -94,7 +94,7 @@ class Faults:
             self.faults.append(fault)
         return added
 
-    def check_room(self, count: int) -> None:
+    def check_limit(self, count: int) -> None:
         """Raise ValueError if ``count`` more faults would exceed ``FAULTS_MAX``."""
         if len(self.faults) + count > FAULTS_MAX:
             raise ValueError(f"faults are {len(self.faults) + count}; expected at most {FAULTS_MAX}")
@@ -129,7 +129,7 @@ class Faults:
         """Return the revision, or the oldest readable one if it has been compacted."""
         return int(max(revision, self._store.compact_revision, 1))
 
-    def hit(self, request: Attempt) -> Hit:
+    def hit(self, request: RequestInfo) -> Hit:
         """Apply the active faults to a request, and return their combined effect."""
         hit, kind = Hit(), ""
         if request.version == "0":  # only resourceVersion=0 allows a lagging apiserver to serve stale data
@@ -146,7 +146,7 @@ class Faults:
             observer(request, kind)
         return hit
 
-    def _apply(self, fault: Fault, hit: Hit, request: Attempt) -> None:
+    def _apply(self, fault: Fault, hit: Hit, request: RequestInfo) -> None:
         kind = fault.kind
         hit.error = _error_response(fault, request)
         hit.is_expired |= kind == api.GONE
@@ -163,11 +163,11 @@ class Faults:
             lag = fault.lag - pending_writes if fault.lag else None
             self.restart(request.user, fault.delay_ns, lag)
 
-    def on_watch(self, watch: Attempt) -> WatchFaults:
+    def on_watch(self, watch: RequestInfo) -> WatchFaults:
         """Return the function to call for each event of this watch. It also applies faults that are added later."""
         return partial(self._on_event, watch)
 
-    def _on_event(self, watch: Attempt, metadata: Mapping[str, Any]) -> Fault | None:
+    def _on_event(self, watch: RequestInfo, metadata: Mapping[str, Any]) -> Fault | None:
         if not self.is_armed:
             return None
         _, lag_ns = self.lag_of(watch.user)
@@ -181,7 +181,7 @@ class Faults:
             observer(event._replace(verb="event"), found.kind if found else "")
         return found
 
-    def _is_hit_by(self, fault: Fault, request: Attempt) -> bool:
+    def _is_hit_by(self, fault: Fault, request: RequestInfo) -> bool:
         verb, resource, namespace, name, user = request[:5]
         is_match = fault.matches(verb, resource, user, request.agent) and fault.matches_object(namespace, name)
         if not (is_match and fault.decide_hit()):
@@ -190,7 +190,7 @@ class Faults:
         return True
 
 
-def _error_response(fault: Fault, request: Attempt) -> ApiError | None:
+def _error_response(fault: Fault, request: RequestInfo) -> ApiError | None:
     if fault.kind == api.CONFLICT:
         why = "the object has been modified; please apply your changes to the latest version and try again"
         return conflict(request.resource, request.name, why)

@@ -9,7 +9,7 @@ from typing import Any
 from kubesim.api.meta import labels_of
 from kubesim.api.node_labels import zone_of
 from kubesim.api.problems import Problem
-from kubesim.faults.contract import End, Parameter, Parameters, Target, nodes, selector, text
+from kubesim.faults.contract import Parameter, Parameters, Target, Undo, nodes, selector, text
 from kubesim.kubelet.node_agent import NodeAgent
 
 
@@ -41,7 +41,7 @@ def named_nodes(parameters: Parameters) -> list[str]:
     return list(dict.fromkeys(parameters["node"] or parameters["nodes"] or ()))
 
 
-def apply_to_nodes(kind: str, target: Target, parameters: Parameters, apply: Callable[[NodeAgent], End]) -> End:
+def apply_to_nodes(kind: str, target: Target, parameters: Parameters, apply: Callable[[NodeAgent], Undo]) -> Undo:
     """Call ``apply`` for each node that a fault selects, and return a function that undoes all these calls.
 
     Warns if a named node is gone, or if the zone or selector matches no node.

@@ -7,7 +7,7 @@ Effects are keyed by the ``NodeAgent`` (the node's simulated kubelet), so they d
 from collections.abc import Callable
 from functools import partial
 
-from kubesim.faults.holds import End, Holds, end_all
+from kubesim.faults.effects import ActiveEffects, Undo, combine_undos
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.kubelet.node_agent import NodeAgent
 
@@ -23,9 +23,9 @@ class NodeStates:
     Pods.
     """
 
-    def __init__(self, kubelets: Kubelets, holds: Holds) -> None:
+    def __init__(self, kubelets: Kubelets, holds: ActiveEffects) -> None:
         self._kubelets = kubelets
-        self._holds = holds
+        self._effects = holds
         self._to_boot: set[NodeAgent] = set()  # the nodes that a fault has switched off; a node that was already down stays down
 
     def _if_present(self, agent: NodeAgent, function: Callable[..., object], *arguments: object) -> None:
@@ -33,7 +33,7 @@ class NodeStates:
         if self._kubelets.nodes.get(agent.name) is agent:
             function(*arguments)
 
-    def power_off(self, agent: NodeAgent, level: int = ABRUPT) -> End:
+    def power_off(self, agent: NodeAgent, level: int = ABRUPT) -> Undo:
         """Cut the power of a node, or shut it down gracefully."""
 
         def switch_off(level: int) -> None:
@@ -44,13 +44,13 @@ class NodeStates:
                 else:
                     agent.shut_down()
 
-        return self._holds.hold_level((OFF, agent), level, switch_off, partial(self._recover, agent))
+        return self._effects.hold_level((OFF, agent), level, switch_off, partial(self._recover, agent))
 
-    def disconnect(self, agent: NodeAgent) -> End:
+    def disconnect(self, agent: NodeAgent) -> Undo:
         """Disconnect a kubelet from the apiserver. Its containers keep running."""
-        return self._holds.hold((DISCONNECTED, agent), agent.disconnect, partial(self._recover, agent))
+        return self._effects.hold((DISCONNECTED, agent), agent.disconnect, partial(self._recover, agent))
 
-    def isolate(self, agent: NodeAgent) -> End:
+    def isolate(self, agent: NodeAgent) -> Undo:
         """Disconnect a node from the apiserver, and its Pods from their clients."""
 
         def set_isolated(is_isolated: bool) -> None:
@@ -61,44 +61,44 @@ class NodeStates:
             self._kubelets.reachability_changed(agent.name)
 
         undo = partial(self._if_present, agent, set_isolated, False)
-        rejoin = self._holds.hold((ISOLATED, agent), partial(set_isolated, True), undo)
-        return end_all([self.disconnect(agent), rejoin])
+        rejoin = self._effects.hold((ISOLATED, agent), partial(set_isolated, True), undo)
+        return combine_undos([self.disconnect(agent), rejoin])
 
     def _recover(self, agent: NodeAgent) -> None:
         """Boot and reconnect a node, unless another fault still keeps it off or disconnected."""
         if self._kubelets.nodes.get(agent.name) is not agent:
             self._to_boot.discard(agent)
-        elif (OFF, agent) not in self._holds and (DISCONNECTED, agent) not in self._holds:
+        elif (OFF, agent) not in self._effects and (DISCONNECTED, agent) not in self._effects:
             if agent in self._to_boot:
                 self._to_boot.remove(agent)
                 agent.fail()  # a graceful shutdown may still be in progress
                 agent.restore()
             agent.reconnect()
 
-    def lose_lease(self, agent: NodeAgent) -> End:
+    def lose_lease(self, agent: NodeAgent) -> Undo:
         """Stop the renewals of a node's Lease."""
-        return self._holds.hold((LEASE, agent), agent.stop_lease, partial(self._if_present, agent, agent.resume_lease))
+        return self._effects.hold((LEASE, agent), agent.stop_lease, partial(self._if_present, agent, agent.resume_lease))
 
-    def fill(self, agent: NodeAgent, resource: str, percent: int) -> End:
+    def fill(self, agent: NodeAgent, resource: str, percent: int) -> Undo:
         """Use up a percentage of a node's memory or disk. If several such faults are active, the largest applies."""
-        monitor = agent.watch()
+        monitor = agent.ensure_monitor()
 
         def reserve(percent: int) -> None:
             monitor.reserve(resource, monitor.capacity(resource) * percent // 100)
 
-        return self._holds.hold_level((resource, agent), percent, reserve, partial(reserve, 0))
+        return self._effects.hold_level((resource, agent), percent, reserve, partial(reserve, 0))
 
-    def slow_disk(self, agent: NodeAgent, factor: int) -> End:
+    def slow_disk(self, agent: NodeAgent, factor: int) -> Undo:
         """Slow down a node's disk by a factor. If several such faults are active, the largest applies."""
-        return self._holds.hold_level((SLOW, agent), factor, agent.slow_down, partial(agent.slow_down, 1))
+        return self._effects.hold_level((SLOW, agent), factor, agent.slow_down, partial(agent.slow_down, 1))
 
     def boot(self, agent: NodeAgent) -> None:
         """Power on a node, even if faults that switched it off are still active."""
         if not agent.alive:
             self._to_boot.add(agent)
-        self._holds.release((OFF, agent))
+        self._effects.release((OFF, agent))
         self._recover(agent)
 
     def is_off(self, agent: NodeAgent) -> bool:
         """Whether an active fault keeps the node powered off."""
-        return (OFF, agent) in self._holds
+        return (OFF, agent) in self._effects

@@ -1,7 +1,7 @@
 """The simulation kernel: virtual time, the event queue, named random streams, a network and a digest. It knows nothing of Kubernetes."""
 
 from kubesim._core.kernel.trace import Trace
-from kubesim.kernel.loop import PRIORITY_EARLY, PRIORITY_LATE, PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_EARLY, PRIORITY_LATE, PRIORITY_NORMAL, Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import (
@@ -27,10 +27,10 @@ __all__ = [
     "MICROSECOND",
     "MILLISECOND",
     "MINUTE",
+    "PRIORITY_BACKGROUND",
     "PRIORITY_EARLY",
     "PRIORITY_LATE",
     "PRIORITY_NORMAL",
-    "PRIORITY_STANDING",
     "SECOND",
     "Kernel",
     "LinkProfile",

@@ -7,27 +7,27 @@ time jumps from event to event or follows the wall clock.
 from collections.abc import Callable, Generator
 from typing import Self
 
-from kubesim._core.kernel.agenda import PRIORITY_STANDING, Agenda
+from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND, EventQueue
 from kubesim._core.kernel.random import Stream
 from kubesim._core.kernel.trace import Trace
 from kubesim.kernel.rng import Streams
 from kubesim.kernel.time import EPOCH_NS
 
-__all__ = ["PRIORITY_EARLY", "PRIORITY_LATE", "PRIORITY_NORMAL", "PRIORITY_STANDING", "Kernel"]
+__all__ = ["PRIORITY_BACKGROUND", "PRIORITY_EARLY", "PRIORITY_LATE", "PRIORITY_NORMAL", "Kernel"]
 
 # Among events of equal time, the lower priority runs first. Events of equal priority run in the order of insertion.
 PRIORITY_EARLY = -100
 PRIORITY_NORMAL = 0
 PRIORITY_LATE = 100
-# An event with a priority of at least ``PRIORITY_STANDING`` (1000) is a background event: a timer that always exists (compaction, the
+# An event with a priority of at least ``PRIORITY_BACKGROUND`` (1000) is a background event: a timer that always exists (compaction, the
 # expiry of an Event), or a timeout that is not expected to fire. A simulation in which only background events are left counts as idle.
 
 
-class Kernel(Agenda):
+class Kernel(EventQueue):
     """Virtual time and the events that are scheduled in it.
 
     ``seed`` decides every random draw. ``shuffle_ties`` runs events of equal time and priority in a random order, to explore schedules that
-    the order of insertion never produces. The class inherits from the compiled ``Agenda``, because ``now_ns``, ``at``, ``after``,
+    the order of insertion never produces. The class inherits from the compiled ``EventQueue``, because ``now_ns``, ``at``, ``after``,
     ``soon`` and ``cancel`` are the hottest calls of a simulation.
 
     >>> kernel = Kernel(seed=1)

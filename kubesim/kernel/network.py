@@ -23,7 +23,7 @@ class LinkProfile:
 
     Messages arrive in order, except for the fraction ``reorder``, which may overtake earlier ones. The fraction ``duplication`` arrives a
     second time, with its own delay. With a ``quantum_ns``, messages arrive at multiples of it, as with a network card that coalesces
-    interrupts; a receiver then gets many in one instant. If ``standing`` is set, as for heartbeats, messages in flight do not keep the
+    interrupts; a receiver then gets many in one instant. If ``is_background`` is set, as for heartbeats, messages in flight do not keep the
     simulation from counting as idle.
     """
 
@@ -33,7 +33,7 @@ class LinkProfile:
     duplication: float = 0.0
     reorder: float = 0.0
     quantum_ns: int = 0
-    standing: bool = False
+    is_background: bool = False
 
     def __post_init__(self) -> None:
         """Raise ValueError, naming the field, for a negative duration or an invalid probability."""

@@ -7,7 +7,7 @@ keep a simulation from counting as idle.
 from collections.abc import Callable
 from typing import Any
 
-from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 
 
 def done_until_ns(kernel: Kernel) -> int:
@@ -39,7 +39,7 @@ class Timer:
         self._handle = 0
         self._is_suspended = False
 
-    def start(self, delay_ns: int, function: Callable[..., object], *arguments: Any, priority: int = PRIORITY_STANDING) -> None:
+    def start(self, delay_ns: int, function: Callable[..., object], *arguments: Any, priority: int = PRIORITY_BACKGROUND) -> None:
         """Call ``function(*arguments)`` in ``delay_ns``, in place of the pending call."""
         self.cancel()
         self.due_ns = self._kernel.now_ns + delay_ns

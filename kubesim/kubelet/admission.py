@@ -11,7 +11,7 @@ from typing import Any
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import node_amounts
 from kubesim.api.selectors import Selector, node_requirement
-from kubesim.kubelet.facts import TemplateFacts
+from kubesim.kubelet.facts import ParsedPodSpec
 from kubesim.types import Object
 
 Rejection = tuple[str, str]  # (reason, message) for the status of a rejected Pod
@@ -49,48 +49,48 @@ class NodeResources:
         self.ephemeral = self.allocatable.get("ephemeral-storage", 0)
         self.pods = self.allocatable.get("pods", 0)
 
-    def allocate(self, facts: TemplateFacts) -> None:
+    def allocate(self, parsed: ParsedPodSpec) -> None:
         """Add an admitted Pod's requests and host ports to the node's usage. O(host ports + extended resources)."""
         self.pods_used += 1
-        self.cpu_used += facts.cpu
-        self.memory_used += facts.memory
-        self.ephemeral_used += facts.ephemeral
-        for name, amount in facts.scalars:
+        self.cpu_used += parsed.cpu
+        self.memory_used += parsed.memory
+        self.ephemeral_used += parsed.ephemeral
+        for name, amount in parsed.scalars:
             self.scalars_used[name] = self.scalars_used.get(name, 0) + amount
-        for port in facts.host_ports:
+        for port in parsed.host_ports:
             self.ports[port] = self.ports.get(port, 0) + 1
 
-    def release(self, facts: TemplateFacts) -> None:
+    def release(self, parsed: ParsedPodSpec) -> None:
         """Undo ``allocate``, once the Pod's containers have stopped."""
         self.pods_used -= 1
-        self.cpu_used -= facts.cpu
-        self.memory_used -= facts.memory
-        self.ephemeral_used -= facts.ephemeral
-        for name, amount in facts.scalars:
+        self.cpu_used -= parsed.cpu
+        self.memory_used -= parsed.memory
+        self.ephemeral_used -= parsed.ephemeral
+        for name, amount in parsed.scalars:
             self.scalars_used[name] -= amount
-        for port in facts.host_ports:
+        for port in parsed.host_ports:
             self.ports[port] -= 1
             if not self.ports[port]:
                 del self.ports[port]
 
 
-def admit(facts: TemplateFacts, spec: Object, node: NodeResources) -> Rejection | None:
+def admit(parsed: ParsedPodSpec, spec: Object, node: NodeResources) -> Rejection | None:
     """Return None if the Pod can run on the node, and otherwise upstream's reason and message. Changes nothing."""
     if (
         node.pods_used >= node.pods
-        or (facts.cpu and node.cpu_used + facts.cpu > node.cpu)
-        or (facts.memory and node.memory_used + facts.memory > node.memory)
-        or (facts.ephemeral and node.ephemeral_used + facts.ephemeral > node.ephemeral)
-        or facts.scalars
+        or (parsed.cpu and node.cpu_used + parsed.cpu > node.cpu)
+        or (parsed.memory and node.memory_used + parsed.memory > node.memory)
+        or (parsed.ephemeral and node.ephemeral_used + parsed.ephemeral > node.ephemeral)
+        or parsed.scalars
     ):
-        rejection = check_resources(facts, node)
+        rejection = check_resources(parsed, node)
         if rejection is not None:
             return rejection
     if ("nodeSelector" in spec or "affinity" in spec) and not matches_node(spec, node.labels, node.name):
         return _predicate_failure("NodeAffinity", "node(s) didn't match Pod's node affinity/selector")
     if spec.get("nodeName") != node.name:
         return _predicate_failure("NodeName", "node(s) didn't match the requested node name")
-    if facts.host_ports and any(_conflicts(port, node.ports) for port in facts.host_ports):
+    if parsed.host_ports and any(_conflicts(port, node.ports) for port in parsed.host_ports):
         return _predicate_failure("NodePorts", "node(s) didn't have free ports for the requested pod ports")
     if node.no_execute and not all(tolerates(spec, taint) for taint in node.no_execute):
         return _predicate_failure("TaintToleration", "node(s) had taints that the pod didn't tolerate")
@@ -101,13 +101,13 @@ def _predicate_failure(name: str, description: str) -> Rejection:
     return name, f"Predicate {name} failed: {description}"
 
 
-def check_resources(facts: TemplateFacts, node: NodeResources) -> Rejection | None:
+def check_resources(parsed: ParsedPodSpec, node: NodeResources) -> Rejection | None:
     """Return the OutOf<resource> rejection for the first resource of which too little is free, or None if the Pod fits."""
     # Each row is (resource, requested, used, capacity).
-    rows = [("pods", 1, node.pods_used, node.pods), ("cpu", facts.cpu, node.cpu_used, node.cpu)]
-    rows.append(("memory", facts.memory, node.memory_used, node.memory))
-    rows.append(("ephemeral-storage", facts.ephemeral, node.ephemeral_used, node.ephemeral))
-    rows += [(name, amount, node.scalars_used.get(name, 0), node.allocatable.get(name, 0)) for name, amount in facts.scalars]
+    rows = [("pods", 1, node.pods_used, node.pods), ("cpu", parsed.cpu, node.cpu_used, node.cpu)]
+    rows.append(("memory", parsed.memory, node.memory_used, node.memory))
+    rows.append(("ephemeral-storage", parsed.ephemeral, node.ephemeral_used, node.ephemeral))
+    rows += [(name, amount, node.scalars_used.get(name, 0), node.allocatable.get(name, 0)) for name, amount in parsed.scalars]
     for name, requested, used, capacity in rows:
         if requested and used + requested > capacity:
             text = f"Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}"

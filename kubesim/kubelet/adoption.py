@@ -69,24 +69,24 @@ class AdoptingAgent(NodeAgent):
 
     def _adopt_pod(self, pod: Object, is_frozen: bool) -> PodWorker:
         workers = self.workers
-        facts = self.kubelets.spec_cache.of(pod["spec"])
+        parsed = self.kubelets.spec_cache.of(pod["spec"])
         worker: PodWorker
         if is_mirror(pod):
             source = _static_source(pod)
-            worker = StaticPodWorker(self, source, facts, self.resolve_behaviour(source), self.mirrors)
+            worker = StaticPodWorker(self, source, parsed, self.resolve_behaviour(source), self.mirrors)
             worker.pod, worker.api_uid = pod, uid_of(pod)
             self.mirrors[worker.api_uid] = self.static[worker.namespace, worker.name] = worker
         else:
-            is_endless = is_frozen and facts.restart_policy != "Always"
-            worker = PodWorker(self, pod, facts, self.resolve_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod))
+            is_endless = is_frozen and parsed.restart_policy != "Always"
+            worker = PodWorker(self, pod, parsed, self.resolve_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod))
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_frozen)
-        worker.taken = self.kubelets.spec_cache.of(held_spec(pod, counts_spec=False))
-        self.resources.allocate(worker.taken)
+        worker.allocated = self.kubelets.spec_cache.of(held_spec(pod, counts_spec=False))
+        self.resources.allocate(worker.allocated)
         self.network.reserve(worker.uid, worker.state.ip)
         for container in worker.state.containers:
             if container.attempt:
-                self.images.preload(container.facts.image, 0)
+                self.images.preload(container.parsed.image, 0)
         return worker
 
     def _adopt_volumes(self, pod: Object) -> None:
@@ -99,13 +99,13 @@ class AdoptingAgent(NodeAgent):
     def _resume(self, worker: PodWorker) -> None:
         """Set the timers that the previous kubelet would have had: exits, probes, back-offs and termination."""
         if "deletionTimestamp" in worker.pod["metadata"] and not worker.is_static and self.alive:
-            worker.handle((UPDATE, worker.pod, worker.state.facts))
+            worker.handle((UPDATE, worker.pod, worker.state.parsed))
         elif self.alive:
             containers = worker.state.containers
             for each in containers:
                 if each.status == RUNNING:
-                    run_container(worker, each.facts.index, each.attempt, each.started_ns, each.facts.restart == "Always")
-            worker.handle((RESUME, [worker.behaviour.of(each.facts.name).ready_after_ns for each in containers]))
+                    run_container(worker, each.parsed.index, each.attempt, each.started_ns, each.parsed.restart == "Always")
+            worker.handle((RESUME, [worker.behaviour.of(each.parsed.name).ready_after_ns for each in containers]))
 
     def restore(self) -> None:
         """Power on. Pods that were terminating when they were adopted end now."""
@@ -115,7 +115,7 @@ class AdoptingAgent(NodeAgent):
             return
         for worker in list(self.workers.values()):
             if "deletionTimestamp" in worker.pod["metadata"] and not worker.is_static:
-                worker.handle((UPDATE, worker.pod, worker.state.facts))
+                worker.handle((UPDATE, worker.pod, worker.state.parsed))
 
 
 def _static_source(mirror: Object) -> Object:

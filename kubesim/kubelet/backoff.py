@@ -26,7 +26,7 @@ class Backoff:
             return failed_ns
         return failed_ns + self.delay_ns
 
-    def next(self, failed_ns: int, now_ns: int) -> None:
+    def record_retry(self, failed_ns: int, now_ns: int) -> None:
         """Record a retry at ``now_ns`` after a failure at ``failed_ns``, and increase the delay."""
         if not self.delay_ns or self._is_stale(failed_ns):
             self.delay_ns = BACKOFF_FIRST_NS

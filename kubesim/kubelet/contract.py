@@ -8,7 +8,7 @@ from typing import Protocol
 
 from kubesim.client.events import EventRecorder
 from kubesim.kernel.loop import Kernel
-from kubesim.kubelet.facts import TemplateFacts
+from kubesim.kubelet.facts import ParsedPodSpec
 from kubesim.kubelet.interfaces.simulated import SimulatedImages
 from kubesim.kubelet.pod_state import Event, PodState
 from kubesim.kubelet.shared import SharedState
@@ -22,7 +22,7 @@ class Worker(Protocol):
     pod: Object
     state: PodState
     is_static: bool
-    taken: TemplateFacts | None  # the spec whose requests the node has allocated; None before admission and after termination
+    allocated: ParsedPodSpec | None  # the spec whose requests the node has allocated; None before admission and after termination
 
     def handle(self, event: Event) -> None:
         """Feed an event to the Pod's state machine."""

@@ -123,7 +123,7 @@ class ContainerFacts:
         self.pre_stop_sleep_ns = _sleep_ns(lifecycle["preStop"]) if self.has_pre_stop else 0
         self.env_refs = tuple(_env_refs(spec))
         self.predicted_exit = ending_of([*(spec.get("command") or ()), *(spec.get("args") or ())])
-        self.config_error = ""  # set by ``TemplateFacts``, because it depends on the Pod's securityContext
+        self.config_error = ""  # set by ``ParsedPodSpec``, because it depends on the Pod's securityContext
         self.image_error = why_invalid(self.image)
         self.creation_can_fail = bool(self.env_refs or self.image_error or self.pull_policy == "Never")
         self.present_message = f'Container image "{self.image}" already present on machine and can be accessed by the pod'
@@ -191,7 +191,7 @@ def default_pull_policy(image: str) -> str:
     return "IfNotPresent" if digest or (tag and tag != "latest") else "Always"
 
 
-def needs_of(spec: Object) -> list[ObjectRef]:
+def required_refs(spec: Object) -> list[ObjectRef]:
     """The ConfigMaps and Secrets without which a Pod cannot start."""
     refs = [ref for volume in spec.get("volumes") or () for ref in _volume_refs(volume)]
     return refs + [ref for each in (*(spec.get("initContainers") or ()), *spec["containers"]) for ref in _env_refs(each)]
@@ -239,7 +239,7 @@ def _host_ports(spec: Object) -> tuple[tuple[str, str, int], ...]:
     return tuple(ports)
 
 
-class TemplateFacts:
+class ParsedPodSpec:
     """The parsed spec of a Pod, shared by all Pods of one template.
 
     ``ephemeral_names`` are the names of the Pod's existing ephemeral containers, in order.
@@ -256,6 +256,7 @@ class TemplateFacts:
     __slots__ = (
         "active_deadline_ns",
         "all_indexes",
+        "allows_fast_start",
         "app_order",
         "conditions_cache",
         "containers",
@@ -271,7 +272,6 @@ class TemplateFacts:
         "host_network",
         "host_ports",
         "init_creating_status",
-        "is_usual",
         "may_restart_all",
         "memory",
         "plugin_volumes",
@@ -326,7 +326,7 @@ class TemplateFacts:
         self.plugin_volumes = tuple(volume for volume in volumes if not BUILT_IN_VOLUMES & volume.keys()) if volumes else ()
         # The fast path for starting a Pod also requires that there is no volume to wait for, no deadline and no probe.
         has_waits = bool(self.volume_refs or self.plugin_volumes or deadline is not None or has_probes)
-        self.is_usual = self.has_cacheable_conditions and not has_waits
+        self.allows_fast_start = self.has_cacheable_conditions and not has_waits
         # upstream sorts container statuses by name, except those of init containers
         ordered = sorted(self.containers, key=lambda each: each.name)
         self.app_order = tuple(each.index for each in ordered if each.kind == APP)
@@ -368,35 +368,35 @@ def _parse_containers(init: Any, regular: Any, ephemeral: Any, restart_policy: s
     return tuple(containers)
 
 
-class FactsCache:
-    """Caches ``TemplateFacts`` by the id of the ``containers`` list. An entry keeps that list alive, so its id cannot be reused."""
+class ParsedSpecCache:
+    """Caches ``ParsedPodSpec`` by the id of the ``containers`` list. An entry keeps that list alive, so its id cannot be reused."""
 
     __slots__ = ("_conditions_caches", "_entries")
 
     def __init__(self) -> None:
-        self._entries: dict[int, TemplateFacts] = {}
+        self._entries: dict[int, ParsedPodSpec] = {}
         # Keyed by container names, which are the only part of a spec that the cached conditions mention.
         self._conditions_caches: dict[tuple[str, ...], dict[Any, Any]] = {}
 
-    def of(self, spec: Object, ephemeral_names: Sequence[str] = ()) -> TemplateFacts:
+    def of(self, spec: Object, ephemeral_names: Sequence[str] = ()) -> ParsedPodSpec:
         """Return the parsed form of a Pod's spec, in O(1) if its template is cached.
 
         ``ephemeral_names`` are the names of the Pod's existing ephemeral containers, in order.
         """
         if spec.get("ephemeralContainers"):  # not cached: it is specific to one Pod, but shares the template's key
-            return TemplateFacts(spec, ephemeral_names)
+            return ParsedPodSpec(spec, ephemeral_names)
         containers = spec["containers"]
-        facts = self._entries.get(id(containers))
-        if facts is not None and facts.spec["containers"] is containers:
-            spec_copy = facts.spec_copy
+        parsed = self._entries.get(id(containers))
+        if parsed is not None and parsed.spec["containers"] is containers:
+            spec_copy = parsed.spec_copy
             spec_copy["nodeName"] = spec.get("nodeName")
-            if spec_copy == spec or facts.matches(spec):
-                return facts
-        facts = TemplateFacts(spec)
+            if spec_copy == spec or parsed.matches(spec):
+                return parsed
+        parsed = ParsedPodSpec(spec)
         make_room(self._conditions_caches, CACHE_SIZE_MAX)
-        container_names = tuple(each.name for each in facts.containers)
-        facts.conditions_cache = self._conditions_caches.setdefault(container_names, facts.conditions_cache)
+        container_names = tuple(each.name for each in parsed.containers)
+        parsed.conditions_cache = self._conditions_caches.setdefault(container_names, parsed.conditions_cache)
         self._entries.pop(id(containers), None)
         make_room(self._entries, CACHE_SIZE_MAX)
-        self._entries[id(containers)] = facts
-        return facts
+        self._entries[id(containers)] = parsed
+        return parsed

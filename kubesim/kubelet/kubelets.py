@@ -284,7 +284,7 @@ class Kubelets(SharedState):
     def evict(self, namespace: str, name: str, reason: str = "Evicted", message: str = "") -> None:
         """Have the kubelet terminate a Pod within its grace period. It becomes Failed with this reason."""
         worker = self.worker(namespace, name)
-        worker.handle((KILL, reason, message, worker.state.facts.grace_ns, ""))
+        worker.handle((KILL, reason, message, worker.state.parsed.grace_ns, ""))
 
     def poke(self, namespace: str, name: str) -> None:
         """Probe a Pod's containers again at their next period. Call this when the behaviour model would give other probe results."""

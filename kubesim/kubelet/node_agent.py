@@ -15,17 +15,17 @@ from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import EPHEMERAL_STORAGE, amount_of
 from kubesim.apiserver.requests import Request, get
-from kubesim.client.contract import Standing
+from kubesim.client.contract import LazyLeaseHandle
 from kubesim.client.events import EventRecorder
 from kubesim.kubelet.admission import NodeResources, Rejection, admit, tolerates
 from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.monitor import NodeMonitor
 from kubesim.kubelet.eviction.pressure import admit_under_pressure, condition_of
-from kubesim.kubelet.facts import TemplateFacts
+from kubesim.kubelet.facts import ParsedPodSpec
 from kubesim.kubelet.interfaces.cni import CniPlugin
 from kubesim.kubelet.interfaces.cri import PullOutcome
 from kubesim.kubelet.interfaces.simulated import SimulatedImages, SimulatedRuntime
-from kubesim.kubelet.models.annotations import PLAIN
+from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR
 from kubesim.kubelet.models.contract import PodBehaviour
 from kubesim.kubelet.pod_state import GONE, REBOOT, REJECT, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
@@ -88,7 +88,7 @@ class NodeAgent:
         self.awaited_images: dict[str, list[Callable[[], None]]] = {}  # by image: what to call once it is present
         self.resizes: dict[str, PodContext] = {}  # by uid: the Pods with a deferred resize
         self.alive = self.connected = True
-        self.lease: Standing | None = None  # the handle of the Lease, which counts as renewed periodically until it is cancelled
+        self.lease: LazyLeaseHandle | None = None  # the handle of the Lease, which counts as renewed periodically until it is cancelled
         self.is_lease_stopped = self.report_is_due = False
         self.reported_images: list[Object] = []
         self.registered_ns = self.kernel.now_ns
@@ -130,32 +130,32 @@ class NodeAgent:
             return
         if self.kubelets.stages_run_pods():
             return
-        facts = self.kubelets.spec_cache.of(spec)
+        parsed = self.kubelets.spec_cache.of(spec)
         behaviour = self.resolve_behaviour(pod)
-        worker = self.workers[uid] = PodWorker(self, pod, facts, behaviour)
+        worker = self.workers[uid] = PodWorker(self, pod, parsed, behaviour)
         for problem in behaviour.problems:
             worker.record("Warning", "InvalidBehaviour", problem)
         if is_deleted:
-            worker.handle((UPDATE, pod, facts))
+            worker.handle((UPDATE, pod, parsed))
             return
-        self._admit(worker, facts, spec)
+        self._admit(worker, parsed, spec)
 
-    def _admit(self, worker: PodWorker, facts: TemplateFacts, spec: Object) -> None:
-        rejection = None if self.monitor is None else self._pressure_rejection(self.monitor.conditions, facts, worker)
+    def _admit(self, worker: PodWorker, parsed: ParsedPodSpec, spec: Object) -> None:
+        rejection = None if self.monitor is None else self._pressure_rejection(self.monitor.conditions, parsed, worker)
         if rejection is None:
-            rejection = admit(facts, spec, self.resources)
+            rejection = admit(parsed, spec, self.resources)
         if rejection is None and self.shutdown is not None:
             rejection = SHUTDOWN_REJECTION
         if rejection is not None:
             worker.handle((REJECT, *rejection))
             self.kubelets.rejections.count(worker.pod, ": ".join(rejection), self._has_terminating_pods)
             return
-        self.resources.allocate(facts)
-        worker.taken = facts
+        self.resources.allocate(parsed)
+        worker.allocated = parsed
         worker.start()
 
     def _has_terminating_pods(self) -> bool:
-        return any(each.state.closing and not each.state.done for each in self.workers.values())
+        return any(each.state.terminating and not each.state.done for each in self.workers.values())
 
     def add_static(self, pod: Object) -> None:
         """Run a static Pod. Raises ValueError if it is invalid, or the node has it already."""
@@ -164,10 +164,10 @@ class NodeAgent:
         key = (metadata["namespace"], metadata["name"])
         if key in self.static:
             raise ValueError(f"static Pod {key[1]!r}: node {self.name!r} has it already")
-        facts = self.kubelets.spec_cache.of(spec)
-        worker = StaticPodWorker(self, full, facts, self.resolve_behaviour(full), self.mirrors)
+        parsed = self.kubelets.spec_cache.of(spec)
+        worker = StaticPodWorker(self, full, parsed, self.resolve_behaviour(full), self.mirrors)
         self.workers[worker.uid] = self.static[key] = worker
-        self._admit(worker, facts, spec)
+        self._admit(worker, parsed, spec)
 
     def remove_static(self, name: str, namespace: str = "default") -> None:
         """Stop a static Pod and delete its mirror Pod. Raises ValueError if there is none of this name."""
@@ -176,15 +176,15 @@ class NodeAgent:
             raise ValueError(f"static Pod {name!r}: node {self.name!r} has no such static Pod")
         self.static.pop(key).remove()
 
-    def _pressure_rejection(self, conditions: tuple[str, ...], facts: TemplateFacts, worker: PodWorker) -> Rejection | None:
+    def _pressure_rejection(self, conditions: tuple[str, ...], parsed: ParsedPodSpec, worker: PodWorker) -> Rejection | None:
         if not conditions:
             return None
         spec = worker.pod["spec"]
         tolerant = tolerates(spec, {"key": "node.kubernetes.io/memory-pressure", "effect": "NoSchedule"})
-        message = admit_under_pressure(conditions, facts.qos, spec.get("priority") or 0, worker.is_static, tolerant)
+        message = admit_under_pressure(conditions, parsed.qos, spec.get("priority") or 0, worker.is_static, tolerant)
         return ("Evicted", message) if message else None
 
-    def watch(self) -> NodeMonitor:
+    def ensure_monitor(self) -> NodeMonitor:
         """The node's eviction monitor, created on first use."""
         if self.monitor is None:
             self.monitor = NodeMonitor(self)
@@ -200,11 +200,11 @@ class NodeAgent:
         if self.kubelets.behaviors is not None:
             pod = self.kubelets.behaviors.annotated(pod)
         behaviour = self.model.behaviour(pod)
-        if not behaviour.is_plain:
+        if not behaviour.is_default:
             behaviour = behaviour.sample(self.stream)
         for override in self.kubelets.behaviour_overrides:
             behaviour = override(pod, behaviour)
-        if self.runtime.behaviours or not behaviour.is_plain:
+        if self.runtime.behaviours or not behaviour.is_default:
             self.runtime.set_behaviour(pod["metadata"]["uid"], behaviour)
         return behaviour
 
@@ -215,15 +215,15 @@ class NodeAgent:
                 if not other.state.sandbox:
                     other.await_retry()
         self.runtime.stop_pod_sandbox(worker.uid)
-        for container in worker.state.facts.containers:
+        for container in worker.state.parsed.containers:
             self.images.mark_used(container.image, self.kernel.now_ns)
         if self.monitor is not None:
             self.monitor.on_pod_terminated(worker)
         if self.shutdown is not None:
             self.shutdown.on_pod_terminated(worker)
-        if worker.taken is not None:
-            self.resources.release(worker.taken)
-            worker.taken = None
+        if worker.allocated is not None:
+            self.resources.release(worker.allocated)
+            worker.allocated = None
             if self.resizes:
                 retry_deferred_resizes(self)
 
@@ -233,7 +233,7 @@ class NodeAgent:
         self.resizes.pop(worker.uid, None)
         if isinstance(worker, StaticPodWorker):
             worker.on_forgotten()
-        self.runtime.set_behaviour(worker.uid, PLAIN)
+        self.runtime.set_behaviour(worker.uid, DEFAULT_BEHAVIOUR)
 
     # Images
 
@@ -249,7 +249,7 @@ class NodeAgent:
             if self.monitor is not None:
                 self.monitor.reschedule()
             elif self.images.total_bytes > self._monitor_threshold_bytes():
-                self.watch().reschedule()
+                self.ensure_monitor().reschedule()
         return outcome
 
     def images_changed(self, done_ns: int) -> None:
@@ -408,7 +408,7 @@ class NodeAgent:
         config = self.kubelets.config
         lease = lease_of(self.node, config.lease_duration_seconds, self.kernel.now_ns)
         request = Request("create", "leases.coordination.k8s.io", "kube-node-lease", self.name, lease)
-        self.lease = self.link.stand(request, config.lease_renew_ns)
+        self.lease = self.link.start_lazy_lease(request, config.lease_renew_ns)
 
     def _end_lease(self) -> None:
         if self.lease is not None:
@@ -527,4 +527,3 @@ class NodeAgent:
         """Power off for good, because the node is removed."""
         self.fail()
         self.workers.clear()
-

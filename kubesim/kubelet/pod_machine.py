@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from kubesim.kernel.time import SECOND, format_duration, format_time
 from kubesim.kubelet import probing, restart_rules, termination
 from kubesim.kubelet.backoff import BACKOFF_NS_MAX, Backoff
-from kubesim.kubelet.facts import APP, EPHEMERAL, INIT, SIDECAR, ContainerFacts, TemplateFacts
+from kubesim.kubelet.facts import APP, EPHEMERAL, INIT, SIDECAR, ContainerFacts, ParsedPodSpec
 from kubesim.kubelet.pod_state import (
     BECOME_READY,
     EXITED,
@@ -55,19 +55,19 @@ def _on_start(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> 
     state.started_ns = now_ns
     state.started = format_time(now_ns)
     state.dirty = True
-    facts = state.facts
-    if facts.active_deadline_ns is not None:
-        state.deadline_ns = now_ns + facts.active_deadline_ns
+    parsed = state.parsed
+    if parsed.active_deadline_ns is not None:
+        state.deadline_ns = now_ns + parsed.active_deadline_ns
         calls.append((TIMER, state.deadline_ns, True))
-    if facts.volume_refs or facts.plugin_volumes:
+    if parsed.volume_refs or parsed.plugin_volumes:
         calls.append((MOUNT,))
         return
     state.mounted = True
-    if facts.has_init:
+    if parsed.has_init:
         _sync(state, now_ns, calls)
     else:  # a shortcut for what _sync would do
         state.syncing = True
-        calls.append((SYNC_POD, True, facts.all_indexes))
+        calls.append((SYNC_POD, True, parsed.all_indexes))
 
 
 def _on_reject(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
@@ -75,44 +75,44 @@ def _on_reject(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
     state.started_ns = now_ns
     state.started = format_time(now_ns)
     state.phase, state.reason, state.message = FAILED, reason, f"Pod was rejected: {message}"
-    state.done = state.closing = state.rejected = state.dirty = True
+    state.done = state.terminating = state.rejected = state.dirty = True
     calls.append((RECORD, "Warning", reason, message, None))
 
 
 def _on_update(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
-    _, pod, facts = event
+    _, pod, parsed = event
     metadata = pod["metadata"]
     if not state.started:  # deleted before it was admitted
         state.started = format_time(now_ns)
     if metadata.get("generation", 0) != state.generation:
         state.generation = metadata.get("generation", 0)
         state.dirty = state.dirty or not state.done
-    if facts is not state.facts:
-        _apply_new_spec(state, facts, now_ns, calls)
-    if state.facts.readiness_gates and not state.done:
+    if parsed is not state.parsed:
+        _apply_new_spec(state, parsed, now_ns, calls)
+    if state.parsed.readiness_gates and not state.done:
         state.dirty = True
     if "deletionTimestamp" in metadata:
         termination.delete(state, (metadata.get("deletionGracePeriodSeconds") or 0) * SECOND, now_ns, calls)
 
 
-def _apply_new_spec(state: PodState, facts: TemplateFacts, now_ns: int, calls: list[Call]) -> None:
+def _apply_new_spec(state: PodState, parsed: ParsedPodSpec, now_ns: int, calls: list[Call]) -> None:
     """Apply a changed spec: restart containers with a new image, add ephemeral containers, and update the active deadline."""
-    state.facts = facts
-    if facts.active_deadline_ns is not None and not state.done:
-        state.deadline_ns = state.started_ns + facts.active_deadline_ns
+    state.parsed = parsed
+    if parsed.active_deadline_ns is not None and not state.done:
+        state.deadline_ns = state.started_ns + parsed.active_deadline_ns
         calls.append((TIMER, max(state.deadline_ns, now_ns), True))
-    needs_sync = len(facts.containers) > len(state.containers)  # ephemeral containers can be added, but never removed
-    for container, new in zip(state.containers, facts.containers):
-        old, container.facts = container.facts, new
+    needs_sync = len(parsed.containers) > len(state.containers)  # ephemeral containers can be added, but never removed
+    for container, new in zip(state.containers, parsed.containers):
+        old, container.parsed = container.parsed, new
         restart_reason = _restart_reason(old, new)
-        if restart_reason and container.status == RUNNING and not state.closing:
+        if restart_reason and container.status == RUNNING and not state.terminating:
             container.ensure_history().force_restart = True
-            termination.stop_container(container, facts.grace_ns, f"Container {new.name} {restart_reason}", calls)
+            termination.stop_container(container, parsed.grace_ns, f"Container {new.name} {restart_reason}", calls)
         elif old.image != new.image and container.history is not None:  # its back-off applied to the old image
             container.history.reset_backoffs()
             needs_sync = True
     if needs_sync:
-        state.containers += [Container(each) for each in facts.containers[len(state.containers) :]]
+        state.containers += [Container(each) for each in parsed.containers[len(state.containers) :]]
         state.dirty = state.dirty or not state.done
         _sync(state, now_ns, calls)
 
@@ -129,11 +129,11 @@ def _on_volumes_mounted(state: PodState, event: Event, now_ns: int, calls: list[
 
 
 def _on_wake(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
-    if state.closing:
+    if state.terminating:
         return
     if now_ns >= state.deadline_ns:
         calls.append((RECORD, "Normal", "DeadlineExceeded", DEADLINE_MESSAGE, None))
-        termination.kill(state, "DeadlineExceeded", DEADLINE_MESSAGE, state.facts.grace_ns, now_ns, calls)
+        termination.kill(state, "DeadlineExceeded", DEADLINE_MESSAGE, state.parsed.grace_ns, now_ns, calls)
         return
     for container in state.containers:
         if container.history is not None and container.status != RUNNING:
@@ -150,7 +150,7 @@ def _show_backoff(state: PodState, container: Container, now_ns: int, calls: lis
     history.show_backoff_ns = 0
     if now_ns >= history.due_ns:
         return
-    name, index = container.facts.name, container.facts.index
+    name, index = container.parsed.name, container.parsed.index
     if container.status == EXITED:
         assert history.backoff is not None
         history.last = terminated_state(container)
@@ -160,7 +160,7 @@ def _show_backoff(state: PodState, container: Container, now_ns: int, calls: lis
         container.status = WAITING
         calls.append((RECORD, "Warning", "BackOff", f"Back-off restarting failed container {name} in pod {state.full_name}", index))
     else:
-        text = f'Back-off pulling image "{container.facts.image}"'
+        text = f'Back-off pulling image "{container.parsed.image}"'
         history.message = f"{text}: {history.reason}: {history.message}"
         history.reason = "ImagePullBackOff"
         calls.append((RECORD, "Normal", "BackOff", text, index))
@@ -170,14 +170,14 @@ def _show_backoff(state: PodState, container: Container, now_ns: int, calls: lis
 
 def _sync(state: PodState, now_ns: int, calls: list[Call]) -> None:
     """Start the sandbox and the containers that are due, or terminate the Pod if none will run again."""
-    if state.syncing or state.closing or not state.mounted or (not state.sandbox and now_ns < state.sandbox_due_ns):
+    if state.syncing or state.terminating or not state.mounted or (not state.sandbox and now_ns < state.sandbox_due_ns):
         return
     if state.restarting and not restart_rules.advance_restart_all(state, calls):
         return
     due = _due_init(state, now_ns, calls)
-    if state.initialized and not state.closing:
+    if state.initialized and not state.terminating:
         due = _due_regular(state, now_ns, calls)
-    if state.facts.has_ephemeral and not state.closing:
+    if state.parsed.has_ephemeral and not state.terminating:
         due = (*due, *_due_ephemeral(state, now_ns, calls))
     if due:
         state.syncing = True
@@ -189,7 +189,7 @@ def _due_init(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...
     if state.initialized:
         return ()
     for container in state.containers:
-        kind = container.facts.kind
+        kind = container.parsed.kind
         if kind == APP:
             break
         if container.status == RUNNING:
@@ -205,7 +205,7 @@ def _due_init(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...
                 return ()
         wake_ns = _wake_time(container, now_ns)
         if not wake_ns:
-            return (container.facts.index,)
+            return (container.parsed.index,)
         _set_timer(state, wake_ns, now_ns, calls)
         return ()
     state.initialized = True
@@ -218,8 +218,8 @@ def _due_regular(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, 
     earliest_ns = NEVER_NS
     has_unfinished = False
     for container in state.containers:
-        facts = container.facts
-        if facts.kind in (INIT, EPHEMERAL):
+        parsed = container.parsed
+        if parsed.kind in (INIT, EPHEMERAL):
             continue
         if container.status != RUNNING:
             if container.status == EXITED and not restart_rules.should_restart(container):
@@ -228,8 +228,8 @@ def _due_regular(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, 
             if wake_ns:
                 earliest_ns = min(earliest_ns, wake_ns)
             else:
-                due.append(facts.index)
-        has_unfinished = has_unfinished or facts.kind == APP
+                due.append(parsed.index)
+        has_unfinished = has_unfinished or parsed.kind == APP
     if not has_unfinished:
         termination.complete(state, _phase_by_exit_codes(state), now_ns, calls)
         return ()
@@ -242,12 +242,12 @@ def _due_ephemeral(state: PodState, now_ns: int, calls: list[Call]) -> list[int]
     """The ephemeral containers to start now. Each runs once, independently of the others."""
     due = []
     for container in state.containers:
-        if container.facts.kind == EPHEMERAL and container.status == WAITING and not container.attempt:
+        if container.parsed.kind == EPHEMERAL and container.status == WAITING and not container.attempt:
             wake_ns = _wake_time(container, now_ns)
             if wake_ns:
                 _set_timer(state, wake_ns, now_ns, calls)
             else:
-                due.append(container.facts.index)
+                due.append(container.parsed.index)
     return due
 
 
@@ -272,7 +272,7 @@ def _set_timer(state: PodState, time_ns: int, now_ns: int, calls: list[Call]) ->
 
 
 def _phase_by_exit_codes(state: PodState) -> str:
-    failed = any(c.facts.kind == APP and (c.history is None or c.history.exit_code) for c in state.containers)
+    failed = any(c.parsed.kind == APP and (c.history is None or c.history.exit_code) for c in state.containers)
     return FAILED if failed else SUCCEEDED
 
 
@@ -304,7 +304,7 @@ def try_fast_start(state: PodState, ip: str | None, results: Sequence[StartResul
     This is a fast path. If it returns False, nothing has changed and the caller must pass the event to ``step``.
     """
     containers = state.containers
-    if not state.facts.is_usual or ip is None or len(results) != len(containers):
+    if not state.parsed.allows_fast_start or ip is None or len(results) != len(containers):
         return False
     for container, (_, _, _, _, ready_delay_ns, error, _, _) in zip(containers, results):
         if error or ready_delay_ns != 0 or container.attempt or container.history is not None:
@@ -336,15 +336,15 @@ def _record_start(state: PodState, result: StartResult, now_ns: int, calls: list
     container.started_ns = time_ns
     container.container_id = container_id
     container.image_id = image_id
-    facts = container.facts
-    if facts.kind == EPHEMERAL:
+    parsed = container.parsed
+    if parsed.kind == EPHEMERAL:
         return True
-    if facts.has_probes:
+    if parsed.has_probes:
         container.started = container.ready = False
         probing.begin(container, now_ns, calls)
         return True
     container.started = True
-    if facts.kind == INIT:  # ready when it has succeeded
+    if parsed.kind == INIT:  # ready when it has succeeded
         container.ready = False
         return True
     container.ready = ready_delay_ns == 0  # None: never
@@ -364,7 +364,7 @@ def _record_restart(container: Container, now_ns: int) -> None:
     if container.attempt and (container.status == EXITED or history.reason == "CrashLoopBackOff") and not history.force_restart:
         if history.backoff is None:
             history.backoff = Backoff()
-        history.backoff.next(history.finished_ns, now_ns)
+        history.backoff.record_retry(history.finished_ns, now_ns)
     history.reason = history.message = ""
     history.due_ns = history.show_backoff_ns = 0
     history.stopping = history.force_restart = False
@@ -381,7 +381,7 @@ def _record_start_failure(container: Container, result: StartResult, now_ns: int
     if reason in PULL_ERRORS:
         if history.pull is None:
             history.pull = Backoff()
-        history.pull.next(now_ns, now_ns)
+        history.pull.record_retry(now_ns, now_ns)
         history.due_ns = now_ns + history.pull.delay_ns
         history.show_backoff_ns = now_ns + RELIST_NS
     else:
@@ -397,18 +397,18 @@ def _on_exit(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> N
     history = container.ensure_history()
     container.status = EXITED
     container.started = False
-    container.ready = container.facts.kind == INIT and exit_code == 0
+    container.ready = container.parsed.kind == INIT and exit_code == 0
     container.probes = None
     history.exit_code, history.exit_reason, history.finished_ns = exit_code, reason, finished_ns
     history.stopping = False
     state.dirty = True
-    if state.closing:
+    if state.terminating:
         termination.advance(state, now_ns, calls)
         return
     due_ns = finished_ns if history.backoff is None or history.force_restart else history.backoff.due_ns(finished_ns)
     history.due_ns = due_ns
     history.show_backoff_ns = now_ns + RELIST_NS if due_ns > now_ns + RELIST_NS else 0
-    if state.facts.may_restart_all and restart_rules.triggers_restart_all(container):
+    if state.parsed.may_restart_all and restart_rules.triggers_restart_all(container):
         state.restarting = True
     _sync(state, now_ns, calls)
 
@@ -416,7 +416,7 @@ def _on_exit(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> N
 def _on_probe(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     index, attempt = event[1], event[2]
     container = state.containers[index]
-    if container.attempt == attempt and container.status == RUNNING and not state.closing:
+    if container.attempt == attempt and container.status == RUNNING and not state.terminating:
         before = (container.started, container.ready)
         probing.handle_result(state, container, event, now_ns, calls)
         if before != (container.started, container.ready):
@@ -448,10 +448,10 @@ def _on_reboot(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
     state.dirty = True
     for container in state.containers:
         _reset_after_reboot(container, now_ns)
-        if container.facts.kind == INIT and container.status == EXITED:
+        if container.parsed.kind == INIT and container.status == EXITED:
             container.ensure_history().force_restart = True  # a new sandbox is initialised from the beginning
-    state.initialized = not state.facts.has_init
-    if state.closing:
+    state.initialized = not state.parsed.has_init
+    if state.terminating:
         termination.advance(state, now_ns, calls)
         return
     if had_sandbox:
@@ -461,7 +461,7 @@ def _on_reboot(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
     if not state.mounted:
         calls.append((MOUNT,))
         return
-    if state.facts.restart_policy == "Never" and any(c.attempt for c in state.containers):
+    if state.parsed.restart_policy == "Never" and any(c.attempt for c in state.containers):
         termination.complete(state, FAILED, now_ns, calls)
         return
     _sync(state, now_ns, calls)
@@ -482,21 +482,21 @@ def _reset_after_reboot(container: Container, now_ns: int) -> None:
 
 def _on_kill(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     _, reason, message, grace_ns, disruption = event
-    if not state.closing:
+    if not state.terminating:
         state.disruption = disruption
     termination.kill(state, reason, message, grace_ns, now_ns, calls)
 
 
 def _on_reprobe(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     for container in state.containers:
-        if container.status == RUNNING and container.probes is not None and not state.closing:
+        if container.status == RUNNING and container.probes is not None and not state.terminating:
             probing.resume_suspended(container, now_ns, calls)
 
 
 def _on_retry(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     _, index, retry_ns = event
     container = state.containers[index]
-    if container.history is not None and container.status == WAITING and not state.closing:
+    if container.history is not None and container.status == WAITING and not state.terminating:
         container.history.due_ns = max(retry_ns, now_ns)
         _sync(state, now_ns, calls)
 
@@ -504,14 +504,14 @@ def _on_retry(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> 
 def _on_resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     _, ready_delays_ns = event
     for container, delay_ns in zip(state.containers, ready_delays_ns):
-        if container.status != RUNNING or container.facts.kind not in (SIDECAR, APP):
+        if container.status != RUNNING or container.parsed.kind not in (SIDECAR, APP):
             continue
-        if container.facts.has_probes:
+        if container.parsed.has_probes:
             probing.take_over(container, now_ns, calls)
         elif not container.ready and delay_ns is not None:
-            calls.append((BECOME_READY, container.facts.index, container.attempt, max(container.started_ns + delay_ns, now_ns)))
-    if state.facts.active_deadline_ns is not None:
-        state.deadline_ns = state.started_ns + state.facts.active_deadline_ns
+            calls.append((BECOME_READY, container.parsed.index, container.attempt, max(container.started_ns + delay_ns, now_ns)))
+    if state.parsed.active_deadline_ns is not None:
+        state.deadline_ns = state.started_ns + state.parsed.active_deadline_ns
         calls.append((TIMER, max(state.deadline_ns, now_ns), True))
     if state.mounted:
         _sync(state, now_ns, calls)

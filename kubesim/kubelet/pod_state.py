@@ -10,7 +10,7 @@ is set from a SYNC_POD call until its last SYNC event.
 from typing import Any
 
 from kubesim.kubelet.backoff import Backoff
-from kubesim.kubelet.facts import ContainerFacts, ParsedProbe, TemplateFacts
+from kubesim.kubelet.facts import ContainerFacts, ParsedPodSpec, ParsedProbe
 from kubesim.types import Object
 
 NEVER_NS = 2**62  # later than every time a simulation reaches
@@ -57,10 +57,10 @@ PENDING, RUN, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "Failed"
 class Probe:
     """The state of one probe of a running container."""
 
-    __slots__ = ("base_ns", "confirmed", "count", "facts", "is_suspended", "last")
+    __slots__ = ("base_ns", "confirmed", "count", "is_suspended", "last", "parsed")
 
-    def __init__(self, facts: ParsedProbe, base_ns: int) -> None:
-        self.facts = facts
+    def __init__(self, parsed: ParsedProbe, base_ns: int) -> None:
+        self.parsed = parsed
         self.base_ns = base_ns  # the time of the first probe; the others follow at multiples of the period
         self.last: bool | None = None  # the latest result
         self.count = 0  # how many times in a row that result was seen
@@ -112,12 +112,22 @@ class Container:
     """One container of a Pod. ``attempt`` counts its starts, so that events of an earlier attempt can be ignored."""
 
     __slots__ = (
-        "attempt", "container_id", "exit_timer", "facts", "history", "image_id", "probes", "ready", "restarts", "started", "started_ns",
+        "attempt",
+        "container_id",
+        "exit_timer",
+        "history",
+        "image_id",
+        "parsed",
+        "probes",
+        "ready",
+        "restarts",
+        "started",
+        "started_ns",
         "status",
     )  # fmt: skip
 
-    def __init__(self, facts: ContainerFacts) -> None:
-        self.facts = facts  # the container's parsed spec
+    def __init__(self, parsed: ContainerFacts) -> None:
+        self.parsed = parsed  # the container's parsed spec
         self.status = WAITING
         self.attempt = self.exit_timer = 0
         self.restarts = 0
@@ -156,7 +166,6 @@ class PodState:
 
     __slots__ = (
         "awaits_retry",
-        "closing",
         "conditions",
         "containers",
         "deadline_ns",
@@ -164,7 +173,6 @@ class PodState:
         "dirty",
         "disruption",
         "done",
-        "facts",
         "final_phase",
         "generation",
         "gone",
@@ -174,6 +182,7 @@ class PodState:
         "message",
         "metadata",
         "mounted",
+        "parsed",
         "phase",
         "reason",
         "rejected",
@@ -185,12 +194,13 @@ class PodState:
         "started",
         "started_ns",
         "syncing",
+        "terminating",
         "wake_ns",
     )  # fmt: skip
 
-    def __init__(self, pod: Object, facts: TemplateFacts) -> None:
+    def __init__(self, pod: Object, parsed: ParsedPodSpec) -> None:
         metadata = pod["metadata"]
-        self.facts = facts
+        self.parsed = parsed
         self.metadata: Object = metadata
         self.generation: int = metadata.get("generation", 0)
         self.phase = PENDING
@@ -199,10 +209,10 @@ class PodState:
         self.ip = ""
         self.started_ns = 0
         self.started = ""  # the same in RFC 3339, for startTime
-        self.containers = [Container(each) for each in facts.containers]
+        self.containers = [Container(each) for each in parsed.containers]
         self.conditions: list[Object] | None = None  # the conditions that the kubelet owns, as last rendered
-        self.initialized = not facts.has_init
-        self.mounted = self.sandbox = self.syncing = self.closing = self.done = self.dirty = False
+        self.initialized = not parsed.has_init
+        self.mounted = self.sandbox = self.syncing = self.terminating = self.done = self.dirty = False
         self.deleted = self.gone = self.rejected = self.restarting = False
         self.sandbox_due_ns = 0
         self.sandbox_failures = 0

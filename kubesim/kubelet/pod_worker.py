@@ -8,7 +8,7 @@ Upstream: pkg/kubelet/pod_workers.go.
 
 from collections.abc import Callable
 
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import format_time
 from kubesim.kubelet import resizing
 from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
@@ -43,14 +43,14 @@ class PodWorker(StatusWriter):
 
     def start(self) -> None:
         """Start an admitted Pod. A Pod with nothing to wait for takes a fast path that has the same effect as the START event."""
-        state, facts = self.state, self.state.facts
-        if not facts.is_usual:
+        state, parsed = self.state, self.state.parsed
+        if not parsed.allows_fast_start:
             self.handle((START,))
             return
         state.started_ns = self.node.kernel.now_ns
         state.started = format_time(state.started_ns)
         state.mounted = state.syncing = state.dirty = self.queued = True
-        starting.sync_pod(self, (SYNC_POD, True, facts.all_indexes))
+        starting.sync_pod(self, (SYNC_POD, True, parsed.all_indexes))
         self.node.kubelets.queue(self.write)
 
     def observe(self, new: Object) -> None:
@@ -60,12 +60,12 @@ class PodWorker(StatusWriter):
             return
         self.pod = new
         metadata = new["metadata"]
-        facts = self.state.facts if new["spec"] is old["spec"] else resizing.effective_spec(self, new["spec"])
+        parsed = self.state.parsed if new["spec"] is old["spec"] else resizing.effective_spec(self, new["spec"])
         if metadata.get("annotations") != old["metadata"].get("annotations"):
             self.refresh_behaviour()
         if new.get("status") is not old.get("status"):
             self._reconcile(new)
-        self.handle((UPDATE, new, facts))
+        self.handle((UPDATE, new, parsed))
 
     def refresh_behaviour(self) -> None:
         """Determine the Pod's behaviour again, and apply it to the running containers."""
@@ -73,10 +73,10 @@ class PodWorker(StatusWriter):
         self.behaviour = self.node.resolve_behaviour(self.pod)
         for container in self.state.containers:
             if container.status == RUNNING:
-                facts = container.facts
-                running.track_usage(self, facts.index, container.attempt, container.started_ns)
-                if _exit_has_changed(before.of(facts.name), self.behaviour.of(facts.name)):
-                    running.plan_exit(self, facts.index, container.attempt, container.started_ns, facts.restart == "Always")
+                parsed = container.parsed
+                running.track_usage(self, parsed.index, container.attempt, container.started_ns)
+                if _exit_has_changed(before.of(parsed.name), self.behaviour.of(parsed.name)):
+                    running.plan_exit(self, parsed.index, container.attempt, container.started_ns, parsed.restart == "Always")
         for listener in self.node.kubelets.on_usage:
             listener(self.pod)
         self.handle((REPROBE,))
@@ -91,7 +91,7 @@ class PodWorker(StatusWriter):
             self.added_memory = (name, amount_bytes)
             for container in self.state.containers:
                 if container.status == RUNNING and self.node.alive:
-                    running.track_usage(self, container.facts.index, container.attempt, container.started_ns)
+                    running.track_usage(self, container.parsed.index, container.attempt, container.started_ns)
 
     def await_retry(self) -> None:
         """Keep the cluster from counting as converged before the Pod's next retry, because its failure's cause may be gone."""
@@ -110,7 +110,7 @@ class PodWorker(StatusWriter):
         _, time_ns, is_background = call
         # A retry that may succeed must be an ordinary timer, so that the cluster does not count as idle before it.
         is_background = is_background and (time_ns >= self.state.deadline_ns or not retries.is_awaited(self))
-        self.node.kernel.at(time_ns, self._wake, priority=PRIORITY_STANDING if is_background else PRIORITY_NORMAL)
+        self.node.kernel.at(time_ns, self._wake, priority=PRIORITY_BACKGROUND if is_background else PRIORITY_NORMAL)
 
     def _wake(self) -> None:
         if self.node.alive:

@@ -15,7 +15,7 @@ from kubesim.kubelet.pod_state import ASK_PROBE, RECORD, Call, Container, Event,
 def begin(container: Container, now_ns: int, calls: list[Call]) -> None:
     """Start probing a container that has just started. A startup probe runs first and alone."""
     container.probes = [None, None, None]
-    if container.facts.probes[STARTUP] is not None:
+    if container.parsed.probes[STARTUP] is not None:
         _start_probe(container, STARTUP, now_ns, calls)
     else:
         _after_startup(container, now_ns, calls)
@@ -34,18 +34,18 @@ def take_over(container: Container, now_ns: int, calls: list[Call]) -> None:
 
 def _after_startup(container: Container, now_ns: int, calls: list[Call]) -> None:
     container.started = True
-    container.ready = container.facts.probes[READINESS] is None
+    container.ready = container.parsed.probes[READINESS] is None
     for kind in (READINESS, LIVENESS):
-        if container.facts.probes[kind] is not None:
+        if container.parsed.probes[kind] is not None:
             _start_probe(container, kind, now_ns, calls)
 
 
 def _start_probe(container: Container, kind: int, now_ns: int, calls: list[Call]) -> None:
-    facts = container.facts.probes[kind]
-    assert facts is not None and container.probes is not None
-    base_ns = max(now_ns, container.started_ns + facts.initial_delay_ns)
-    container.probes[kind] = Probe(facts, base_ns)
-    calls.append((ASK_PROBE, container.facts.index, container.attempt, kind, base_ns))
+    parsed = container.parsed.probes[kind]
+    assert parsed is not None and container.probes is not None
+    base_ns = max(now_ns, container.started_ns + parsed.initial_delay_ns)
+    container.probes[kind] = Probe(parsed, base_ns)
+    calls.append((ASK_PROBE, container.parsed.index, container.attempt, kind, base_ns))
 
 
 def handle_result(state: PodState, container: Container, event: Event, now_ns: int, calls: list[Call]) -> None:
@@ -58,7 +58,7 @@ def handle_result(state: PodState, container: Container, event: Event, now_ns: i
     probe.last = success
     if not success:
         calls.append((RECORD, "Warning", "Unhealthy", f"{PROBE_NAMES[kind]} probe failed: {message}", index))
-    threshold = probe.facts.success_threshold if success else probe.facts.failure_threshold
+    threshold = probe.parsed.success_threshold if success else probe.parsed.failure_threshold
     if probe.count >= threshold and success != probe.confirmed:
         probe.confirmed = success
         if _apply_result(state, container, kind, success, now_ns, calls):
@@ -72,7 +72,7 @@ def handle_result(state: PodState, container: Container, event: Event, now_ns: i
 
 def _next_probe_ns(probe: Probe, time_ns: int) -> int:
     """The first scheduled probe time, ``base_ns + k * period``, at or after a time."""
-    period_ns = probe.facts.period_ns
+    period_ns = probe.parsed.period_ns
     return probe.base_ns + -(-(time_ns - probe.base_ns) // period_ns) * period_ns
 
 
@@ -88,20 +88,20 @@ def _apply_result(state: PodState, container: Container, kind: int, success: boo
             probes[STARTUP] = None
             _after_startup(container, now_ns, calls)
         return kind == STARTUP
-    facts = container.facts.probes[kind]
-    assert facts is not None
+    parsed = container.parsed.probes[kind]
+    assert parsed is not None
     name = PROBE_NAMES[kind].lower()
-    grace_ns = state.facts.grace_ns if facts.grace_ns is None else facts.grace_ns
+    grace_ns = state.parsed.grace_ns if parsed.grace_ns is None else parsed.grace_ns
     container.probes = None
-    termination.stop_container(container, grace_ns, _killing_message(container.facts, name), calls)
+    termination.stop_container(container, grace_ns, _killing_message(container.parsed, name), calls)
     return True
 
 
-def _killing_message(facts: ContainerFacts, probe: str) -> str:
+def _killing_message(parsed: ContainerFacts, probe: str) -> str:
     """Return the message of the Killing Event. For a sidecar it does not say whether the container will be restarted."""
-    if facts.kind == SIDECAR:
-        return f"Init container {facts.name} failed {probe} probe"
-    return f"Container {facts.name} failed {probe} probe{'' if facts.restart == 'Never' else ', will be restarted'}"
+    if parsed.kind == SIDECAR:
+        return f"Init container {parsed.name} failed {probe} probe"
+    return f"Container {parsed.name} failed {probe} probe{'' if parsed.restart == 'Never' else ', will be restarted'}"
 
 
 def resume_suspended(container: Container, now_ns: int, calls: list[Call]) -> None:
@@ -109,4 +109,4 @@ def resume_suspended(container: Container, now_ns: int, calls: list[Call]) -> No
     for kind, probe in enumerate(container.probes or ()):
         if probe is not None and probe.is_suspended:
             probe.is_suspended = False
-            calls.append((ASK_PROBE, container.facts.index, container.attempt, kind, _next_probe_ns(probe, now_ns)))
+            calls.append((ASK_PROBE, container.parsed.index, container.attempt, kind, _next_probe_ns(probe, now_ns)))

@@ -29,15 +29,15 @@ def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
     # In a Running Pod without container statuses, assume that the regular containers run and are ready.
     assumed = {"state": {"running": {}}, "ready": True} if state.phase == RUN and not statuses else {}
     for container in state.containers:
-        default = assumed if container.facts.kind == APP else {}
-        _recover_container(container, statuses.get(container.facts.name, default), now_ns)
+        default = assumed if container.parsed.kind == APP else {}
+        _recover_container(container, statuses.get(container.parsed.name, default), now_ns)
         if is_frozen and container.status != RUNNING:
             container.ensure_history().due_ns = NEVER_NS
     state.mounted = state.sandbox = bool(state.ip) or any(each.attempt for each in state.containers)
     conditions = {each["type"]: each for each in reported.get("conditions", ())}
     state.initialized |= state.phase == RUN or conditions.get(status.INITIALIZED, {}).get("status") == "True"
     unreported = {"status": "Unknown", "lastTransitionTime": state.started}
-    condition_types = OWN_CONDITIONS if state.facts.may_restart_all else OWN_CONDITIONS[:-1]
+    condition_types = OWN_CONDITIONS if state.parsed.may_restart_all else OWN_CONDITIONS[:-1]
     state.conditions = [{"type": name, **unreported, **conditions.get(name, {})} for name in condition_types]
 
 

@@ -13,7 +13,7 @@ import orjson
 
 from kubesim.kernel.time import SECOND, format_time
 from kubesim.kubelet.admission import check_resources
-from kubesim.kubelet.facts import EPHEMERAL, ContainerFacts, TemplateFacts
+from kubesim.kubelet.facts import EPHEMERAL, ContainerFacts, ParsedPodSpec
 from kubesim.kubelet.pod_state import RUNNING, UPDATE
 from kubesim.kubelet.restart_rules import must_restart
 from kubesim.kubelet.worker.context import PodContext, PodHost
@@ -24,26 +24,26 @@ RELIST_NS = SECOND  # the kubelet notices one relist later that the runtime has 
 QOS_ORDER = ("Guaranteed", "Burstable", "BestEffort")
 
 
-def is_resize(old: TemplateFacts, new: TemplateFacts) -> bool:
+def is_resize(old: ParsedPodSpec, new: ParsedPodSpec) -> bool:
     """Whether the resources of any container differ between two specs."""
     return any(_resources(before) != _resources(after) for before, after in zip(old.containers, new.containers))
 
 
-def effective_spec(worker: PodContext, spec: Object) -> TemplateFacts:
+def effective_spec(worker: PodContext, spec: Object) -> ParsedPodSpec:
     """Parse a running Pod's changed spec, and return the spec that is in effect. New resources apply only once they are allocated."""
-    ephemeral_names = [each.name for each in worker.state.facts.containers if each.kind == EPHEMERAL]
-    facts = worker.node.kubelets.spec_cache.of(spec, ephemeral_names)
-    if worker.taken is None:
-        return facts
-    if is_resize(worker.taken, facts):
-        return allocate(worker, facts)
+    ephemeral_names = [each.name for each in worker.state.parsed.containers if each.kind == EPHEMERAL]
+    parsed = worker.node.kubelets.spec_cache.of(spec, ephemeral_names)
+    if worker.allocated is None:
+        return parsed
+    if is_resize(worker.allocated, parsed):
+        return allocate(worker, parsed)
     revert(worker)
-    return facts
+    return parsed
 
 
-def allocate(worker: PodContext, wanted: TemplateFacts) -> TemplateFacts:
+def allocate(worker: PodContext, wanted: ParsedPodSpec) -> ParsedPodSpec:
     """Allocate the requested resources if they fit, or else defer the resize. Return the parsed spec that is in effect afterwards."""
-    node, current = worker.node, worker.taken
+    node, current = worker.node, worker.allocated
     assert current is not None
     node.resources.release(current)
     rejection = check_resources(wanted, node.resources)
@@ -52,7 +52,7 @@ def allocate(worker: PodContext, wanted: TemplateFacts) -> TemplateFacts:
         _defer(worker, wanted, *rejection)
         return _with_resources(wanted, current)
     node.resources.allocate(wanted)
-    worker.taken = wanted
+    worker.allocated = wanted
     node.resizes.pop(worker.uid, None)
     generation = worker.pod["metadata"].get("generation", 0)
     worker.state.resizes = {IN_PROGRESS: _condition(worker, IN_PROGRESS, "", "")}
@@ -72,17 +72,17 @@ def revert(worker: PodContext) -> None:
 def retry_deferred_resizes(node: PodHost) -> None:
     """Retry the deferred resizes: by priority, then by QoS class, then the longest waiting first."""
     for uid, worker in sorted(node.resizes.items(), key=lambda item: _retry_order(item[1])):
-        if uid in node.resizes and not worker.state.closing:
+        if uid in node.resizes and not worker.state.terminating:
             worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
 
 
 def _retry_order(worker: PodContext) -> tuple[Any, ...]:
     spec = worker.pod["spec"]
     since = worker.state.resizes[PENDING]["lastTransitionTime"]
-    return -(spec.get("priority") or 0), QOS_ORDER.index(worker.state.facts.qos), since
+    return -(spec.get("priority") or 0), QOS_ORDER.index(worker.state.parsed.qos), since
 
 
-def _defer(worker: PodContext, wanted: TemplateFacts, reason: str, message: str) -> None:
+def _defer(worker: PodContext, wanted: ParsedPodSpec, reason: str, message: str) -> None:
     generation = worker.pod["metadata"].get("generation", 0)
     previous = worker.state.resizes.get(PENDING)
     worker.node.resizes[worker.uid] = worker
@@ -94,10 +94,10 @@ def _defer(worker: PodContext, wanted: TemplateFacts, reason: str, message: str)
         worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(wanted, generation, message)}", None)
 
 
-def _complete(worker: PodContext, wanted: TemplateFacts, generation: int) -> None:
+def _complete(worker: PodContext, wanted: ParsedPodSpec, generation: int) -> None:
     """Report the resize as complete. If a container is still stopping for its restart, check again after another relist."""
     state = worker.state
-    if worker.taken is not wanted or state.closing or not worker.node.alive:
+    if worker.allocated is not wanted or state.terminating or not worker.node.alive:
         return
     if any(each.status == RUNNING and each.history is not None and each.history.stopping for each in state.containers):
         worker.node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
@@ -117,12 +117,12 @@ def _condition(worker: PodContext, type_: str, reason: str, message: str) -> Obj
     return condition | ({"reason": reason} if reason else {}) | ({"message": message} if message else {})
 
 
-def _resources(facts: ContainerFacts) -> Object:
-    resources: Object = facts.spec.get("resources") or {}
+def _resources(parsed: ContainerFacts) -> Object:
+    resources: Object = parsed.spec.get("resources") or {}
     return resources
 
 
-def _with_resources(wanted: TemplateFacts, current: TemplateFacts, are_allocated: bool = False) -> TemplateFacts:
+def _with_resources(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated: bool = False) -> ParsedPodSpec:
     """Return the spec ``wanted``, changed so that its container statuses still report the resources of the old spec ``current``.
 
     If the new resources ``are_allocated``, a status reports them as ``allocatedResources``, and only its ``resources`` are the old ones.
@@ -133,17 +133,17 @@ def _with_resources(wanted: TemplateFacts, current: TemplateFacts, are_allocated
         for field in ("initContainers", "containers"):
             if field in spec:
                 spec[field] = [{**each, "resources": old_resources[each["name"]] or {}} for each in spec[field]]
-    facts = TemplateFacts(spec, [each.name for each in wanted.containers])
+    parsed = ParsedPodSpec(spec, [each.name for each in wanted.containers])
     if are_allocated:
-        for container, before in zip(facts.containers, current.containers):
+        for container, before in zip(parsed.containers, current.containers):
             if not must_restart(before, container) and "resources" in before.running:
                 container.running["resources"] = before.running["resources"]
-    return facts
+    return parsed
 
 
-def _summary(facts: TemplateFacts, generation: int, error: str = "") -> str:
+def _summary(parsed: ParsedPodSpec, generation: int, error: str = "") -> str:
     """The JSON summary of a Pod in the messages of resize Events."""
-    spec = facts.spec
+    spec = parsed.spec
     summary: Object = {field: list(_allocations(spec[field])) for field in ("initContainers", "containers") if spec.get(field)}
     summary["generation"] = generation
     if error:

@@ -18,7 +18,7 @@ def should_restart(container: Container) -> bool:
     """Whether a container that has ended is to be started again."""
     history = container.history
     assert history is not None
-    policy = container.facts.restart
+    policy = container.parsed.restart
     by_policy = policy == "Always" or (policy == "OnFailure" and history.exit_code != 0)
     return history.force_restart or by_policy or bool(matching_action(container))
 
@@ -27,7 +27,7 @@ def matching_action(container: Container) -> str:
     """The action of the first rule that matches the container's last exit code; "" if none does."""
     history = container.history
     assert history is not None
-    return next((rule.action for rule in container.facts.rules if (history.exit_code in rule.codes) == rule.is_in), "")
+    return next((rule.action for rule in container.parsed.rules if (history.exit_code in rule.codes) == rule.is_in), "")
 
 
 def triggers_restart_all(container: Container) -> bool:
@@ -40,7 +40,7 @@ def advance_restart_all(state: PodState, calls: list[Call]) -> bool:
 
     Return True once they are reset. The requests to stop containers are appended to ``calls``, for the Pod worker to carry out.
     """
-    containers = [each for each in state.containers if each.facts.kind != EPHEMERAL]
+    containers = [each for each in state.containers if each.parsed.kind != EPHEMERAL]
     running = [each for each in containers if each.status == RUNNING]
     for container in running:
         if not container.ensure_history().stopping:
@@ -51,7 +51,7 @@ def advance_restart_all(state: PodState, calls: list[Call]) -> bool:
         if container.attempt:
             _reset(container)
     state.restarting = False
-    state.initialized = not state.facts.has_init
+    state.initialized = not state.parsed.has_init
     return True
 
 

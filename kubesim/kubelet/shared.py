@@ -12,7 +12,7 @@ from kubesim.kernel.loop import PRIORITY_LATE, Kernel
 from kubesim.kernel.wake import Wakeup
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.eviction.thresholds import parse_thresholds
-from kubesim.kubelet.facts import FactsCache, ObjectRef
+from kubesim.kubelet.facts import ObjectRef, ParsedSpecCache
 from kubesim.kubelet.interfaces.volumes import MissingObject
 from kubesim.kubelet.models.behaviors import Behaviors
 from kubesim.kubelet.models.contract import Model, PodBehaviour
@@ -36,7 +36,7 @@ class SharedState:
         self.thresholds = parse_thresholds(*limits)
         self.factory = factory
         self.rejections = Rejections(kernel)
-        self.spec_cache = FactsCache()
+        self.spec_cache = ParsedSpecCache()
         self.image_refs: dict[str, str] = {}  # image name -> the imageID that its containers report
         self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop

@@ -61,7 +61,7 @@ class Shutdown:
             if self._remaining:
                 self._timer = agent.kernel.after(grace_ns, self._terminate_next_group)
                 for worker in list(self._remaining):
-                    pod_grace_ns = min(worker.state.facts.grace_ns, grace_ns)
+                    pod_grace_ns = min(worker.state.parsed.grace_ns, grace_ns)
                     worker.handle((KILL, "Terminated", MESSAGE, pod_grace_ns // SECOND * SECOND, MESSAGE))
                 return
         self._timer = agent.kernel.after(0, agent.fail)

@@ -59,8 +59,8 @@ class StaticPodWorker(PodWorker):
 
     __slots__ = ("mirrors", "source")
 
-    def __init__(self, node: PodHost, pod: Object, facts: Any, behaviour: PodBehaviour, mirrors: dict[str, "StaticPodWorker"]) -> None:
-        super().__init__(node, pod, facts, behaviour)
+    def __init__(self, node: PodHost, pod: Object, parsed: Any, behaviour: PodBehaviour, mirrors: dict[str, "StaticPodWorker"]) -> None:
+        super().__init__(node, pod, parsed, behaviour)
         self.is_static = True
         self.source = pod  # the static Pod from the manifest
         self.mirrors = mirrors  # the node's static Pod workers, by the uid of their mirror Pods

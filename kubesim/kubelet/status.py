@@ -63,14 +63,14 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
         status["podIPs"] = [{"ip": state.ip}]
     status["startTime"] = state.started
     if stage == NOT_STARTED:
-        if state.facts.has_init:
-            status["initContainerStatuses"] = state.facts.init_creating_status
-        status["containerStatuses"] = state.facts.creating_status
+        if state.parsed.has_init:
+            status["initContainerStatuses"] = state.parsed.init_creating_status
+        status["containerStatuses"] = state.parsed.creating_status
     else:
         _add_containers(state, status)
     # qosClass is immutable, so a stored value wins even if it contradicts the spec, as it may in an edited cluster dump.
-    status["qosClass"] = (pod.get("status") or status).get("qosClass", state.facts.qos)
-    if "resourceClaims" in state.facts.spec:  # another controller owns this field (mergePodStatus in status_manager.go)
+    status["qosClass"] = (pod.get("status") or status).get("qosClass", state.parsed.qos)
+    if "resourceClaims" in state.parsed.spec:  # another controller owns this field (mergePodStatus in status_manager.go)
         claim_statuses = (pod.get("status") or {}).get("resourceClaimStatuses")
         if claim_statuses:
             status["resourceClaimStatuses"] = claim_statuses
@@ -80,7 +80,7 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
 def _rejected_status(state: PodState, pod: Object) -> Object:
     return {
         "observedGeneration": state.generation, "phase": state.phase, "conditions": (pod.get("status") or {}).get("conditions") or [],
-        "message": state.message, "reason": state.reason, "startTime": state.started, "qosClass": state.facts.qos,
+        "message": state.message, "reason": state.reason, "startTime": state.started, "qosClass": state.parsed.qos,
     }  # fmt: skip
 
 
@@ -98,17 +98,17 @@ def _common_stage(state: PodState) -> str:
 
 def _is_running(state: PodState) -> bool:
     """Whether the phase is Running: every regular container has started once, and no new sandbox is being initialized (getPhase)."""
-    if not all(each.attempt for each in state.containers if each.facts.kind == APP):
+    if not all(each.attempt for each in state.containers if each.parsed.kind == APP):
         return False
     return state.initialized or not any(
-        each.status == RUNNING and not _is_initialized(each) for each in state.containers if each.facts.kind < APP
+        each.status == RUNNING and not _is_initialized(each) for each in state.containers if each.parsed.kind < APP
     )
 
 
 def _conditions(state: PodState, pod: Object, stage: str, now: str) -> list[Object]:
     """All conditions, in order: those of other components, the kubelet's four, PodScheduled, and AllContainersRestarting if it applies."""
     stored = (pod.get("status") or {}).get("conditions") or ()
-    if stage and state.facts.has_cacheable_conditions and not state.disruption and not state.resizes:
+    if stage and state.parsed.has_cacheable_conditions and not state.disruption and not state.resizes:
         return _cached_conditions(state, stored, stage, now)
     state.conditions = _kubelet_conditions(state, pod, now)
     return _merge_conditions(state, stored, now)
@@ -137,7 +137,7 @@ def _with_disruption_target(state: PodState, others: Sequence[Object], now: str)
 def _cached_conditions(state: PodState, stored: Sequence[Object], stage: str, now: str) -> list[Object]:
     """Return the conditions for a common stage. Pods that reach it in the same second, from the same conditions, share the result."""
     before = state.conditions
-    cache = state.facts.conditions_cache
+    cache = state.parsed.conditions_cache
     key = (stage, state.generation, now, id(before), id(stored))
     # An entry is (before, stored, the kubelet's new conditions, all new conditions). It keeps alive the objects whose ids are in the key.
     entry = cache.get(key)
@@ -172,11 +172,11 @@ def _kubelet_conditions(state: PodState, pod: Object, now: str) -> list[Object]:
     initialized = _initialized_condition(state, old[1], now)
     status, reason, message = _containers_ready(state)
     containers_ready = _condition(old[3], CONTAINERS_READY, status, reason, message, generation, now)
-    if status == "True" and state.facts.readiness_gates:
-        status, reason, message = _readiness_by_gates(state.facts.readiness_gates, pod)
+    if status == "True" and state.parsed.readiness_gates:
+        status, reason, message = _readiness_by_gates(state.parsed.readiness_gates, pod)
     ready = _condition(old[2], READY, status, reason, message, generation, now)
     own = [ready_to_start, initialized, ready, containers_ready]
-    if state.facts.may_restart_all:
+    if state.parsed.may_restart_all:
         own.append(_all_restarting_condition(state, old[4], now))
     return own
 
@@ -212,7 +212,7 @@ def _initialized_condition(state: PodState, old: Object | None, now: str) -> Obj
         return _condition(old, INITIALIZED, "True", "PodCompleted", "", generation, now)
     incomplete = []
     if not state.initialized:  # the kinds below APP (regular containers) are init containers and sidecars
-        incomplete = [c.facts.name for c in state.containers if c.facts.kind < APP and not _is_initialized(c)]
+        incomplete = [c.parsed.name for c in state.containers if c.parsed.kind < APP and not _is_initialized(c)]
     if incomplete and (old is None or old["status"] != "True"):  # once initialised, a Pod stays so
         message = f"containers with incomplete status: {_format_names(incomplete)}"
         return _condition(old, INITIALIZED, "False", "ContainersNotInitialized", message, generation, now)
@@ -220,7 +220,7 @@ def _initialized_condition(state: PodState, old: Object | None, now: str) -> Obj
 
 
 def _is_initialized(container: Container) -> bool:
-    return container.ready if container.facts.kind == INIT else container.started
+    return container.ready if container.parsed.kind == INIT else container.started
 
 
 def _containers_ready(state: PodState) -> tuple[str, str, str]:
@@ -228,7 +228,7 @@ def _containers_ready(state: PodState) -> tuple[str, str, str]:
         return "False", "PodFailed", ""
     if state.phase == "Succeeded":
         return "False", "PodCompleted", ""
-    unready = [c.facts.name for c in state.containers if c.facts.kind not in (INIT, EPHEMERAL) and not c.ready]
+    unready = [c.parsed.name for c in state.containers if c.parsed.kind not in (INIT, EPHEMERAL) and not c.ready]
     if unready:
         return "False", "ContainersNotReady", f"containers with unready status: {_format_names(unready)}"
     return "True", "", ""
@@ -247,27 +247,27 @@ def _readiness_by_gates(gates: tuple[str, ...], pod: Object) -> tuple[str, str, 
 
 
 def _add_containers(state: PodState, status: Object) -> None:
-    facts = state.facts
-    if facts.has_ephemeral:
-        status["ephemeralContainerStatuses"] = [container_status(state.containers[index]) for index in facts.ephemeral_order]
-    if facts.has_init:
-        status["initContainerStatuses"] = [container_status(c) for c in state.containers if c.facts.kind < APP]
+    parsed = state.parsed
+    if parsed.has_ephemeral:
+        status["ephemeralContainerStatuses"] = [container_status(state.containers[index]) for index in parsed.ephemeral_order]
+    if parsed.has_init:
+        status["initContainerStatuses"] = [container_status(c) for c in state.containers if c.parsed.kind < APP]
     containers = status["containerStatuses"] = []
-    for index in facts.app_order:
+    for index in parsed.app_order:
         containers.append(container_status(state.containers[index]))
 
 
 def container_status(container: Container) -> Object:
     """Build one entry of ``containerStatuses``. The two common cases reuse templates from the container's parsed spec."""
-    facts = container.facts
+    parsed = container.parsed
     if container.status == RUNNING and container.history is None and container.ready:
-        status = facts.running.copy()
+        status = parsed.running.copy()
         status["state"] = _running_since(format_time(container.started_ns))
         status["imageID"] = container.image_id
         status["containerID"] = container.container_id
         return status
     if not container.attempt and container.history is None:
-        return facts.creating
+        return parsed.creating
     return _general_status(container)
 
 
@@ -279,7 +279,7 @@ def _running_since(time: str) -> Object:
 def _general_status(container: Container) -> Object:
     history = container.history
     status = {
-        **container.facts.running, "state": _container_state(container), "ready": container.ready, "restartCount": container.restarts,
+        **container.parsed.running, "state": _container_state(container), "ready": container.ready, "restartCount": container.restarts,
         "imageID": container.image_id, "containerID": container.container_id, "started": container.started,
     }  # fmt: skip
     if history is not None and history.last is not None:
@@ -297,6 +297,6 @@ def _container_state(container: Container) -> Object:
         return {"terminated": terminated_state(container)}
     assert container.status == WAITING
     if history is None or not history.reason:
-        waiting: Object = container.facts.creating["state"]
+        waiting: Object = container.parsed.creating["state"]
         return waiting
     return {"waiting": {"message": history.message, "reason": history.reason} if history.message else {"reason": history.reason}}

@@ -34,9 +34,9 @@ def stop_container(container: Container, grace_ns: int, message: str, calls: lis
     """Stop a running container. A second call can set another grace period."""
     history = container.ensure_history()
     if not history.stopping:
-        calls.append((RECORD, "Normal", "Killing", message, container.facts.index))
+        calls.append((RECORD, "Normal", "Killing", message, container.parsed.index))
     history.stopping = True
-    calls.append((STOP, container.facts.index, container.attempt, grace_ns))
+    calls.append((STOP, container.parsed.index, container.attempt, grace_ns))
 
 
 def delete(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
@@ -52,7 +52,7 @@ def delete(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> No
 
 def kill(state: PodState, reason: str, message: str, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
     """Terminate the Pod as Failed with this reason, as for an eviction. Does nothing if it is terminating already."""
-    if not state.closing:
+    if not state.terminating:
         state.final_phase, state.reason, state.message = FAILED, reason, message
         _terminate(state, grace_ns, now_ns, calls)
 
@@ -60,7 +60,7 @@ def kill(state: PodState, reason: str, message: str, grace_ns: int, now_ns: int,
 def complete(state: PodState, phase: str, now_ns: int, calls: list[Call]) -> None:
     """Terminate a Pod whose regular containers have all finished, or whose init container has failed for good. This stops its sidecars."""
     state.final_phase = phase
-    _terminate(state, state.facts.grace_ns, now_ns, calls)
+    _terminate(state, state.parsed.grace_ns, now_ns, calls)
 
 
 def on_object_removed(state: PodState, now_ns: int, calls: list[Call]) -> None:
@@ -70,14 +70,14 @@ def on_object_removed(state: PodState, now_ns: int, calls: list[Call]) -> None:
     if state.done:
         calls.append((FORGET,))
     else:
-        _terminate(state, state.facts.grace_ns, now_ns, calls)
+        _terminate(state, state.parsed.grace_ns, now_ns, calls)
 
 
 def _terminate(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
     deadline_ns = now_ns + grace_ns
-    is_deadline_earlier = state.closing and deadline_ns < state.kill_at_ns
-    if not state.closing:
-        state.closing = True
+    is_deadline_earlier = state.terminating and deadline_ns < state.kill_at_ns
+    if not state.terminating:
+        state.terminating = True
         if state.syncing:
             state.syncing = False
             calls.append((ABORT_SYNC,))
@@ -96,11 +96,11 @@ def advance(state: PodState, now_ns: int, calls: list[Call]) -> None:
     if not running:
         _finish(state, calls)
         return
-    next_to_stop = [container for container in running if container.facts.kind != SIDECAR] or running[-1:]
+    next_to_stop = [container for container in running if container.parsed.kind != SIDECAR] or running[-1:]
     for container in next_to_stop:
         if container.history is None or not container.history.stopping:
             grace_ns = max(state.kill_at_ns - now_ns, 0)
-            stop_container(container, grace_ns, f"Stopping container {container.facts.name}", calls)
+            stop_container(container, grace_ns, f"Stopping container {container.parsed.name}", calls)
 
 
 def _finish(state: PodState, calls: list[Call]) -> None:
@@ -126,11 +126,11 @@ def _mark_waiting_as_terminated(state: PodState) -> None:
     that has started, or to the first.
     """
     # The kinds below APP (regular containers) are init containers and sidecars.
-    last_started_init = max((each.facts.index for each in state.containers if each.attempt and each.facts.kind < APP), default=0)
+    last_started_init = max((each.parsed.index for each in state.containers if each.attempt and each.parsed.kind < APP), default=0)
     for container in state.containers:
-        if container.status != WAITING or container.facts.kind == EPHEMERAL:
+        if container.status != WAITING or container.parsed.kind == EPHEMERAL:
             continue
-        was_due = state.initialized if container.facts.kind == APP else container.facts.index <= last_started_init
+        was_due = state.initialized if container.parsed.kind == APP else container.parsed.index <= last_started_init
         if container.attempt and state.deleted:
             container.status = EXITED
         elif container.attempt or was_due:
@@ -142,6 +142,6 @@ def _mark_waiting_as_terminated(state: PodState) -> None:
 def _phase_after_delete(state: PodState) -> str:
     """The phase of a deleted Pod: Succeeded only if every regular container has run and exited with 0."""
     for container in state.containers:
-        if container.facts.kind == APP and (container.history is None or container.status != EXITED or container.history.exit_code):
+        if container.parsed.kind == APP and (container.history is None or container.status != EXITED or container.history.exit_code):
             return FAILED
     return SUCCEEDED

@@ -104,7 +104,7 @@ class Recorder(WriteObserver):
             if record.ended_ns is None and uid not in stored:
                 self._end(now_ns, record)
 
-    def wrote(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+    def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Record one write."""
         resource = request.resource
         if resource == "pods":

@@ -130,7 +130,7 @@ class Replicas(WriteObserver):
         """The keys of the selectors that match a Pod."""
         return self._selectors.selecting(pod["metadata"]["namespace"], labels_of(pod)) if self._selectors.selectors else ()
 
-    def wrote(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+    def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Count one write."""
         resource = request.resource
         if resource == "pods":

@@ -46,7 +46,7 @@ def running(kernel: Kernel) -> list[str]:
 
 
 @contextmanager
-def outside() -> Iterator[None]:
+def outside_process() -> Iterator[None]:
     """Treat the calling thread as belonging to no process in this block, so that it uses the real clock, locks and sockets."""
     thread, current.thread = current.thread, None
     try:

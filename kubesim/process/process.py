@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kubesim.kernel.durations import Duration, duration_ns
-from kubesim.kernel.loop import PRIORITY_LATE, PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_LATE, Kernel
 from kubesim.kernel.time import format_duration
 from kubesim.kernel.wake import Wakeup
 from kubesim.process.clock import Clock
@@ -49,7 +49,7 @@ class Process:
         self.runtime: Runtime | None = None
         self.servers: list[SteppedLoop] = []
         self._function = function
-        self._wakeup = Wakeup(kernel, self._turn, 0, PRIORITY_LATE)
+        self._wakeup = Wakeup(kernel, self._run_round, 0, PRIORITY_LATE)
         self._timer = 0
         self._pause_count = 0
         self._on_end: list[Callable[[], object]] = []
@@ -130,7 +130,7 @@ class Process:
     def _wait_for_end(self, timeout_ns: int) -> None:
         def start(done: Callable[[None], None]) -> None:
             # `wait` has a timeout too, but its TimeoutError would be indistinguishable from one that the function raises.
-            timer = self.kernel.after(timeout_ns, done, None, priority=PRIORITY_STANDING + 1)
+            timer = self.kernel.after(timeout_ns, done, None, priority=PRIORITY_BACKGROUND + 1)
             self._on_end += (partial(self.kernel.cancel, timer), partial(done, None))
 
         wait(self.kernel, start)
@@ -163,7 +163,7 @@ class Process:
         """A hook for subclasses: return a context manager that is entered around each round."""
         return nullcontext()
 
-    def _turn(self) -> None:
+    def _run_round(self) -> None:
         """Run the process's threads until all are blocked. Then handle its exit, or set a timer for its next timeout."""
         from kubesim.process.runtime import Hang
 
@@ -197,7 +197,7 @@ class Process:
 
     def _set_timer(self, time_ns: int | None) -> None:
         self.kernel.cancel(self._timer)
-        self._timer = 0 if time_ns is None else self.kernel.at(time_ns, self._turn, priority=PRIORITY_STANDING)
+        self._timer = 0 if time_ns is None else self.kernel.at(time_ns, self._run_round, priority=PRIORITY_BACKGROUND)
 
     def _end(self) -> None:
         runtime, self.runtime = self.runtime, None

@@ -71,7 +71,7 @@ class ProcessLoop(SteppedLoop):
         if options.get("sock") is None and host in (None, "", "0.0.0.0", "::"):
             host = LOOPBACK
         server = await super().create_server(factory, host, port, **options)
-        self.runtime.leftovers.callback(server.close)
+        self.runtime.cleanups.callback(server.close)
         self.runtime.listeners |= {each.getsockname()[1]: (factory, options.get("ssl")) for each in server.sockets}
         return server
 

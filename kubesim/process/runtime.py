@@ -15,7 +15,7 @@ from typing import Any
 
 from kubesim.kernel.loop import Kernel
 from kubesim.process.clock import Clock, real_seconds
-from kubesim.process.current import ProcessError, current, open_runtimes, outside
+from kubesim.process.current import ProcessError, current, open_runtimes, outside_process
 from kubesim.process.loop import SteppedLoop
 from kubesim.process.patches import patched
 from kubesim.process.thread import ProcessThread, interrupt, serves_forever
@@ -50,7 +50,7 @@ class Runtime:
     """
 
     adopts_threads = True  # threads that the process starts are scheduled too, and its locks and new event loops wait in virtual time
-    silence_seconds = 0.05  # the real time between two calls of ``should_stop_waiting``
+    poll_seconds = 0.05  # the real time between two calls of ``should_stop_waiting``
 
     def __init__(self, kernel: Kernel, name: str, clock: Clock, seed: int, on_wake: Callable[[], object]) -> None:
         self.kernel = kernel
@@ -63,9 +63,9 @@ class Runtime:
         self.servers: list[SteppedLoop] = []
         self.async_ports: set[int] = set()
         self.listeners: dict[int, tuple[Any, Any]] = {}
-        self.leftovers = ExitStack()
+        self.cleanups = ExitStack()
         self.threads: list[ProcessThread] = []
-        self.free_threads: list[threading.Thread] = []
+        self.unmanaged_threads: list[threading.Thread] = []
         self.entropy = random.Random(seed)
         self.error: BaseException | None = None
         self.is_dead = self.is_suspended = self.is_in_round = self.has_real_time_helpers = False
@@ -79,14 +79,14 @@ class Runtime:
 
     def start_thread(self, function: Callable[[], object]) -> ProcessThread:
         """Start a thread of the process. It calls ``function`` when it is first resumed."""
-        with outside():
+        with outside_process():
             thread = threading.Thread(target=function, name=f"kubesim-{self.name}", daemon=True)
             return self.adopt(thread, threading.Thread.start)
 
     def adopt(self, thread: threading.Thread, start: Callable[[threading.Thread], object]) -> ProcessThread:
         """Put a new thread under this scheduler's control, and start it with ``start``."""
         adopted = ProcessThread(self, thread)
-        with outside():
+        with outside_process():
             start(thread)
         self.threads.append(adopted)
         return adopted
@@ -194,7 +194,7 @@ class Runtime:
                 raise Hang(thread.stack())
             self.on_real_wait()
             self._serve_concurrently(thread, deadline)
-            if thread.is_running and self.on_silence(thread):
+            if thread.is_running and self.should_stop_waiting(thread):
                 return
 
     def _wait(self, thread: ProcessThread, seconds: float, until_real_wait: bool = False) -> None:
@@ -209,15 +209,15 @@ class Runtime:
         """Serve requests while a thread runs, until it blocks or the servers have been idle for ``poll_seconds``."""
         servers = [each for each in self.servers if not each.is_running()]
         if not servers:
-            self._wait(thread, self.silence_seconds)
+            self._wait(thread, self.poll_seconds)
         self._is_serving_concurrently = True
         try:
             for server in servers:
-                server.run_until_idle(self.silence_seconds, deadline, lambda: thread.is_running)
+                server.run_until_idle(self.poll_seconds, deadline, lambda: thread.is_running)
         finally:
             self._is_serving_concurrently = False
 
-    def on_silence(self, thread: ProcessThread) -> bool:
+    def should_stop_waiting(self, thread: ProcessThread) -> bool:
         """Whether the round should go on without a thread that is still running.
 
         That is necessary if the thread may be waiting for a subprocess or an unmanaged thread whose request to a simulated server can only
@@ -240,11 +240,11 @@ class Runtime:
         with self.after_close, self._round():
             if self.pid != os.getpid():
                 return
-            self.leftovers.close()  # a thread may be waiting for its subprocess
+            self.cleanups.close()  # a thread may be waiting for its subprocess
             while self.threads:
                 self._unwind(self.threads[-1])
-            self.leftovers.close()
-            for server in [each for each in self.free_threads if serves_forever(each)]:  # its socket is closed now
+            self.cleanups.close()
+            for server in [each for each in self.unmanaged_threads if serves_forever(each)]:  # its socket is closed now
                 server.join(EXIT_SECONDS)
 
     def _unwind(self, thread: ProcessThread) -> None:

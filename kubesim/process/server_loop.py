@@ -8,11 +8,11 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from kubesim.kernel.loop import PRIORITY_LATE, PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_LATE, Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.kernel.wake import Wakeup
 from kubesim.process.clock import whole_microseconds_ns
-from kubesim.process.current import outside
+from kubesim.process.current import outside_process
 from kubesim.process.loop import SteppedLoop
 from kubesim.process.process_loop import LOOPBACK
 
@@ -50,14 +50,14 @@ class ServerLoop(SteppedLoop):
 
     def run_until_idle(self, *arguments: Any, **options: Any) -> None:
         """Run until the loop is idle, and then schedule a background kernel timer for the loop's next timer."""
-        with outside():
+        with outside_process():
             super().run_until_idle(*arguments, **options)
         when = min(self.timers(), default=None)
         due_ns = None if when is None else self._kernel.start_ns + whole_microseconds_ns(when)
         if due_ns != self._timer_ns:
             self._kernel.cancel(self._timer)
             self._timer_ns = due_ns
-            self._timer = 0 if due_ns is None else self._kernel.at(due_ns, self._wakeup.set, priority=PRIORITY_STANDING)
+            self._timer = 0 if due_ns is None else self._kernel.at(due_ns, self._wakeup.set, priority=PRIORITY_BACKGROUND)
 
     def close(self) -> None:
         """Close the listeners and connections, and end the tasks."""

@@ -7,7 +7,7 @@ resumed later. Any other caller, such as a test, runs the kernel's events itself
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
 from kubesim.process.current import current, in_process

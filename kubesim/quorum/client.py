@@ -8,7 +8,7 @@ from contextlib import suppress
 from copy import copy
 from typing import Any
 
-from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import FutureRevision
 from kubesim.etcd.library.errors import OutcomeUnknown, Unavailable

@@ -28,21 +28,21 @@ class ClientHost:
 
     def __init__(self, name: str, etcd: EtcdCluster, hosts: Hosts) -> None:
         self.name = name
-        self.place = f"{name}/{PROCESS}"
+        self.address = f"{name}/{PROCESS}"
         self.program: process.Process | None = None
         self.on_kill: dict[Callable[[], object], None] = {}
         self._etcd = etcd
         self._clients: list[EtcdClient] = []
         self._is_killed = self._is_paused = False
-        etcd.add_client_host(self.place, self._receive)
-        hosts.add(name, [Process(PROCESS, (self.place,), self._start, self._stop, self._pause, self._resume)])
+        etcd.add_client_host(self.address, self._receive)
+        hosts.add(name, [Process(PROCESS, (self.address,), self._start, self._stop, self._pause, self._resume)])
 
     # -- clients
 
     def connect(self, endpoints: list[str], timeout_ns: int) -> EtcdClient:
         """Return a new client of the members at these addresses. It keeps the list itself, and so sees members added later."""
         send = partial(self._send, len(self._clients) << ID_BITS)
-        client = EtcdClient(self._etcd.kernel, self.place, endpoints, send, timeout_ns)
+        client = EtcdClient(self._etcd.kernel, self.address, endpoints, send, timeout_ns)
         client.endpoints = endpoints
         client.is_healthy = self._is_healthy
         client.watch_silence_ns = MISSED_PROGRESS_MAX * self._etcd.settings.progress_ns
@@ -56,7 +56,7 @@ class ClientHost:
 
     def _send(self, high_bits: int, destination: str, message: tuple[Any, ...]) -> None:
         """Send a client's message, with the client's index added to the message's ID (the second field)."""
-        self._etcd.network.send(self.place, destination, (message[0], high_bits | message[1], *message[2:]))
+        self._etcd.network.send(self.address, destination, (message[0], high_bits | message[1], *message[2:]))
 
     def _receive(self, source: str, message: tuple[Any, ...]) -> None:
         """Route a message to the client whose index is in the message's ID."""
@@ -69,7 +69,7 @@ class ClientHost:
         if not member.is_running or member.is_paused or member.is_removed:
             return False
         raft = member.node.raft
-        return raft.lead != NONE and not raft.learner and network.reaches(self.place, address) and network.reaches(address, self.place)
+        return raft.lead != NONE and not raft.learner and network.reaches(self.address, address) and network.reaches(address, self.address)
 
     # -- the spawned function
 

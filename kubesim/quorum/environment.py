@@ -72,7 +72,7 @@ class Environment:
         self.start_ns = self.kernel.now_ns
         self.history: History | None = None
         self.driver = Driver(self.kernel)
-        self.places = etcd.hosts  # the addresses of all members, including removed ones; clients share this list
+        self.member_addresses = etcd.hosts  # the addresses of all members, including removed ones; clients share this list
         self.client_hosts: dict[str, ClientHost] = {}
         self.on_member: list[Callable[[str], object]] = []  # called with the address of a member that was added
         self.closing = ExitStack()  # the cleanup that ``Quorum.close`` runs
@@ -86,8 +86,8 @@ class Environment:
 
     def member(self, name: str) -> Member:
         """Return the member with this name, even if it was removed. Raises ValueError if there never was one."""
-        if f"{name}{ADDRESS_SUFFIX}" not in self.places:
-            raise ValueError(f"there is no member {name!r}; expected one of {', '.join(map(member_name, self.places))}")
+        if f"{name}{ADDRESS_SUFFIX}" not in self.member_addresses:
+            raise ValueError(f"there is no member {name!r}; expected one of {', '.join(map(member_name, self.member_addresses))}")
         return self.etcd.member(name + ADDRESS_SUFFIX)
 
     def client_host(self, name: str) -> ClientHost:

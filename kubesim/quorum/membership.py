@@ -12,7 +12,7 @@ from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.raft import FOLLOWER, LEADER
 from kubesim.etcd.requests import Request
 from kubesim.faults.hosts import etcd_process
-from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.quorum.client import Outcome, raise_user_error
 from kubesim.quorum.environment import ADDRESS_SUFFIX, Environment, exclusive, member_name
 
@@ -49,7 +49,7 @@ class MembershipMethods:
     def members(self) -> list[str]:
         """The names of the members, oldest first, including learners and members that are down."""
         configured = self._configuration()
-        return [member_name(address) for address in self._environment.places if address in configured]
+        return [member_name(address) for address in self._environment.member_addresses if address in configured]
 
     @property
     @exclusive
@@ -104,9 +104,9 @@ class MembershipMethods:
         """Start the members that are in the configuration and have no host yet."""
         environment, configured = self._environment, self._configuration()
         for address, info in configured.items():
-            if address not in environment.places and address.endswith(ADDRESS_SUFFIX):
+            if address not in environment.member_addresses and address.endswith(ADDRESS_SUFFIX):
                 environment.etcd.add_member(info.member_id, address, configured.values())
-                environment.places.append(address)
+                environment.member_addresses.append(address)
                 environment.hosts.add(member_name(address), [etcd_process(environment.etcd, member_name(address))])
                 for listener in environment.on_member:
                     listener(address)
@@ -136,7 +136,7 @@ class MembershipMethods:
             def on_response(response: Any, error: Exception | None) -> None:
                 done((response, error))
 
-            endpoints = [etcd.leader.name] if etcd.leader is not None else environment.places
+            endpoints = [etcd.leader.name] if etcd.leader is not None else environment.member_addresses
             environment.client_host(ADMIN).connect(endpoints, 2 * timeout_ns).submit(request, on_response)
 
         _, error = environment.driver.wait(send)
@@ -148,12 +148,12 @@ class MembershipMethods:
     def _has_ready_leader(self) -> bool:
         """Whether a leader has applied the entries of earlier terms. Until then, Raft ignores membership changes."""
         leader = self._environment.etcd.leader
-        return leader is not None and not leader.is_paused and leader.begun_term == leader.node.raft.term
+        return leader is not None and not leader.is_paused and leader.established_term == leader.node.raft.term
 
     @exclusive
     def _start_when_added(self, address: str) -> None:
         """After an add with an unknown outcome, check once per election timeout, and start the member when the add has been applied."""
         environment = self._environment
         self._start_added_members()
-        if address not in environment.places:
-            environment.kernel.after(environment.etcd.settings.election_ns, self._start_when_added, address, priority=PRIORITY_STANDING)
+        if address not in environment.member_addresses:
+            environment.kernel.after(environment.etcd.settings.election_ns, self._start_when_added, address, priority=PRIORITY_BACKGROUND)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from numbers import Integral
 from typing import Any, Self
 
-from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim.callables import check_plain
 from kubesim.drive.branching import Branching
 from kubesim.faults.contract import SEED_MAX
@@ -129,7 +129,7 @@ class Quorum(ServingMethods, FaultMethods, Branching):
             serializable: Read from one member without asking the others. Such a read needs no majority, and may be stale.
         """
         environment = self._environment
-        endpoints = environment.places
+        endpoints = environment.member_addresses
         if members is not None:
             member_names = [members] if isinstance(members, str) else members
             endpoints = [environment.member(each).name for each in member_names]

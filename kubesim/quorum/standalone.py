@@ -9,7 +9,7 @@ from kubesim.api.problems import Problem
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.disk import DiskProfile
 from kubesim.etcd.member import MemberSettings
-from kubesim.faults.contract import End, Target
+from kubesim.faults.contract import Target, Undo
 from kubesim.faults.hosts import Host, Hosts, etcd_process
 from kubesim.faults.injector import Injector
 from kubesim.faults.scenario import ScenarioError
@@ -52,7 +52,7 @@ def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count
         hosts=[name + ADDRESS_SUFFIX for name in names],
         settings=settings,
         disk=DiskProfile(timing.fsync_ns, timing.fsync_ns),
-        link=replace(link, standing=True),  # messages between members are background events, which idle detection ignores
+        link=replace(link, is_background=True),  # messages between members are background events, which idle detection ignores
         observer=checks,
     )
     hosts = Hosts(network, link)
@@ -93,11 +93,11 @@ class QuorumTarget:
         """Return the host with this name."""
         return self._hosts[name]
 
-    def crash(self, component: str, host: str) -> End:
+    def crash(self, component: str, host: str) -> Undo:
         """Kill a host's process. Return a function that ends the fault, which restarts the process if the host is up."""
         return self._hosts.states.kill(host, component)
 
-    def slow_disk(self, host: str, latency_ns: int) -> End:
+    def slow_disk(self, host: str, latency_ns: int) -> Undo:
         """Set a member's fsync latency. Return a function that ends the fault."""
         process = self._hosts[host].processes.get("etcd")
         if process is None or process.member is None:

@@ -35,7 +35,7 @@ def oversized(trace: Trace, jobs: Table, nodes: Iterable[Object]) -> list[str]:
     requests = ", ".join(_format_request(name, int(each[first])) for name, each in amounts.items() if name != PODS and each[first])
     what = f"{'a gang of ' * bool(trace.gang_J[job])}{counted(int(trace.size_J[job]), 'Pod')} with {requests or 'no requests'}"
     count = f"{is_too_large_J.sum():,} of {counted(len(jobs), 'job')}"
-    return [f"{trace.place(job)}: job {trace.job_name(job)} ({what}) is too large for these nodes, and never runs ({count})"]
+    return [f"{trace.location(job)}: job {trace.job_name(job)} ({what}) is too large for these nodes, and never runs ({count})"]
 
 
 def _fitting_pod_counts(amounts: dict[str, Any], sizes: list[dict[str, int]]) -> Any:

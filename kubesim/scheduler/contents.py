@@ -15,7 +15,7 @@ from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.objects import RESOURCES, Objects
-from kubesim.scheduler.state.pod_facts import FactsMemo, PodInfo
+from kubesim.scheduler.state.pod_facts import PodFactsCache, PodInfo
 from kubesim.scheduler.state.waiting_pods import WaitingPod, WaitingPods
 from kubesim.types import Object
 
@@ -37,7 +37,7 @@ class EngineState:
         self.objects = Objects()
         self.nominator = Nominator(self.table)
         self.cache = Cache(self.table)
-        self.memo = FactsMemo()  # the cache of parsed Pod specs
+        self.memo = PodFactsCache()  # the cache of parsed Pod specs
         self.waiting = WaitingPods()  # the Pods that wait at Permit
         self.gangs = Gangs()
         self.frameworks: dict[str, Framework] = {}  # by scheduler name
@@ -88,7 +88,7 @@ class EngineState:
         if self.open_trials:
             self.recorder.save_pod(info)
         self.cache.add(info)
-        self.gangs.saw(info)
+        self.gangs.add_member(info)
 
     def remove_pod(self, pod: Object) -> None:
         """Remove a bound Pod and free its resources."""

@@ -17,7 +17,7 @@ from typing import Any
 from warnings import warn
 
 from kubesim._core.scheduler.assumptions import Assumptions
-from kubesim._core.scheduler.room import Rooms
+from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim.api.problems import Problem
 from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.rng import Stream
@@ -31,7 +31,7 @@ from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.placement.runs import is_alike
 from kubesim.scheduler.placement.sampling import ALL
 from kubesim.scheduler.preemption.nominations import Nominations
-from kubesim.scheduler.runtime.cycle import SignatureState, States
+from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
 from kubesim.scheduler.runtime.decision import (
     FAILED,
     GATED,
@@ -101,7 +101,7 @@ class SchedulingEngine(EngineState):
         self._plugins, self._transport = plugins, transport
         percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
         super().__init__(copies_input, samples_nodes=any(percentage != ALL for percentage in percentages.values()))
-        self.rooms = Rooms(self.table, self.nominator)  # the resources available on each node, by Pod priority
+        self.rooms = AvailabilityCache(self.table, self.nominator)  # the resources available on each node, by Pod priority
         self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
         self._random_below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
         shared = (self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._random_below)
@@ -113,7 +113,7 @@ class SchedulingEngine(EngineState):
         hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
         self.assumptions = Assumptions(self.cache, self.nominator, hooks)
         self.table.logs_every_update = bool(plugins)
-        self._states = States()
+        self._states = SignatureStateCache()
         self._nominations = Nominations(self.table, self.nominator)
         self.placers = {
             name: Placer(framework, self.rooms, self._states, self._nominations, self._stream, self._sampler, percentages[name])
@@ -181,7 +181,7 @@ class SchedulingEngine(EngineState):
         for info in infos:
             if self.open_trials:
                 self.recorder.save_pod(info)
-            self.gangs.saw(info)
+            self.gangs.add_member(info)
 
     def _schedule(self, info: PodInfo, node_name: str = "") -> ScheduleResult:
         framework = self.frameworks.get(info.facts.scheduler_name)

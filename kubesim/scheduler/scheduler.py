@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from functools import partial, reduce
 from operator import or_
 
-from kubesim._core.support.keeper import Keeper
+from kubesim._core.support.pod_refresher import PodRefresher
 from kubesim.api.resizes import held_spec
 from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
-from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, Informer, InformerFactory, looks_at, told_by
+from kubesim.client.informer import ADDED, DELETED, FIRST_SIGNAL, Informer, InformerFactory, looks_at, told_by
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, ClusterEvent, Plugin
@@ -79,10 +79,12 @@ class Scheduler(SchedulingLoop):
     def start(self) -> None:
         """List and watch; scheduling begins when everything is listed."""
         self._factory.informer("nodes").add_handler(self.node_changed)
-        relevant = reduce(or_, map(self._pods.part, RELEVANT_POD_FIELDS), ADDED | GONE)
-        cache, started = self.engine.cache, self._pods.part("status.startTime")
+        relevant = reduce(or_, map(self._pods.field_bit, RELEVANT_POD_FIELDS), ADDED | DELETED)
+        cache, started = self.engine.cache, self._pods.field_bit("status.startTime")
         # This compiled handler updates cached Pods itself, and raises RELEVANT_POD_CHANGE for the changes that need ``_on_pod``.
-        cache_updater = Keeper(self._pods, cache.pods, cache.assumed, relevant, RELEVANT_POD_CHANGE, started, self.engine.table.start_log)
+        cache_updater = PodRefresher(
+            self._pods, cache.pods, cache.assumed, relevant, RELEVANT_POD_CHANGE, started, self.engine.table.start_log
+        )
         self._pods.add_keyed_handler(cache_updater.on_change)
         self._pods.add_handler(self._on_pod)
         self._pods.add_handler(self._on_resizing_pod, while_any=self._resizing)
@@ -108,7 +110,7 @@ class Scheduler(SchedulingLoop):
             action = "Add"
         else:
             action = "Delete" if new is None else "Update"
-        self.happened(ClusterEvent(resource, action), old, new)
+        self.on_cluster_event(ClusterEvent(resource, action), old, new)
         if resource == "podgroups" and old is not None:
             self.queue.activate(self.engine.gangs.members(old["metadata"]["namespace"], old["metadata"]["name"]))
         self.bindings.on_object_changed(resource, key_of(resource, new or old or {}))
@@ -131,13 +133,13 @@ class Scheduler(SchedulingLoop):
         if not engine.cache.confirm(pod):
             engine.cache.add(self._bound_info(pod))
         if "schedulingGroup" in pod["spec"]:
-            engine.gangs.saw(engine.memo.info(pod))
+            engine.gangs.add_member(engine.memo.info(pod))
         if len(engine.nominator):
             engine.nominator.remove(uid)
         self.bindings.drop(uid)
         if len(self.queue):
             self.queue.remove(uid)  # another scheduler bound it, or the response to the binding is slower than the watch
-            self.happened(ASSIGNED_POD_ADD, None, pod)
+            self.on_cluster_event(ASSIGNED_POD_ADD, None, pod)
 
     def _bound_info(self, pod: Object) -> PodInfo:
         spec = held_spec(pod)
@@ -159,14 +161,14 @@ class Scheduler(SchedulingLoop):
         if before is not None or info.uid in self._resizing:
             old, new = {**old, "spec": before or old["spec"]}, {**new, "spec": self._resizing.get(info.uid, new["spec"])}
         for event in assigned_pod_changes(old, new):
-            self.happened(event, old, new)
+            self.on_cluster_event(event, old, new)
 
     def _remove_bound(self, pod: Object) -> None:
         self._resizing.pop(pod["metadata"]["uid"], None)
         if "schedulingGroup" in pod["spec"]:
             self.engine.gangs.remove_member(self.engine.memo.info(pod))
         self.engine.cache.remove(pod["metadata"]["uid"])
-        self.happened(ASSIGNED_POD_DELETE, pod, None)
+        self.on_cluster_event(ASSIGNED_POD_DELETE, pod, None)
 
     def _on_pending_pod(self, old: Object | None, new: Object | None) -> None:
         """Handle the creation, update or deletion of a Pod that occupies no node."""
@@ -183,7 +185,7 @@ class Scheduler(SchedulingLoop):
             changes = waiting_pod_changes(old, new) if old is not None else []
             self.queue.update(info, changes, old, self.kernel.now_ns)
         elif not self.engine.cache.is_assumed(info.uid):
-            self.engine.gangs.saw(info)
+            self.engine.gangs.add_member(info)
             self.queue.add(info, self.kernel.now_ns)
             self.queue.event(POD_ADD, None, new, self.kernel.now_ns)
         self.wakeup.set()

@@ -43,7 +43,7 @@ class Prober:
                 self.acknowledged_count += 1
                 self.acknowledged[name] = self.cluster.kernel.now_ns
 
-        self.link.ask(Request("create", "configmaps", "default", name, body), done)
+        self.link.send_once(Request("create", "configmaps", "default", name, body), done)
 
     def run(self, count: int, pause_ns: int) -> None:
         """Create ``count`` ConfigMaps, with a pause after each."""

@@ -12,7 +12,7 @@ from kubesim.apiserver.requests import Request, WatchEvent
 from kubesim.client.contract import Done, Subscriber
 from kubesim.client.link import DirectLink
 from kubesim.cluster.custom.cache import Cache
-from kubesim.faults.interceptor import Attempt, Faults
+from kubesim.faults.interceptor import Faults, RequestInfo
 from kubesim.kernel.time import DAY
 
 UNTIL_RELEASED_NS = 365 * DAY
@@ -28,7 +28,7 @@ class InterceptedLink:
     event_sink: EventSink | None = None
 
     def __init__(self, inner: DirectLink, faults: Faults) -> None:
-        self.user, self.stand = inner.user, inner.stand
+        self.user, self.start_lazy_lease = inner.user, inner.start_lazy_lease
         self.requests: list[Request] = []
         self._inner, self._faults = inner, faults
         self._watches: list[_Watch] = []
@@ -44,7 +44,7 @@ class InterceptedLink:
             self._inner.send(request, done)
             return
         self.requests.append(request)
-        hit = self._faults.hit(Attempt(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource))
+        hit = self._faults.hit(RequestInfo(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource))
         # The connection may break before the apiserver gets the request, or after it has executed the request.
         if hit.error is None and not hit.breaks_before:
             self._inner.send(request, None if hit.breaks_after else done)
@@ -59,7 +59,7 @@ class InterceptedLink:
         """List and watch."""
         watch = _Watch(self._inner, self._faults, resource, subscriber)
         self._watches.append(watch)
-        revision = self._faults.hit(Attempt("list", resource, "", "", self.user)).read_at
+        revision = self._faults.hit(RequestInfo("list", resource, "", "", self.user)).read_at
         if revision:  # a stale read: list at this old revision
             options = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}
             self._inner.send(Request("list", resource, options=options), lambda listed: watch.on_list(listed["items"], revision))
@@ -77,7 +77,7 @@ class _Watch(Cache):
     """Passes watch events to the component's informer: in whole batches while there is no fault, otherwise through ``Cache``'s delays."""
 
     def __init__(self, link: DirectLink, faults: Faults, resource: str, subscriber: Any) -> None:
-        super().__init__(link.kernel, resource, faults.on_watch(Attempt("watch", resource, "", "", link.user)), lambda time_ns: None)
+        super().__init__(link.kernel, resource, faults.on_watch(RequestInfo("watch", resource, "", "", link.user)), lambda time_ns: None)
         self.informer, self._interceptor = subscriber, faults
 
     def on_events(self, events: Sequence[WatchEvent]) -> None:

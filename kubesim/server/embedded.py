@@ -296,7 +296,7 @@ class Embedded:
                 return False
             next_ns = kernel.next_time()  # negative if no event is scheduled
             controllers_need_timers = self._has_controllers and not any(each.waits_in_real_time for each in self._operators)
-            if isinstance(driver, Stepped) and (controllers_need_timers or not kernel.quiet) and 0 <= next_ns <= end_ns:
+            if isinstance(driver, Stepped) and (controllers_need_timers or not kernel.is_idle) and 0 <= next_ns <= end_ns:
                 await driver.advance(max(next_ns - kernel.now_ns, 0), is_met)
                 if app.has_pending_watch_events:
                     await self._wait_for_idle_clients(deadline)

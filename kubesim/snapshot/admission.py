@@ -11,13 +11,13 @@ from kubesim.api.kinds.parts.pod_annotations import MIRROR
 from kubesim.api.meta import annotations_of, controller_of, is_terminating, name_of, namespace_of
 from kubesim.api.resources import pod_requests
 from kubesim.apiserver.admission import DEFAULT_PROFILE
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.scheduler.state import is_terminal
-from kubesim.snapshot.admitted import NO_TEMPLATE, Changes, Owner, owners_of, shared_labels, workload_name
 from kubesim.snapshot.model import Snapshot
+from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, PodMutations, owners_of, shared_labels, workload_name
 from kubesim.types import Object
 
-LIKE = "kubesim.dev/admit-like"  # annotation on a new Pod: the Kind/name of the dumped workload whose mutations it gets
+ADMIT_AS = "kubesim.dev/admit-like"  # annotation on a new Pod: the Kind/name of the dumped workload whose mutations it gets
 NODE_SELECTORS = ("scheduler.alpha.kubernetes.io/node-selector", "openshift.io/node-selector")
 INTERMEDIATE_OWNERS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}
 
@@ -39,13 +39,13 @@ class LearnedAdmission:
 
     def __init__(self, snapshot: Snapshot) -> None:
         self._owners = owners_of(snapshot)
-        self._workloads: defaultdict[str, dict[str, Owner]] = defaultdict(dict)  # by namespace
+        self._workloads: defaultdict[str, dict[str, DumpedWorkload]] = defaultdict(dict)  # by namespace
         for owner in sorted(self._owners.values(), key=lambda owner: owner.newest["metadata"]["creationTimestamp"]):
             self._workloads[namespace_of(owner.object)][workload_name(owner.object)] = owner
         self._replaced_owners = snapshot.replaced_owners
-        self._mutations_by_namespace: dict[str, Changes | None] = {}
+        self._mutations_by_namespace: dict[str, PodMutations | None] = {}
 
-    def mutate(self, attributes: Attributes, policy: Policy) -> Object:
+    def mutate(self, attributes: Attributes, policy: ClusterReader) -> Object:
         """Return the Pod as the dumped cluster would have admitted it."""
         pod: Object = attributes.obj
         reference = controller_of(pod) or {}
@@ -53,21 +53,21 @@ class LearnedAdmission:
             return pod
         owner = self._owners.get(reference.get("uid", "")) or self._find_owner_by_name(pod, attributes.namespace, policy)
         if owner:
-            return owner.changes(_replaced_pod(owner, pod, policy)).applied(pod)
+            return owner.changes(_replaced_pod(owner, pod, policy)).apply_to(pod)
         if attributes.namespace not in self._mutations_by_namespace:
             self._mutations_by_namespace[attributes.namespace] = self._namespace_mutations(attributes.namespace, policy)
         changes = self._mutations_by_namespace[attributes.namespace]
-        return changes.applied(pod) if changes else pod
+        return changes.apply_to(pod) if changes else pod
 
-    def _find_owner_by_name(self, pod: Object, namespace: str, policy: Policy) -> Owner | None:
+    def _find_owner_by_name(self, pod: Object, namespace: str, policy: ClusterReader) -> DumpedWorkload | None:
         """Find the dumped workload by name, so that a new ReplicaSet or Job gets the mutations of its Deployment or CronJob."""
         reference = controller_of(pod) or {"kind": "", "name": ""}
         resource = INTERMEDIATE_OWNERS.get(reference["kind"])
         parent = policy.peek(resource, namespace, reference["name"]) if resource else None
         name = workload_name(parent) if parent else f"{reference['kind']}/{reference['name']}"
-        return self._workloads[namespace].get(annotations_of(pod).get(LIKE, name))
+        return self._workloads[namespace].get(annotations_of(pod).get(ADMIT_AS, name))
 
-    def _namespace_mutations(self, name: str, policy: Policy) -> Changes | None:
+    def _namespace_mutations(self, name: str, policy: ClusterReader) -> PodMutations | None:
         """Return the mutations for a new workload: those common to the namespace's workloads, and its node selector annotation."""
         owners = list(self._workloads[name].values())
         changes = [owner.changes(owner.newest) for owner in owners if owner.object["kind"] != "DaemonSet"]
@@ -78,7 +78,7 @@ class LearnedAdmission:
         # The annotation works only with an optional admission plugin, so ignore it if the newest Pod lacks the selector.
         if selector and (not owners or selector.items() <= owners[-1].newest["spec"].get("nodeSelector", {}).items()):
             spec["nodeSelector"] = spec.get("nodeSelector", {}) | selector
-        return Changes(NO_TEMPLATE, {"metadata": {}, "spec": spec}) if spec else None
+        return PodMutations(NO_TEMPLATE, {"metadata": {}, "spec": spec}) if spec else None
 
     def tolerates_extended_resources(self) -> bool:
         """Whether admission added a toleration for a resource that a Pod requests, as ExtendedResourceToleration does."""
@@ -90,7 +90,7 @@ class LearnedAdmission:
         return False
 
 
-def _replaced_pod(owner: Owner, new: Object, policy: Policy) -> Object:
+def _replaced_pod(owner: DumpedWorkload, new: Object, policy: ClusterReader) -> Object:
     """Return the dumped Pod that ``new`` replaces.
 
     In a StatefulSet this is the Pod of the same name. Otherwise it is a Pod whose set of labels is now rarer than in the dump. The fallback
@@ -105,7 +105,7 @@ def _replaced_pod(owner: Owner, new: Object, policy: Policy) -> Object:
     return owner.by_labels[0][-1]
 
 
-def _common_additions(changes: Sequence[Changes]) -> Object:
+def _common_additions(changes: Sequence[PodMutations]) -> Object:
     """Return the fields, containers, tolerations and nodeSelector terms added to every Pod, with the last Pod's values."""
     added = [_additions(each) for each in changes]
     common = {key: value for key, value in added[-1].items() if all(key in other for other in added)}
@@ -123,7 +123,7 @@ def _common_additions(changes: Sequence[Changes]) -> Object:
     return spec | ({"volumes": [{"name": each["name"], "emptyDir": {}} for each in volumes]} if volumes else {})
 
 
-def _additions(changes: Changes) -> dict[tuple[str, ...], object]:
+def _additions(changes: PodMutations) -> dict[tuple[str, ...], object]:
     """Return what admission added to a Pod spec, keyed by (field, identifying values...) so that workloads can be compared."""
     before, after = changes.template["spec"], changes.pod["spec"]
     found: dict[tuple[str, ...], object] = {}

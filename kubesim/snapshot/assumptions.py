@@ -10,7 +10,7 @@ from kubesim.api.conditions import is_true, status_of
 from kubesim.api.device_limits import CLASSES, SLICES, unmodelled
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import controller_of, is_terminating, key_of, name_of, uid_of, with_annotations, with_field
-from kubesim.apiserver.standing import ANNOTATION as STANDING
+from kubesim.apiserver.lazy_leases import ANNOTATION as STANDING
 from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE, LEASES
 from kubesim.kernel.time import parse_time
 from kubesim.scheduler.state import is_terminal
@@ -88,7 +88,7 @@ def _add_missing_identity(snapshot: Snapshot) -> None:
         uids["PersistentVolumeClaim", claim.get("namespace"), claim.get("name")] = claim.get("uid")
     for resource, obj in incomplete:
         uid = uids.get((obj["kind"], obj["metadata"].get("namespace"), name_of(obj)))
-        obj = snapshot.identified(resource, {**obj, "metadata": {"uid": uid, **obj["metadata"]}} if uid else obj)
+        obj = snapshot.with_identity(resource, {**obj, "metadata": {"uid": uid, **obj["metadata"]}} if uid else obj)
         is_new = "status" not in obj and resource in NEED_STATUS
         snapshot.put(resource, KINDS.by_resource(resource).prepare_create(obj) if is_new else obj)
     names = (f"{obj['kind']} {key_of(obj)}" for _, obj in incomplete)

@@ -19,7 +19,7 @@ _RESOURCE = re.compile(r"cluster-resources/([a-z-]+)(?:/[^/]+)?(?<!-errors)\.jso
 _MUST_GATHER_PODS = re.compile(r"(?:^|[/:])namespaces/[^/]+/(?:core/pods|pods/[^/]+/[^/]+)\.yaml(?:\.gz)?$")
 
 
-def is_gathered(name: str) -> bool:
+def is_must_gather_pod_file(name: str) -> bool:
     """Return whether a file name is one under which must-gather stores Pods."""
     return _MUST_GATHER_PODS.search(name) is not None
 

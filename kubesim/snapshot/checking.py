@@ -10,10 +10,10 @@ from kubesim.api.meta import controller_of, key_of, labels_of, namespace_of
 from kubesim.api.resources import pod_requests
 from kubesim.kubelet.admission import matches_node, tolerates
 from kubesim.scheduler.state import host_ports
-from kubesim.snapshot.admitted import NO_TEMPLATE, Owner, owners_of
 from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.owners import active
-from kubesim.snapshot.replacer import unmerged
+from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, owners_of
+from kubesim.snapshot.replacer import without_label_key_terms
 from kubesim.types import Object
 
 SCHEDULING_FIELDS = (
@@ -36,7 +36,7 @@ def check(snapshot: Snapshot) -> None:
     snapshot.warn("Pods run on a node that their selector, affinity or tolerations would not get them today", _misplaced_pods(snapshot))
 
 
-def _findings(owner: Owner) -> Iterator[tuple[str, str]]:
+def _findings(owner: DumpedWorkload) -> Iterator[tuple[str, str]]:
     """Yield (warning, name of the affected object) for one workload."""
     if owner.object["kind"] == "DaemonSet":  # their Pods do not move
         return
@@ -45,7 +45,7 @@ def _findings(owner: Owner) -> Iterator[tuple[str, str]]:
         yield "replacements have no readiness gates, because no controller would set them", key_of(owner.object)
     current_template = owner.changes(owner.newest).template
     new = {"metadata": {}, "spec": template["spec"] if current_template is NO_TEMPLATE else current_template["spec"]}
-    default_constraints = _scheduling_constraints(owner.changes(owner.newest).applied(new)["spec"])
+    default_constraints = _scheduling_constraints(owner.changes(owner.newest).apply_to(new)["spec"])
     if fields := _differences(_scheduling_constraints(new["spec"]), default_constraints):
         yield MUTATED_WARNING.format(fields), key_of(owner.object)
         yield "admission changed the Pods of a namespace, and a new workload there gets only what all got", namespace_of(owner.object)
@@ -53,7 +53,7 @@ def _findings(owner: Owner) -> Iterator[tuple[str, str]]:
         if _has_same_constraints(pod, owner.newest) and current_template is not NO_TEMPLATE:
             continue
         if owner.object["kind"] == "StatefulSet":  # each of its Pods has separate mutations
-            replacement = _scheduling_constraints(owner.changes(pod).applied(new)["spec"])
+            replacement = _scheduling_constraints(owner.changes(pod).apply_to(new)["spec"])
         else:
             replacement = default_constraints
         if fields := _differences(_scheduling_constraints(pod["spec"]), replacement):
@@ -72,7 +72,7 @@ def _has_same_constraints(pod: Object, other: Object) -> bool:
 
 def _scheduling_constraints(spec: Object) -> Object:
     """Return the fields of a spec that affect scheduling, without the default tolerations that built-in admission adds."""
-    parts = {field: unmerged(spec[field]) for field in SCHEDULING_FIELDS if spec.get(field)}
+    parts = {field: without_label_key_terms(spec[field]) for field in SCHEDULING_FIELDS if spec.get(field)}
     parts["tolerations"] = [each for each in spec.get("tolerations", ()) if each.get("key") not in DEFAULT_TOLERATIONS]
     return parts | {"requests": dict(pod_requests({**spec, "overhead": None})), "host ports": host_ports(spec)}
 

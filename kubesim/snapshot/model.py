@@ -94,11 +94,11 @@ class Snapshot:
             new_metadata: Object = {"name": name, **({"namespace": namespace} if namespace else {}), **(metadata or {})}
             new_metadata["annotations"] = {**new_metadata.get("annotations", {}), STAND_IN: "true"}
             placeholder = kind.default({"kind": kind.kind, "apiVersion": kind.api_version, "metadata": new_metadata, **fields})
-            found = self.identified(resource, placeholder)
+            found = self.with_identity(resource, placeholder)
             self.put(resource, found)
         return found
 
-    def identified(self, resource: str, obj: Object) -> Object:
+    def with_identity(self, resource: str, obj: Object) -> Object:
         """Return the object with a deterministic uid and a creation time added, where it lacks them."""
         generated = {"uid": Stream(0, f"snapshot/{resource}/{key_of(obj)}").uuid(), "creationTimestamp": format_time(self.now_ns)}
         return {**obj, "metadata": {**generated, **obj["metadata"]}}

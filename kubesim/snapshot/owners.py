@@ -144,7 +144,7 @@ def _link_to_deployments(snapshot: Snapshot) -> None:
         spec = replica_set["spec"]
         if deployment is None or not selectors.from_object(deployment["spec"]["selector"]).matches(metadata["labels"]):
             absent = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": metadata["namespace"]}}
-            deployment = snapshot.identified("absent", absent)
+            deployment = snapshot.with_identity("absent", absent)
         elif uid_of(deployment) not in up_to_date:
             up_to_date.add(uid_of(deployment))
             spec = {**spec, **_selector_and_template_with(deployment["spec"], {HASH_LABEL: hash_})}

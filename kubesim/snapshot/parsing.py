@@ -43,7 +43,7 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
     for part in parts:
         rest = yield from (_json_batches(part) if is_json else _yaml_batches(part))
         try:
-            yield from (shallow(each, source) for each in _parse_whole(rest, source))
+            yield from (check_nesting(each, source) for each in _parse_whole(rest, source))
         except ManifestError as error:
             # Convert the line number in ``rest`` to one in the file, by adding the earlier documents and the removed batches.
             problem = error.problems[0]
@@ -54,13 +54,13 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
         lines_before += 0 if part is content else part.count(b"\n")
 
 
-def shallow(document: Any, source: str, depth: int = 0) -> Any:
+def check_nesting(document: Any, source: str, depth: int = 0) -> Any:
     """Return ``document`` unchanged, or raise SnapshotError if its Lists nest too deeply. The interner limits the depth within objects."""
     if depth > DEPTH_MAX:
         raise SnapshotError(f"{source}: lists are nested too deeply; expected at most {DEPTH_MAX} levels")
     items = document.get("items") if isinstance(document, dict) else document
     for item in items if isinstance(items, list) else ():
-        shallow(item, source, depth + 1)
+        check_nesting(item, source, depth + 1)
     return document
 
 

@@ -12,11 +12,11 @@ from kubesim.api.meta import key_of
 from kubesim.snapshot import saved
 from kubesim.snapshot.archives import BYTES_MAX, DumpFiles
 from kubesim.snapshot.assumptions import complete
-from kubesim.snapshot.bundles import BundleReader, is_gathered
+from kubesim.snapshot.bundles import BundleReader, is_must_gather_pod_file
 from kubesim.snapshot.collecting import Collector
 from kubesim.snapshot.coverage import check_namespaces
 from kubesim.snapshot.model import Snapshot, SnapshotError
-from kubesim.snapshot.parsing import documents, shallow
+from kubesim.snapshot.parsing import check_nesting, documents
 
 DumpSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
@@ -47,7 +47,7 @@ def read_snapshot(
         for source in sources:
             if not isinstance(source, str | Path):
                 objects = dict(source) if isinstance(source, Mapping) else list(source)
-                collector.add(shallow(objects, "<objects>"), "<objects>")
+                collector.add(check_nesting(objects, "<objects>"), "<objects>")
                 continue
             for name, content in files.read(source):
                 if not content:  # what a redirection leaves when kubectl fails
@@ -64,7 +64,7 @@ def read_snapshot(
             if not snapshot.all("nodes"):
                 remedy = f"include them, as in kubectl get nodes,all -A -o json{bundles.explain_no_nodes()}"
                 raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; {remedy}")
-            check_namespaces(snapshot, bool(collector.pod_sources) and all(map(is_gathered, collector.pod_sources)))
+            check_namespaces(snapshot, bool(collector.pod_sources) and all(map(is_must_gather_pod_file, collector.pod_sources)))
             complete(snapshot, hold, replace_pods)
     return snapshot
 

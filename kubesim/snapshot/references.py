@@ -9,7 +9,7 @@ from kubesim.api.meta import annotations_of, key_of, name_of, namespace_of, uid_
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS
 from kubesim.controllers.root_ca_publisher import NAME as ROOT_CA
 from kubesim.controllers.volume import CLAIMS, CLASSES, VOLUMES, claims_of_pod
-from kubesim.kubelet.facts import needs_of
+from kubesim.kubelet.facts import required_refs
 from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot.model import STAND_IN, Snapshot
 from kubesim.snapshot.owners import DAEMON_SETS, JOBS, STATEFUL_SETS, PodsByOwner
@@ -58,7 +58,7 @@ def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:
         snapshot.stand_in(PRIORITIES, "", name, value=spec.get("priority", 0), preemptionPolicy=policy)
     if name := spec.get("runtimeClassName"):
         snapshot.stand_in(RUNTIMES, "", name, handler="stand-in", overhead={"podFixed": spec.get("overhead", {})})
-    for ref in needs_of(spec):  # the Secrets and ConfigMaps that the Pod requires
+    for ref in required_refs(spec):  # the Secrets and ConfigMaps that the Pod requires
         if ref.name != ROOT_CA:  # a controller publishes it
             found = snapshot.stand_in(ref.resource, namespace, ref.name)
             if ref.key and ref.key not in found.get("data", ()) and ref.key not in found.get("binaryData", ()):

@@ -9,36 +9,36 @@ from typing import Any
 from kubesim.api.meta import controller_of, is_terminating, key, key_of, labels_of, name_of, namespace_of, uid_of
 from kubesim.apiserver.requests import create
 from kubesim.client.informer import looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
 from kubesim.controllers.discovery import Discovery
 from kubesim.kubelet.adoption import ENDLESS
 from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
 
 # Spec fields that a copy must not have: they are set after creation or by admission, or need a controller that is not simulated.
-ASSIGNED = ("nodeName", "priority", "preemptionPolicy", "overhead", "ephemeralContainers", "readinessGates")
+ASSIGNED_FIELDS = ("nodeName", "priority", "preemptionPolicy", "overhead", "ephemeralContainers", "readinessGates")
 
 
 def template_from(pod: Object) -> Object:
     """The template from which a stored Pod can be created again."""
-    spec = {name: value for name, value in pod["spec"].items() if name not in ASSIGNED}
+    spec = {name: value for name, value in pod["spec"].items() if name not in ASSIGNED_FIELDS}
     for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
-        spec[name] = unmerged(spec[name])
+        spec[name] = without_label_key_terms(spec[name])
     # The run time of a run-to-completion Pod is unknown, so the ENDLESS annotation makes its copy run forever.
     defaults = {} if spec.get("restartPolicy", "Always") == "Always" else ENDLESS
     annotations = {**defaults, **pod["metadata"].get("annotations", {})}
     return {"metadata": {"labels": dict(labels_of(pod)), **({"annotations": annotations} if annotations else {})}, "spec": spec}
 
 
-def unmerged(value: Any) -> Any:
+def without_label_key_terms(value: Any) -> Any:
     """Remove the selector terms that the apiserver derived from ``matchLabelKeys``. It rejects a new Pod with a key in both."""
     if isinstance(value, list):
-        return [unmerged(item) for item in value]
+        return [without_label_key_terms(item) for item in value]
     if not isinstance(value, dict):
         return value
     merged = [*value.get("matchLabelKeys", ()), *value.get("mismatchLabelKeys", ())]
     if not merged or "labelSelector" not in value:
-        return {name: unmerged(item) for name, item in value.items()}
+        return {name: without_label_key_terms(item) for name, item in value.items()}
     kept = [each for each in value["labelSelector"].get("matchExpressions", ()) if each["key"] not in merged]
     return {**value, "labelSelector": {**value["labelSelector"], "matchExpressions": kept}}
 
@@ -51,7 +51,7 @@ class PodReplacer(ControllerBase):
 
     name = "stand-in-controller"
     resource = ""
-    derives: Sequence[Callable[[Any], Any]] = (Discovery,)
+    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
 
     def __init__(self, owners: Collection[str], absent: Collection[str]) -> None:
         self._owners = owners
@@ -80,11 +80,11 @@ class PodReplacer(ControllerBase):
         copy = {"kind": "Pod", "apiVersion": "v1", **template_from(pod)}
         copy["metadata"] |= {name: pod["metadata"][name] for name in ("name" if keeps_name else "generateName", "ownerReferences")}
 
-        def done(outcome: object) -> Sequence[Intent]:
+        def done(outcome: object) -> Sequence[Action]:
             del self._deleted_pods[key]
             return ()
 
-        return Result([Burst([create("pods", namespace_of(pod), copy)], on_success=done, expected=("AlreadyExists", "NotFound"))])
+        return Result([RequestBatch([create("pods", namespace_of(pod), copy)], on_success=done, expected=("AlreadyExists", "NotFound"))])
 
     def _has_owner(self, pod: Object, view: View) -> bool:
         reference = controller_of(pod) or {}

@@ -22,7 +22,7 @@ def learn_storage(snapshot: Snapshot) -> None:
     usage = Usage()  # the space that existing volumes occupy
     capacities = [each for each in snapshot.all(CAPACITIES) if "capacity" in each]
     for volume in snapshot.all(VOLUMES):
-        usage.note(volume, name_of(volume))
+        usage.record_volume(volume, name_of(volume))
     drivers = {name_of(each): each["provisioner"] for each in snapshot.all(CLASSES)}
     disks = defaultdict(list)  # a driver's classes share disks if they report equal free space in one topology segment
     for each in capacities:
@@ -30,7 +30,7 @@ def learn_storage(snapshot: Snapshot) -> None:
     for sharing in disks.values():
         classes = ",".join(sorted({each["storageClassName"] for each in sharing}))
         for each in (with_annotations(each, {SHARED_BY: classes}) for each in sharing):
-            total = quantity.value(each["capacity"]) + usage.taken_of(each)
+            total = quantity.value(each["capacity"]) + usage.used_bytes_of(each)
             snapshot.put(CAPACITIES, with_annotations(each, {TOTAL: quantity.from_value(total, quantity.BINARY)}))
 
 

@@ -22,7 +22,7 @@ TIMEOUT = "24h"  # the virtual time limit of a run whose length is not given
 
 
 @dataclass
-class Contents:
+class ClusterContents:
     """The parsed inputs. The files are read once, and can then be applied to any number of clusters."""
 
     manifest: Manifest | None = None

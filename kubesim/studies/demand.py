@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import name_of, namespace_of
-from kubesim.workload.amounts import Steps
+from kubesim.workload.amounts import StepSeries
 from kubesim.workload.demand import read_demands
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ class DemandTable(NamedTuple):
 
     source: str  # the file name, for messages
     # workload -> metric -> series. A workload is written ``[[NAMESPACE/]KIND/]NAME``; "" means the only workload in the cluster.
-    series: dict[str, dict[str, Steps]]
+    series: dict[str, dict[str, StepSeries]]
 
     @classmethod
     def read(cls, source: Any) -> Self:

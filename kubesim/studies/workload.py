@@ -19,7 +19,7 @@ from kubesim.kernel.durations import Nanoseconds
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
 from kubesim.studies import variant
-from kubesim.studies.contents import TIMEOUT, Contents
+from kubesim.studies.contents import TIMEOUT, ClusterContents
 from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.batch.assembly import NodeInterference
 from kubesim.studies.replay.decisions import DecisionLoop, Policy
@@ -97,7 +97,7 @@ class Run(NamedTuple):
 
 
 @dataclass
-class Workload(Contents):
+class Workload(ClusterContents):
     """The parsed inputs that all runs share. The docstring of ``compare`` describes the fields."""
 
     trace: Trace | None = None

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from kubesim.api.documents import value_at
 from kubesim.api.meta import controller_of, key, key_of, namespace_of
-from kubesim.cluster.autoscaling import SUGGESTION, suggestions
+from kubesim.cluster.autoscaling import SUGGESTION_SOURCE, suggestions
 from kubesim.cluster.cluster import Cluster
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.report.units import counted
@@ -38,7 +38,7 @@ def add_warnings(
     kinds = [*needed_kinds, *(["CSINode"] if any(map(claims_of_pod, pods)) else [])]
     involved = {*names, *_involved_keys(cluster, pods)}
     specific, general = [], []
-    for problem in (each for each in cluster.warnings if each.source != SUGGESTION):
+    for problem in (each for each in cluster.warnings if each.source != SUGGESTION_SOURCE):
         text = problem.message if problem.source == snapshot.source else str(problem)
         if text not in snapshot.subjects:
             general.append(text)

@@ -187,7 +187,7 @@ def drain(
 def drain_patiently(cluster: Cluster, names: Sequence[str]) -> Drained:
     """Drain nodes until they are empty or the drain makes no more progress."""
     cluster.cordon(*names)
-    return empty_nodes(cluster, names, PATIENCE_NS, is_patient=True)
+    return empty_nodes(cluster, names, PATIENCE_NS, extends_timeout=True)
 
 
 def _drain_each(cluster: Cluster, run: partial[Drain], names: list[str], show_progress: Progress) -> Drains:

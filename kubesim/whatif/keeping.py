@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from kubesim.api.documents import value_at
 from kubesim.api.meta import labels_of, name_of
-from kubesim.api.node_labels import is_control_plane, is_place
+from kubesim.api.node_labels import is_control_plane, is_zone_or_region_label
 from kubesim.autoscaler.drain_rules import NODE_REASONS, KeepReason, disruption_blocker, drain_blocker, node_blocker
 from kubesim.autoscaler.options import DrainOptions
 from kubesim.autoscaler.records import SAFE_TO_EVICT, Pod
@@ -58,7 +58,7 @@ def _nodes_with_volumes(cluster: Cluster) -> Iterator[tuple[str, str]]:
         claim, required = volume["spec"].get("claimRef"), value_at(volume, "spec.nodeAffinity.required")
         terms = (required or {}).get("nodeSelectorTerms", ()) if claim else ()
         rules = [each for term in terms for field in ("matchExpressions", "matchFields") for each in term.get(field, ())]
-        pairs = [(each["key"], value) for each in rules if not is_place(each["key"]) for value in each.get("values", ())]
+        pairs = [(each["key"], value) for each in rules if not is_zone_or_region_label(each["key"]) for value in each.get("values", ())]
         spec = {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}}
         is_local = "local" in volume["spec"] or "hostPath" in volume["spec"]
         for node in (node for pair in pairs if is_local or len(nodes_by_label[pair]) == 1 for node in nodes_by_label[pair]):

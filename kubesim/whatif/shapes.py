@@ -12,7 +12,7 @@ from kubesim.cluster.decode import Decoded, Decoder
 from kubesim.controllers.daemonset.template import pinned_to
 from kubesim.drive.render import render
 from kubesim.kubelet.adoption import ENDLESS
-from kubesim.snapshot.admission import LIKE
+from kubesim.snapshot.admission import ADMIT_AS
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
@@ -72,7 +72,7 @@ def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})
     template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
     name = name or obj["metadata"]["generateName"]
-    pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, {**ENDLESS, LIKE: f"{obj['kind']}/{name}"})
+    pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, {**ENDLESS, ADMIT_AS: f"{obj['kind']}/{name}"})
     pod = with_metadata(pod, name=name, namespace=namespace, ownerReferences=[PROBE_OWNER])
     if node := template["spec"].get("nodeName"):
         pod = with_field(pod, ("spec", "affinity", "nodeAffinity"), pinned_to(node)["nodeAffinity"])

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import controller_of
-from kubesim.api.node_labels import ZONE, is_control_plane, lasting_taints, zone_of
+from kubesim.api.node_labels import ZONE, is_control_plane, permanent_taints, zone_of
 from kubesim.api.resources import CPU, MEMORY, node_amounts
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
@@ -92,7 +92,7 @@ class SpareCapacity:
         """
         groups, missing = defaultdict(list), {}
         for name, node in forecast.nodes.items() if self.headroom else ():
-            taints = ", ".join(sorted(each["key"] for each in lasting_taints(node) if each["effect"] != "PreferNoSchedule"))
+            taints = ", ".join(sorted(each["key"] for each in permanent_taints(node) if each["effect"] != "PreferNoSchedule"))
             if is_true(node, "Ready") and not node["spec"].get("unschedulable") and not (taints and is_control_plane(node)):
                 groups[f"nodes with the taint {taints}" if taints else "nodes without taints"].append(name)
         for group, names in groups.items():

@@ -18,7 +18,7 @@ Function = Callable[[float], Amount]  # from virtual seconds to the demand at th
 DemandSource = Amount | Function | Path | Mapping[Any, Any] | Iterable[Any]
 
 
-class Steps(NamedTuple):
+class StepSeries(NamedTuple):
     """A step function. Times are ascending and count from the cluster's start. The first value also applies before the first time."""
 
     times_ns: tuple[int, ...]

@@ -11,7 +11,7 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.callables import check_plain
-from kubesim.workload.amounts import Function, Steps, read_amount
+from kubesim.workload.amounts import Function, StepSeries, read_amount
 from kubesim.workload.demand_exports import columns_of
 from kubesim.workload.demand_times import CELL, cell_rows, is_time_of_day, read_times_ns
 from kubesim.workload.traces.csv_rows import EMPTY, Row
@@ -24,9 +24,9 @@ WORKLOAD = "workload"
 LABEL_COLUMNS = ("series", "name", "tags", "label", "metric", "unit")
 
 
-def read_demand(metric: str, source: Any) -> Steps | Function:
+def read_demand(metric: str, source: Any) -> StepSeries | Function:
     """Read the demand of one metric. Raises ValueError."""
-    if isinstance(source, Steps):
+    if isinstance(source, StepSeries):
         return source
     if callable(source):
         check_plain(metric, source)
@@ -35,12 +35,12 @@ def read_demand(metric: str, source: Any) -> Steps | Function:
     if isinstance(source, Path | Iterable) and not (isinstance(source, str) and quantity.is_quantity(source)):
         return _single_series(metric, _read_grid(_as_table(source)))
     try:
-        return Steps((0,), (read_amount(source),))
+        return StepSeries((0,), (read_amount(source),))
     except ValueError as error:
         raise ValueError(f"{metric} is {source!r}; {error}; or a function, a table or a file") from None
 
 
-def read_demands(source: Any) -> dict[str, dict[str, Steps]]:
+def read_demands(source: Any) -> dict[str, dict[str, StepSeries]]:
     """Read a table with a time column, metric columns and an optional ``workload`` column. Return the series by workload and metric."""
     grid = _read_grid(source)
     times, workload, metrics = _classify_columns(grid)
@@ -103,7 +103,7 @@ def _classify_columns(grid: Grid) -> tuple[list[int], int | None, dict[str, int]
     return times, workload, {name: index for index, name in enumerate(names) if name and index not in (*times, workload, *labels)}
 
 
-def _single_series(metric: str, grid: Grid) -> Steps:
+def _single_series(metric: str, grid: Grid) -> StepSeries:
     times, workload, metrics = _classify_columns(grid)
     if metric not in metrics and len(metrics) != 1:
         raise ValueError(f"{grid.source}: the columns are {', '.join(grid.header)}; expected one called {metric}, or only one of values")
@@ -151,11 +151,11 @@ def _amount(row: Row) -> float | None:
         raise row.error(CELL, str(error).removeprefix("expected ")) from None
 
 
-def _steps(grid: Grid, times_ns: Sequence[int], amounts: Sequence[float | None], rows: Iterable[int]) -> Steps:
+def _steps(grid: Grid, times_ns: Sequence[int], amounts: Sequence[float | None], rows: Iterable[int]) -> StepSeries:
     values: dict[int, float] = {}
     for row in rows:
         amount = amounts[row]
         if amount is not None and values.setdefault(times_ns[row], amount) != amount:
             raise ValueError(f"{grid.source}:{grid.lines[row]}: an earlier row has the same time and another value; expected one of them")
     ordered = sorted(values)
-    return Steps(tuple(ordered), tuple(values[time_ns] for time_ns in ordered))
+    return StepSeries(tuple(ordered), tuple(values[time_ns] for time_ns in ordered))

@@ -35,7 +35,7 @@ def without(obj: Any, path: str, keys: Collection[str]) -> Any:
     return obj if inner is obj.get(step) else {**obj, step: inner}
 
 
-class Exports:
+class ExportAdapter:
     """Adapts the exported objects among ``items`` to the target cluster. ``find`` looks up an object in that cluster."""
 
     def __init__(self, items: Sequence[Item], find: Find) -> None:

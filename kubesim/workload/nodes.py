@@ -151,7 +151,7 @@ def _decoded(item: Item) -> Object:
 def _validated(item: Item, node: Object) -> Object:
     """Return ``node`` if an apiserver would accept it. Otherwise raise ManifestError with the location of ``item``."""
     from kubesim.api.kinds import KINDS
-    from kubesim.api.kinds.parts.judgement import create_errors
+    from kubesim.api.kinds.parts.validation import create_errors
 
     kind = KINDS.by_resource("nodes")
     if errors := create_errors(kind, kind.default(node)):

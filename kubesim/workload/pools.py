@@ -78,7 +78,7 @@ class Pool:
         If there are no members, the new nodes get the storage drivers that are usual in the cluster.
         """
         zones = self.zones or sorted({self.labels[ZONE]} if ZONE in self.labels else set(map(zone_of, members or templates.nodes)) - {""})
-        drivers = () if members else templates.usual_drivers(templates.nodes)
+        drivers = () if members else templates.typical_drivers(templates.nodes)
         fresh = {}
         for zone in zones or [""]:
             like = templates.of(members, zone)
@@ -99,12 +99,12 @@ def pool_groups(pools: Sequence[Pool]) -> list[Object]:
     return groups
 
 
-def unfilled(pools: Sequence[Pool], nodes: Sequence[Object]) -> list[Pool]:
+def pools_without_nodes(pools: Sequence[Pool], nodes: Sequence[Object]) -> list[Pool]:
     """Return the pools that none of ``nodes`` belongs to."""
     return [pool for pool in pools if not any(map(pool.has, nodes))]
 
 
-def holds_pools(source: Any) -> bool:
+def describes_pools(source: Any) -> bool:
     """Whether a ``nodes`` argument describes node pools, as ``read_pools`` takes them."""
     if isinstance(source, str | Path) and Path(source).suffix.lower() in (".yaml", ".yml", ".json"):
         with suppress(ValueError):

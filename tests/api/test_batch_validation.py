@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim.api.kinds import KINDS
-from kubesim.api.kinds.parts.judgement import status_errors
+from kubesim.api.kinds.parts.validation import status_errors
 from tests.api.specimens import Object, change_errors, create_errors, created, spoiled
 
 ONLY_INDEXED = "requires indexed completion mode"

@@ -5,8 +5,8 @@ import base64
 import pytest
 
 from kubesim.api.kinds import KINDS
-from kubesim.api.kinds.certificatesigningrequest import approval_errors, with_times
-from kubesim.api.kinds.parts.judgement import status_errors
+from kubesim.api.kinds.certificatesigningrequest import approval_errors, with_condition_timestamps
+from kubesim.api.kinds.parts.validation import status_errors
 from kubesim.api.names import LABEL_WRONG
 from tests.api.specimens import Object, create_errors, created, spoiled
 
@@ -90,5 +90,7 @@ def test_decisions_exclude_each_other_and_stay() -> None:
 def test_conditions_say_since_when_they_are() -> None:
     old = spoiled(created(REQUESTS), {"status.conditions": [{**FAILED, "lastTransitionTime": "1"}]})
     new = spoiled(created(REQUESTS), {"status.conditions": [FAILED, APPROVED]})
-    found = [(each["lastTransitionTime"], each["lastUpdateTime"]) for each in with_times(new, old, "2")["status"]["conditions"]]
+    found = [
+        (each["lastTransitionTime"], each["lastUpdateTime"]) for each in with_condition_timestamps(new, old, "2")["status"]["conditions"]
+    ]
     assert found == [("1", "2"), ("2", "2")]

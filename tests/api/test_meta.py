@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kubesim.api import conditions, meta
-from kubesim.api.kinds.parts import shape
+from kubesim.api.kinds.parts import copy_on_write
 from kubesim.api.memo import IdentityMemo
 
 POD: dict[str, Any] = {
@@ -101,7 +101,7 @@ dicts = st.dictionaries(st.sampled_from("abcd"), st.one_of(st.none(), st.integer
 
 @given(dicts, dicts)
 def test_fill_fills_what_is_missing_and_nothing_else(values: dict, defaults: dict) -> None:
-    filled = shape.fill(values, defaults)
+    filled = copy_on_write.with_defaults(values, defaults)
     assert filled == {**defaults, **{key: value for key, value in values.items() if value is not None or key not in defaults}}
     if all(values.get(key) is not None for key in defaults):
         assert filled is values
@@ -109,11 +109,14 @@ def test_fill_fills_what_is_missing_and_nothing_else(values: dict, defaults: dic
 
 def test_shape_shares() -> None:
     values = {"a": {"x": 1}, "l": [1, 2], "m": {"k": 1}}
-    assert shape.change(values, "a", lambda item: item) is values and shape.change(values, "none", len) is values
-    assert shape.change_each(values, "l", lambda item: item) is values and shape.change_each(values, "none", len) is values
-    assert shape.change_each(values, "m", lambda item: item + 1) == {**values, "m": {"k": 2}}
-    assert shape.put(values, "a", values["a"]) is values and shape.put(values, "b", 1)["b"] == 1
-    assert shape.put({"a": 1}, "a", 1) == {"a": 1} and shape.without(values, "none") is values
-    assert shape.get_in(values, "a", "x") == 1 and shape.get_in(values, "a", "y", "z") is None
-    assert shape.keep_status({"status": 1}, {}) == {} and shape.keep_status({"status": 1}, {"status": 2}) == {"status": 2}
-    assert shape.empty_status({"a": 1}) == {"a": 1, "status": {}} and shape.without_status({"a": 1}) == {"a": 1}
+    assert copy_on_write.map_field(values, "a", lambda item: item) is values and copy_on_write.map_field(values, "none", len) is values
+    assert (
+        copy_on_write.map_field_items(values, "l", lambda item: item) is values
+        and copy_on_write.map_field_items(values, "none", len) is values
+    )
+    assert copy_on_write.map_field_items(values, "m", lambda item: item + 1) == {**values, "m": {"k": 2}}
+    assert copy_on_write.with_key(values, "a", values["a"]) is values and copy_on_write.with_key(values, "b", 1)["b"] == 1
+    assert copy_on_write.with_key({"a": 1}, "a", 1) == {"a": 1} and copy_on_write.without_key(values, "none") is values
+    assert copy_on_write.get_in(values, "a", "x") == 1 and copy_on_write.get_in(values, "a", "y", "z") is None
+    assert copy_on_write.keep_status({"status": 1}, {}) == {} and copy_on_write.keep_status({"status": 1}, {"status": 2}) == {"status": 2}
+    assert copy_on_write.empty_status({"a": 1}) == {"a": 1, "status": {}} and copy_on_write.without_status({"a": 1}) == {"a": 1}

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kubesim.api.kinds.parts.own_fields import shared_part
+from kubesim.api.kinds.parts.per_pod_fields import shared_part
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.api.kinds.parts.pod_validation import pod_spec_errors
 from kubesim.api.kinds.pod import KIND

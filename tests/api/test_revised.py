@@ -5,7 +5,7 @@ import re
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kubesim._core.support.revised import equal_except, others
+from kubesim._core.support.revised import equal_except, fields_to_validate
 from kubesim._core.support.texts import is_plain_ipv4
 from kubesim.apiserver.frozen import FrozenDict, FrozenList
 
@@ -23,14 +23,14 @@ def test_a_plain_address_is_what_the_expression_matches(text: str) -> None:
 
 def test_others_are_other_objects() -> None:
     part: list[int] = []
-    assert others({"a": part, "b": [], "c": 1}, {"a": part, "b": [], "d": 1}, ("a", "b", "c", "d", "e")) == ["b", "c", "d"]
+    assert fields_to_validate({"a": part, "b": [], "c": 1}, {"a": part, "b": [], "d": 1}, ("a", "b", "c", "d", "e")) == ["b", "c", "d"]
 
 
 def test_one_plain_address_is_not_among_the_others() -> None:
     plain, frozen = [{"ip": "10.0.0.1"}], FrozenList([FrozenDict(ip="10.0.0.1")])
     wrong = ([{"ip": "10.0.0.300"}], [{"ip": None}], [{}], ["10.0.0.1"], [], "10.0.0.1", plain * 2)
-    assert others({"a": plain, "b": frozen}, {"b": plain}, ("a", "b")) == []
-    assert [each for each in wrong if not others({"a": each}, {}, ("a",))] == []
+    assert fields_to_validate({"a": plain, "b": frozen}, {"b": plain}, ("a", "b")) == []
+    assert [each for each in wrong if not fields_to_validate({"a": each}, {}, ("a",))] == []
 
 
 @given(*[st.dictionaries(st.sampled_from("abc"), st.sampled_from([None, 1, [1]]))] * 2)

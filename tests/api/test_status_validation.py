@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim.api.kinds import KINDS
-from kubesim.api.kinds.parts.judgement import status_errors
+from kubesim.api.kinds.parts.validation import status_errors
 from tests.api.specimens import Object, created, spoiled
 
 NEGATIVE = "must be greater than or equal to 0"
@@ -61,7 +61,7 @@ ROWS: list[tuple[str, Object, Object, list[str]]] = [
         {"podIPs": [{"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}]},
         ['podIPs: Invalid value: [{"IP":"10.0.0.1"},{"IP":"10.0.0.2"}]: may specify no more than one IP for each IP family'],
     ),
-    ("pods", {}, {"hostIP": "10.0.0.256", "hostIPs": [{"ip": "10.0.0.256"}]}, [f"hostIPs[0]: Invalid value: \"10.0.0.256\": {ADDRESS}"]),
+    ("pods", {}, {"hostIP": "10.0.0.256", "hostIPs": [{"ip": "10.0.0.256"}]}, [f'hostIPs[0]: Invalid value: "10.0.0.256": {ADDRESS}']),
     ("pods", ENDED, RUNNING, []),
     (
         "nodes",

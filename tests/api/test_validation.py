@@ -6,7 +6,7 @@ import pytest
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds import KINDS
-from kubesim.api.kinds.parts.judgement import reworded, update_errors
+from kubesim.api.kinds.parts.validation import rerender_with_empty_values, update_errors
 from tests.api.specimens import GOOD, Object, change_errors, create_errors, created, spoiled
 
 REQUIRED = "Required value"
@@ -323,9 +323,9 @@ def test_an_error_is_worded_for_what_the_client_has_sent() -> None:
     errors = judge(new)
     assert "Invalid value: null: `selector`" in errors[0].message
     sent = {"spec": {"template": {"metadata": {"labels": {}}}}}
-    assert "Invalid value: {}: `selector`" in reworded(errors, judge, new, sent)[0].message
-    assert reworded(errors, judge, new, None) is errors
-    assert reworded((), judge, new, sent) == ()
+    assert "Invalid value: {}: `selector`" in rerender_with_empty_values(errors, judge, new, sent)[0].message
+    assert rerender_with_empty_values(errors, judge, new, None) is errors
+    assert rerender_with_empty_values((), judge, new, sent) == ()
 
 
 SCALER, TARGET = "horizontalpodautoscalers.autoscaling", "spec.metrics[0]"

@@ -27,7 +27,7 @@ def test_the_folder_is_the_list_of_plugins() -> None:
 
 def test_plugins_asked_once_per_template_change_nothing_but_the_spec(api) -> None:
     for plugin in find_plugins().values():
-        if plugin.of_template:
+        if plugin.cache_by_spec:
             assert CREATE in plugin.operations
     made = api(create("pods", "default", pod(labels={"a": "b"}, annotations={"c": "d"})))
     assert (made["metadata"]["labels"], made["metadata"]["annotations"]) == ({"a": "b"}, {"c": "d"})
@@ -239,7 +239,7 @@ class TestTheMemoOfTemplates:
 
         api(create("namespaces", "", namespace("n")))
         assert api.outcome(create("leases.coordination.k8s.io", "n", lease("a"))) == (200, "")
-        before = api.server.admission.known("leases.coordination.k8s.io", "n", lease("b"))
+        before = api.server.admission.cached_result("leases.coordination.k8s.io", "n", lease("b"))
         api(delete("namespaces", "", "n"))
         assert (before, api.outcome(create("leases.coordination.k8s.io", "n", lease("b")))[0]) == (lease("b"), 403)
         assert api.outcome(create("leases.coordination.k8s.io", "absent", lease("a")))[0] == 404

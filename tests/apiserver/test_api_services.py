@@ -8,8 +8,8 @@ import pytest
 from kubesim import Cluster
 from kubesim.api import conditions
 from kubesim.api.errors import ApiError, not_found
-from kubesim.apiserver.api_service_checks import failure, obstacle, resources_of, routed
-from kubesim.apiserver.outside import DEADLINE, Reply
+from kubesim.apiserver.api_service_checks import failure, resolve_service, resources_of, unavailable_reason
+from kubesim.apiserver.outbound import DEADLINE, Reply
 from kubesim.apiserver.requests import Request
 
 Object = dict[str, Any]
@@ -47,7 +47,7 @@ def endpoints(ready: bool | None = True, port_name: str = "", owner: str = "stat
     ],
 )  # fmt: skip
 def test_what_the_objects_say(found: Object | None, slices: list[Object], expected: tuple[str, str] | None) -> None:
-    assert obstacle(PLACE, found, slices) == expected
+    assert unavailable_reason(PLACE, found, slices) == expected
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,7 @@ def test_what_the_objects_say(found: Object | None, slices: list[Object], expect
     ],
 )
 def test_where_a_service_is(found: Object, expected: tuple[str, str]) -> None:
-    assert routed(found, 443) == expected
+    assert resolve_service(found, 443) == expected
 
 
 @pytest.mark.parametrize(

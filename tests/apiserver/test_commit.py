@@ -25,7 +25,7 @@ class Reference:
             kernel.trace.add(obj)
         if resource.is_policy:
             server.pipeline.policy_changed(resource, revision)
-        server.compactor.written()
+        server.compactor.on_write()
         for hook in server.audit:
             hook(kernel.now_ns, request, obj, revision)
 

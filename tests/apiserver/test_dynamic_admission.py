@@ -8,7 +8,7 @@ import orjson
 import pytest
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.outside import Reply
+from kubesim.apiserver.outbound import Reply
 from kubesim.apiserver.requests import Request, Suspended, bind, create, delete, patch, update
 from kubesim.kernel.time import SECOND
 

@@ -30,9 +30,7 @@ THINGS = [
 ]  # fmt: skip
 WAITS_NS = (0, 0, 0, 1, MINUTE, 7 * MINUTE)
 Saying = tuple[int, ...]  # the places of recorder, thing, reason, message, of the last argument, and of the wait afterwards
-SAYINGS = st.lists(
-    st.tuples(*(st.integers(0, top) for top in (3, len(THINGS) - 1, 2, 4, 1, len(WAITS_NS) - 1))), min_size=1, max_size=80
-)
+SAYINGS = st.lists(st.tuples(*(st.integers(0, top) for top in (3, len(THINGS) - 1, 2, 4, 1, len(WAITS_NS) - 1))), min_size=1, max_size=80)
 MUCH = [
     (by, thing, turn % 7, turn % 9, turn % 2, 4 * (turn % 10 == 9 and (by, thing) == (3, 3)))
     for turn in range(40) for thing in range(4) for by in range(4)
@@ -164,7 +162,7 @@ def test_a_filed_event_is_made_when_it_is_read_and_is_the_same_in_a_copy_of_the_
     assert second.value is second.value
     recorder.event(pod("4"), "Normal", "Second", "said")
     store.delete(third.key)
-    copy.follow(store.changes(copy.revision))
+    copy.replicate(store.changes(copy.revision))
     copy.check()
     assert [(pair.key, pair.value) for pair in copy.range(b"\0", b"\0").kvs] == [
         (pair.key, pair.value) for pair in store.range(b"\0", b"\0").kvs

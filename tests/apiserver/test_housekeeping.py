@@ -2,8 +2,8 @@
 
 import pytest
 
+from kubesim.apiserver.lazy_leases import ANNOTATION, renewed
 from kubesim.apiserver.requests import create, delete, get, list_, patch, update
-from kubesim.apiserver.standing import ANNOTATION, renewed
 from kubesim.kernel.time import HOUR, MINUTE, SECOND
 from tests.apiserver.builders import changed, config_map
 

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from kubesim.api.fields import entries
 from kubesim.api.fields.entries import Managed
 from kubesim.api.kinds import KINDS
+from kubesim.apiserver.decode_cache import ENTRIES_MAX, DecodeCache
 from kubesim.apiserver.decoding import decode_object
-from kubesim.apiserver.known_bodies import ENTRIES_MAX, KnownBodies
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.etcd.local import LocalEtcd
@@ -33,7 +33,7 @@ PODS = st.builds(
 
 
 def test_a_second_name_finds_the_first_body_and_shares_its_parts() -> None:
-    known = KnownBodies()
+    known = DecodeCache()
     first, second = (b'{"metadata":{"name":"%s"},"spec":{"a":1}}' % name for name in (b"one", b"two"))
     found, key = known.find("s", first)
     assert found is None and key is not None
@@ -46,13 +46,13 @@ def test_a_second_name_finds_the_first_body_and_shares_its_parts() -> None:
 
 
 def test_a_name_that_comes_twice_and_what_is_no_object_are_not_remembered() -> None:
-    known = KnownBodies()
+    known = DecodeCache()
     for raw in (b'{"metadata":{"name":"a"},"spec":"a"}', b"[1]", b"{", b'{"metadata":3}', b'{"metadata":{"name":7}}'):
         assert known.find("s", raw) == (None, None)
 
 
 def test_the_oldest_goes_first() -> None:
-    known = KnownBodies()
+    known = DecodeCache()
     for number in range(ENTRIES_MAX + 1):
         known.remember(("s", b"%d" % number), {"metadata": {}})
     assert known.find("s", b'{"metadata":{}}')[0] is None
@@ -62,7 +62,7 @@ def test_the_oldest_goes_first() -> None:
 
 @given(st.lists(PODS, min_size=1, max_size=8))
 def test_a_remembered_body_is_decoded_as_a_new_one(pods: list[dict[str, Any]]) -> None:
-    known = KnownBodies()
+    known = DecodeCache()
     for pod in pods:
         raw = orjson.dumps(pod)
         expected = decode_object(POD, raw)
@@ -86,5 +86,4 @@ def test_remembered_managers_are_those_of_the_full_comparison(pods: list[dict[st
     for pod in pods:
         request = Request("create", "pods", "default", obj=pod, options={"fieldManager": "me"})
         managed = fields._updated(resource, request, pod, None, Managed({}, {}))
-        assert fields.created(resource, request, pod)["metadata"]["managedFields"] == entries.encode(managed)
-
+        assert fields.track_create(resource, request, pod)["metadata"]["managedFields"] == entries.encode(managed)

@@ -101,7 +101,7 @@ class Stage:
         if self.is_karpenter:
             self.autoscaler.disruption._alarm.cancel()
             self.autoscaler.disruption._alarm.set = lambda *_: None
-            self.autoscaler.state.hidden_ns = {each: 2**62 for each in offerings if each.stock_outs}
+            self.autoscaler.state.unavailable_until_ns = {each: 2**62 for each in offerings if each.stock_outs}
             for item in case["pools"]:
                 self.autoscaler.node_pool_changed(None, node_pool(item))
         for number, item in enumerate(case.get("daemonsets", ())):

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from kubesim.api.resources import amounts_of
-from kubesim.autoscaler.ca.scale_down import Removals, eligible_rows
-from kubesim.autoscaler.ca.scale_up import ScaleUp
+from kubesim.autoscaler.ca.scale_down import RemovalSimulator, eligible_rows
+from kubesim.autoscaler.ca.scale_up import ScaleUpPlanner
 from kubesim.autoscaler.drain_rules import drain_blocker
 from kubesim.autoscaler.history import LAUNCHED, REMOVED
 from kubesim.autoscaler.records import DELETING
@@ -27,8 +27,8 @@ def one_or_all(values):
 def estimate(stage):
     autoscaler = stage.autoscaler
     with Trial(stage.view) as trial:
-        limits = ScaleUp(stage.view, autoscaler.groups, autoscaler.options, autoscaler.fleet.sizes, stage.kernel.now_ns)
-        options = limits.options(trial, list(stage.view.pending.values()), autoscaler.draws())
+        limits = ScaleUpPlanner(stage.view, autoscaler.groups, autoscaler.options, autoscaler.fleet.sizes, stage.kernel.now_ns)
+        options = limits.options(trial, list(stage.view.pending.values()), autoscaler.decision_stream())
     placed = {pod.uid for option in options for pod in option.pods}
     counts = {option.group.name: option.node_count for option in options}
     return {"options": counts, "placed": len(placed), "placed_only": one_or_all(stage.group_of[name] for name in placed)}
@@ -46,7 +46,7 @@ def eligible(stage):
 def unneeded(stage):
     rows = [stage.view.nodes[name].row for name in stage.case["candidates"]]
     with Trial(stage.view) as trial:
-        found, _ = Removals(trial, stage.autoscaler.options, stage.kernel.now_ns).attempt_all(rows, len(rows))
+        found, _ = RemovalSimulator(trial, stage.autoscaler.options, stage.kernel.now_ns).attempt_all(rows, len(rows))
     return {"unneeded": [stage.view.at[row].name for row in found]}
 
 

@@ -6,7 +6,7 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim._core.autoscaler.vacancy import Choices, Vacancy
+from kubesim._core.autoscaler.removal_precheck import RemovalPrecheck, ReplacementNodes
 from kubesim.api.gpus import GPU, SHARE_LABEL
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.records import READY
@@ -119,8 +119,8 @@ def test_the_screen_agrees_with_a_plain_first_fit_over_many_nodes():
             spec = {"nodeName": f"n{number}", "containers": [{"name": "main", "resources": {"requests": requests}}]}
             view.set_pod({"metadata": {"name": f"p{number}-{index}", "namespace": "default"}, "spec": spec}, 0)
     rows = np.array(rng.sample(sorted(view.at), 150))
-    no_choices = Choices(np.zeros((0, len(view.table.columns)), np.int64), np.zeros(0), np.zeros(0, np.int64))
-    vacancy = Vacancy(view, Trial(view).search(rows), Trial(view).search(rows), [], no_choices, False, None)
+    no_choices = ReplacementNodes(np.zeros((0, len(view.table.columns)), np.int64), np.zeros(0), np.zeros(0, np.int64))
+    vacancy = RemovalPrecheck(view, Trial(view).search(rows), Trial(view).search(rows), [], no_choices, False, None)
     answers = []
     for _ in range(200):
         nodes = rng.sample(list(view.nodes.values()), rng.randrange(1, 40))

@@ -41,7 +41,7 @@ def test_the_survey_and_the_screen_agree_with_their_references(monkeypatch, seed
     random, single_node, verdicts = np.random.default_rng(seed), Consolidation.single_node, []
 
     def checked(self):
-        survey, screen = self.survey, self._screen()
+        survey, screen = self.survey, self._precheck()
         assert (survey.empty, survey.occupied, survey.counts, survey.next_ns) == plain_survey(self._state, self._now_ns)
         for size in (1, 1, 2, 3) if len(survey.occupied) >= 3 else ():
             nodes = [self._view.at[row] for row in random.choice(survey.occupied, size, replace=False).tolist()]

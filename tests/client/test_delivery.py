@@ -10,7 +10,7 @@ from kubesim._core.store.revision_store import RevisionStore
 from kubesim._core.support.delivery import distribute, key_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.apiserver.watch_cache import TYPE_FIELDS, _event_of
-from kubesim.client.informer import ADDED, CHANGED, FIRST_PART, GONE, Informer, looks_at
+from kubesim.client.informer import ADDED, CHANGED, DELETED, FIRST_FIELD_BIT, Informer, looks_at
 
 TYPES = ("ADDED", "MODIFIED", "DELETED", "BOOKMARK")
 steps = st.tuples(st.sampled_from(TYPES), st.integers(0, 2), st.integers(0, 1), st.sampled_from(("known", "none", "stale")))
@@ -36,11 +36,11 @@ def test_a_part_has_changed_when_it_is_another_object(old: Any, new: Any, shared
         new = {**old, **dict(list(new.items())[:1])}
     expected = [part(old, path) is not part(new, path) for path in parts]
     informer = Informer(None, "pods")
-    bits = [informer.part(".".join(path)) for path in parts]
-    changed = informer.parts.changed(old, new)
+    bits = [informer.field_bit(".".join(path)) for path in parts]
+    changed = informer.tracked_fields.changed(old, new)
     assert [bool(changed & bit) for bit in bits] == expected
-    assert changed & (FIRST_PART - 1) == CHANGED
-    assert (informer.parts.changed(None, new), informer.parts.changed(old, None)) == (ADDED, GONE)
+    assert changed & (FIRST_FIELD_BIT - 1) == CHANGED
+    assert (informer.tracked_fields.changed(None, new), informer.tracked_fields.changed(old, None)) == (ADDED, DELETED)
 
 
 @pytest.mark.parametrize(
@@ -51,9 +51,9 @@ def test_a_part_has_changed_when_it_is_another_object(old: Any, new: Any, shared
 )  # fmt: skip
 def test_of_some_parts_only_certain_values_matter(before: Any, after: Any, expected: bool) -> None:
     informer = Informer(None, "pods")
-    ended, phase = informer.part("status.phase=Succeeded|Failed"), informer.part("status.phase")
-    assert informer.part("status.phase=Succeeded|Failed") == ended != phase
-    changed = informer.parts.changed({"status": {"phase": before}}, {"status": {"phase": after}})
+    ended, phase = informer.field_bit("status.phase=Succeeded|Failed"), informer.field_bit("status.phase")
+    assert informer.field_bit("status.phase=Succeeded|Failed") == ended != phase
+    changed = informer.tracked_fields.changed({"status": {"phase": before}}, {"status": {"phase": after}})
     assert (bool(changed & ended), bool(changed & phase)) == (expected, True)
 
 
@@ -66,7 +66,7 @@ def test_of_some_parts_only_certain_values_matter(before: Any, after: Any, expec
     ],
 )  # fmt: skip
 def test_of_a_condition_only_a_certain_status_matters(before: Any, after: Any, expected: bool) -> None:
-    parts = Informer(None, "pods").parts
+    parts = Informer(None, "pods").tracked_fields
     ready = parts.bit("status.conditions.Ready=True")
     old, new = ({"status": {"conditions": [dict(zip(("type", "status", "since"), one))] if one else []}} for one in (before, after))
     assert bool(parts.changed(old, new) & ready) == expected
@@ -197,7 +197,7 @@ def test_changes_are_distributed_as_by_the_twin(drawn: list[tuple[int, str, int,
 def test_who_hears_of_a_change_second_may_look_at_more() -> None:
     """Two caches share what they look at, and an Event remembers what the first found out: not what nobody had looked at then."""
     first, second, calls = Informer(None, "configmaps"), Informer(None, "configmaps"), []
-    second.parts = first.parts
+    second.tracked_fields = first.tracked_fields
     old = {"kind": "ConfigMap", "metadata": {"name": "a", "namespace": "b", "uid": "1"}, "data": DATA[0], "immutable": False}
     events = [WatchEvent("ADDED", old, None, 1), WatchEvent("MODIFIED", {**old, "data": DATA[1]}, old, 2)]
     first.add_handler(looks_at("immutable")(lambda before, after: calls.append(("first", before is None))))

@@ -36,7 +36,7 @@ class Wire:
     def subscribe(self, *_: Any, **__: Any) -> None:
         raise AssertionError("a recorder does not watch")
 
-    def stand(self, *_: Any) -> Any:
+    def start_lazy_lease(self, *_: Any) -> Any:
         raise AssertionError("a recorder has no lease")
 
 

@@ -13,15 +13,15 @@ def pod(revision: int, uid: str = "u", dying: bool = False) -> Object:
     return {"kind": "Pod", "metadata": metadata}
 
 
-def make(patient: bool = True) -> tuple[Expectations, Informer]:
+def make(waits_forever: bool = True) -> tuple[Expectations, Informer]:
     informer = Informer(None, "pods")
     informer.on_list([pod(3)], 3)
-    return Expectations({"pods": informer}.get, patient), informer
+    return Expectations({"pods": informer}.get, waits_forever), informer
 
 
 def test_a_written_revision_is_awaited() -> None:
     expectations, informer = make()
-    expectations.written("k", "pods", 5, 0)
+    expectations.expect_revision("k", "pods", 5, 0)
     assert expectations.waits_for("k", 0) == "pods"
     assert expectations.waits_for("other", 0) is None
     informer.on_events([WatchEvent("MODIFIED", pod(5), None, 5)])
@@ -30,9 +30,9 @@ def test_a_written_revision_is_awaited() -> None:
 
 def test_what_the_cache_shows_already_or_nobody_watches_is_not_awaited() -> None:
     expectations, _ = make()
-    expectations.written("k", "pods", 3, 0)
-    expectations.written("k", "nodes", 9, 0)
-    expectations.deleted("k", "nodes", "n", "u", 0)
+    expectations.expect_revision("k", "pods", 3, 0)
+    expectations.expect_revision("k", "nodes", 9, 0)
+    expectations.expect_deletion("k", "nodes", "n", "u", 0)
     assert expectations.waits_for("k", 0) is None
 
 
@@ -43,7 +43,7 @@ def test_a_deletion_is_awaited_until_the_object_is_dying_gone_or_another() -> No
         WatchEvent("ADDED", pod(5, uid="another"), None, 5),
     ):
         expectations, informer = make()
-        expectations.deleted("k", "pods", "ns/p", "u", 0)
+        expectations.expect_deletion("k", "pods", "ns/p", "u", 0)
         assert expectations.waits_for("k", 0) == "pods"
         informer.on_events([WatchEvent("MODIFIED", pod(4), None, 4)])
         assert expectations.waits_for("k", 0) == "pods", "still alive"
@@ -52,22 +52,22 @@ def test_a_deletion_is_awaited_until_the_object_is_dying_gone_or_another() -> No
 
 
 def test_one_who_is_not_patient_waits_five_minutes_for_his_own_writes() -> None:
-    expectations, _ = make(patient=False)
-    expectations.written("k", "pods", 5, 1000)
+    expectations, _ = make(waits_forever=False)
+    expectations.expect_revision("k", "pods", 5, 1000)
     assert expectations.waits_for("k", 1000 + EXPECTATIONS_TIMEOUT_NS) == "pods"
     assert expectations.waits_for("k", 1001 + EXPECTATIONS_TIMEOUT_NS) is None
 
 
 def test_a_patient_one_waits_for_ever_but_for_deletions_only_five_minutes() -> None:
     expectations, _ = make()
-    expectations.written("k", "pods", 5, 1000)
+    expectations.expect_revision("k", "pods", 5, 1000)
     assert expectations.waits_for("k", 1001 + EXPECTATIONS_TIMEOUT_NS) == "pods"
-    expectations.deleted("other", "pods", "default/p", "u", 1000)
+    expectations.expect_deletion("other", "pods", "default/p", "u", 1000)
     assert expectations.waits_for("other", 1001 + EXPECTATIONS_TIMEOUT_NS) is None
 
 
 def test_forget_drops_everything() -> None:
     expectations, _ = make()
-    expectations.written("k", "pods", 5, 0)
+    expectations.expect_revision("k", "pods", 5, 0)
     expectations.forget("k")
     assert expectations.waits_for("k", 0) is None

@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim.apiserver.requests import WatchEvent
-from kubesim.client.informer import CHANGED, PARTS_MAX, Informer, looks_at
+from kubesim.client.informer import CHANGED, TRACKED_FIELDS_MAX, Informer, looks_at
 from kubesim.types import Object
 
 Seen = list[tuple[str | None, str | None]]
@@ -164,6 +164,6 @@ def test_a_change_calls_those_who_look_at_it(change: Object, called: list[str]) 
 
 def test_parts_are_limited() -> None:
     informer = Informer(None, "pods")
-    bits = [informer.part(f"spec.part{number}") for number in range(PARTS_MAX)]
-    assert len(set(bits)) == PARTS_MAX and informer.part("spec.part0") == bits[0]
-    assert informer.part("spec") == informer.part("status") == CHANGED  # one too many hears of every change
+    bits = [informer.field_bit(f"spec.part{number}") for number in range(TRACKED_FIELDS_MAX)]
+    assert len(set(bits)) == TRACKED_FIELDS_MAX and informer.field_bit("spec.part0") == bits[0]
+    assert informer.field_bit("spec") == informer.field_bit("status") == CHANGED  # one too many hears of every change

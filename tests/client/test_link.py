@@ -9,7 +9,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import WatchEvent, create, delete, get, update
 from kubesim.apiserver.server import ApiServer
 from kubesim.client.informer import Informer, InformerFactory
-from kubesim.client.link import STANDING_ANNOTATION, DirectLink
+from kubesim.client.link import LAZY_RENEWAL_ANNOTATION, DirectLink
 from kubesim.drive import virtual
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel import MILLISECOND, SECOND, Kernel, format_micro_time
@@ -155,7 +155,7 @@ def test_a_standing_lease_counts_as_renewed_whenever_somebody_looks(exists: bool
         server.call(create(LEASES, "kube-node-lease", lease(kernel)))
         run(kernel, 3 * SECOND)
     start_ns = kernel.now_ns
-    standing = link.stand(create(LEASES, "kube-node-lease", lease(kernel)), 10 * SECOND)
+    standing = link.start_lazy_lease(create(LEASES, "kube-node-lease", lease(kernel)), 10 * SECOND)
     before = kernel.dispatched_count
     run(kernel, 1005 * SECOND)
     assert kernel.dispatched_count - before <= 10
@@ -165,15 +165,15 @@ def test_a_standing_lease_counts_as_renewed_whenever_somebody_looks(exists: bool
     standing.cancel()
     run(kernel, 100 * SECOND)
     assert renewed_s(kernel, server, start_ns) == 1030
-    assert STANDING_ANNOTATION not in (server.get(LEASES, "kube-node-lease", "n1")["metadata"].get("annotations") or {})
+    assert LAZY_RENEWAL_ANNOTATION not in (server.get(LEASES, "kube-node-lease", "n1")["metadata"].get("annotations") or {})
 
 
 def test_a_lease_that_is_gone_is_made_again_and_cancel_forgives_its_absence() -> None:
     kernel, server, link = make()
     known = server.call(create(LEASES, "kube-node-lease", lease(kernel)))
     server.call(delete(LEASES, "kube-node-lease", "n1"))
-    standing = link.stand(update(LEASES, known), 10 * SECOND)
-    assert server.get(LEASES, "kube-node-lease", "n1")["metadata"]["annotations"] == {STANDING_ANNOTATION: "10s"}
+    standing = link.start_lazy_lease(update(LEASES, known), 10 * SECOND)
+    assert server.get(LEASES, "kube-node-lease", "n1")["metadata"]["annotations"] == {LAZY_RENEWAL_ANNOTATION: "10s"}
     server.call(delete(LEASES, "kube-node-lease", "n1"))
     standing.cancel()
     with pytest.raises(ApiError):
@@ -185,4 +185,4 @@ def test_impossible_parameters_are_refused() -> None:
     with pytest.raises(ValueError, match="watch_latency_ns: must not be negative, got -1"):
         DirectLink(kernel, server, "x", watch_latency_ns=-1)
     with pytest.raises(ValueError, match="period_ns: must be positive, got 0"):
-        link.stand(create(LEASES, "kube-node-lease", lease(kernel)), 0)
+        link.start_lazy_lease(create(LEASES, "kube-node-lease", lease(kernel)), 0)

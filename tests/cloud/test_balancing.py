@@ -33,10 +33,10 @@ def test_a_source_keeps_its_backend_while_the_healthy_ones_stay() -> None:
 def test_a_backend_changes_sides_after_rise_or_fall_checks_in_a_row(rise: int, fall: int) -> None:
     health = Health(HealthCheck(rise=rise, fall=fall))
     for results in ([False] * (fall - 1) + [True]) * 3:
-        assert not health.note(results) and health.is_up
-    assert [health.note(False) for _ in range(fall)] == [False] * (fall - 1) + [True]
+        assert not health.record(results) and health.is_up
+    assert [health.record(False) for _ in range(fall)] == [False] * (fall - 1) + [True]
     assert not health.is_up
-    assert [health.note(True) for _ in range(rise)] == [False] * (rise - 1) + [True]
+    assert [health.record(True) for _ in range(rise)] == [False] * (rise - 1) + [True]
     assert health.is_up
 
 
@@ -66,24 +66,24 @@ def test_a_silent_master_is_believed_in_for_three_intervals_and_the_skew() -> No
 
 def test_advertisements_keep_a_backup_back_by_priority() -> None:
     backup = Vrrp(VrrpSettings(100), now_ns=0)
-    assert not backup.hear(101, False, SECOND)
+    assert not backup.on_advertisement(101, False, SECOND)
     assert backup.deadline_ns == SECOND + backup.settings.down_ns
-    backup.hear(99, False, 2 * SECOND)
+    backup.on_advertisement(99, False, 2 * SECOND)
     assert backup.deadline_ns == SECOND + backup.settings.down_ns, "a lower one is not heard: it preempts"
     polite = Vrrp(VrrpSettings(100, preempt=False), now_ns=0)
-    polite.hear(99, False, 2 * SECOND)
+    polite.on_advertisement(99, False, 2 * SECOND)
     assert polite.deadline_ns == 2 * SECOND + polite.settings.down_ns
-    backup.hear(0, False, 3 * SECOND)
+    backup.on_advertisement(0, False, 3 * SECOND)
     assert backup.deadline_ns == 3 * SECOND + backup.settings.skew_ns, "a farewell: only the skew is waited"
 
 
 def test_of_two_masters_the_higher_stays() -> None:
     master = Vrrp(VrrpSettings(100), now_ns=0)
     master.expire(master.deadline_ns)
-    assert not master.hear(99, True, 4 * SECOND) and master.is_master
-    assert master.hear(0, True, 4 * SECOND) and master.is_master, "answers a farewell with an advertisement"
-    assert not master.hear(100, False, 5 * SECOND) and master.is_master, "between equals the higher address"
-    assert not master.hear(100, True, 5 * SECOND) and not master.is_master
+    assert not master.on_advertisement(99, True, 4 * SECOND) and master.is_master
+    assert master.on_advertisement(0, True, 4 * SECOND) and master.is_master, "answers a farewell with an advertisement"
+    assert not master.on_advertisement(100, False, 5 * SECOND) and master.is_master, "between equals the higher address"
+    assert not master.on_advertisement(100, True, 5 * SECOND) and not master.is_master
 
 
 # -- two balancers on a network

@@ -10,7 +10,7 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from kubesim import ApiError, Cluster, Table
-from kubesim.controllers.horizontal_pod_autoscaler.steady import Steady
+from kubesim.controllers.horizontal_pod_autoscaler.steady import SteadyState
 from kubesim.testing import builders
 from tests.cluster.test_behaviors import behavior
 from tests.cluster.test_metrics_api import SERVER
@@ -135,7 +135,7 @@ def test_following_a_demand_between_evaluations_scales_as_full_evaluations_do(se
     load = [(seconds, rng.choice([0.5, 2, 2.2, 5]) * rng.uniform(0.9, 1.1)) for seconds in sorted(rng.sample(range(7, 3600, 15), 12))]
     fast = scalings(load, spec)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Steady, "result", lambda *arguments: None)
+        patch.setattr(SteadyState, "result", lambda *arguments: None)
         assert scalings(load, spec) == fast
 
 

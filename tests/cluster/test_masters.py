@@ -6,7 +6,7 @@ from kubesim import ApiError, Cluster
 from kubesim.apiserver.requests import Request, create
 from kubesim.client.informer import Informer
 from kubesim.client.network_link import NetworkLink
-from kubesim.cluster.ha import Place
+from kubesim.cluster.ha import ComponentAddress
 from kubesim.kernel.time import MILLISECOND, SECOND, parse_time
 from kubesim.selftest.failover import Prober, kill_row
 from kubesim.testing.builders import config_map, deployment, service
@@ -83,7 +83,7 @@ def test_a_cluster_has_not_converged_while_a_watch_is_dead() -> None:
 @pytest.mark.parametrize("pause_ms", [2, 6, 10, 14, 18])
 def test_a_process_is_not_told_what_the_one_before_it_had_asked(cluster: Cluster, pause_ms: int) -> None:
     network = cluster.parts.network
-    place = Place(network, "reader")
+    place = ComponentAddress(network, "reader")
 
     def watch(link: NetworkLink, *resources: str) -> Informer:
         for resource in resources:
@@ -248,7 +248,7 @@ def test_a_disruption_budget_is_one_for_all_apiservers(cluster: Cluster) -> None
         name, process = pod["metadata"]["name"], processes[number % 3]
         link = cluster.parts.link(f"drainer-{number}")
         link._resolve = lambda host=process.host: host
-        link.ask(Request("create", "pods", "default", name, {"metadata": {"name": name}}, "eviction"), outcomes.append)
+        link.send_once(Request("create", "pods", "default", name, {"metadata": {"name": name}}, "eviction"), outcomes.append)
     cluster.run_for("1s")
     codes = [outcome.code if isinstance(outcome, ApiError) else outcome["code"] for outcome in outcomes]
     assert sorted(codes) == [201, 201, 429, 429, 429, 429]

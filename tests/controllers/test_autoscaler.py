@@ -6,7 +6,7 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import tolerances
-from kubesim.controllers.horizontal_pod_autoscaler.replicas import NoMetric, PodsEstimate
+from kubesim.controllers.horizontal_pod_autoscaler.replicas import MetricUnavailable, PodsEstimate
 from kubesim.controllers.horizontal_pod_autoscaler.usage import Sample
 from kubesim.kernel.time import HOUR, MINUTE, format_time
 from kubesim.selftest.lab import workload
@@ -70,7 +70,7 @@ def test_replicas(pods: list[Object], target: Object, expected: int) -> None:
     ],
 )
 def test_what_cannot_be_computed(one: Object, source: Object, why: str) -> None:
-    with pytest.raises(NoMetric, match=why):
+    with pytest.raises(MetricUnavailable, match=why):
         replicas_of([one], HALF, **source)
 
 

@@ -11,7 +11,7 @@ from kubesim.apiserver.requests import create, delete, get, patch
 from kubesim.controllers.cronjob.schedule import first_due, most_recent, next_time
 from kubesim.controllers.job.indexes import format_indexes
 from kubesim.controllers.job.indexes import parse as parse_indexes
-from kubesim.controllers.job.policies import success_message, verdict
+from kubesim.controllers.job.policies import match_failure_policy, success_message
 from kubesim.controllers.job.sync import UNCOUNTED_MAX
 from kubesim.controllers.service_cidr import ServiceCidrController
 from kubesim.kernel.time import SECOND, format_time, parse_time
@@ -113,7 +113,7 @@ RULES = [
 
 @pytest.mark.parametrize(("name", "rule", "expected"), RULES, ids=[row[0] for row in RULES])
 def test_failure_policy(name: str, rule: Any, expected: tuple[str, bool, bool]) -> None:
-    found = verdict({"rules": [rule]}, ENDED)
+    found = match_failure_policy({"rules": [rule]}, ENDED)
     assert (found.action, found.counts, bool(found.message)) == expected
 
 

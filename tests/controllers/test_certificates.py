@@ -16,7 +16,7 @@ from kubesim.controllers.certificate_requests import (
     KUBELET_SERVING,
     LEGACY,
     REQUESTS,
-    Requested,
+    CsrSubject,
     kubelet_problem,
 )
 from kubesim.controllers.certificate_signer import CertificateSigner
@@ -24,7 +24,7 @@ from kubesim.controllers.contract import Result
 from kubesim.kernel.time import DAY, HOUR, MINUTE, SECOND, format_time, parse_time
 
 NOW_NS = parse_time("2026-01-01T00:00:00Z")
-NODE = Requested("system:node:n1", ["system:nodes"])
+NODE = CsrSubject("system:node:n1", ["system:nodes"])
 FOR_CLIENTS = ["digital signature", "key encipherment", "client auth"]
 FOR_SERVERS = ["digital signature", "key encipherment", "server auth"]
 
@@ -32,12 +32,12 @@ FOR_SERVERS = ["digital signature", "key encipherment", "server auth"]
 class Desk:
     """An authority whose requests say in plain words who asks."""
 
-    def __init__(self, requested: Requested = NODE, may: Sequence[str] = ()) -> None:
+    def __init__(self, requested: CsrSubject = NODE, may: Sequence[str] = ()) -> None:
         self.requested = requested
         self.may = may
         self.signed_ns: list[int] = []
 
-    def read(self, request: str) -> Requested:
+    def read(self, request: str) -> CsrSubject:
         return self.requested
 
     def sign(self, request: str, usages: Sequence[str], duration_ns: int, now_ns: int) -> str:
@@ -93,7 +93,7 @@ KUBELETS = [
 
 
 @pytest.mark.parametrize(("requested", "usages", "purpose", "problem"), KUBELETS)
-def test_what_a_kubelet_may_ask_for(requested: Requested, usages: list[str], purpose: str, problem: str) -> None:
+def test_what_a_kubelet_may_ask_for(requested: CsrSubject, usages: list[str], purpose: str, problem: str) -> None:
     """ValidateKubeletClientCSR, ValidateKubeletServingCSR."""
     assert kubelet_problem(requested, usages, purpose) == problem
 
@@ -112,11 +112,11 @@ def test_what_a_kubelet_may_ask_for(requested: Requested, usages: list[str], pur
 )
 def test_who_is_approved(may: list[str], obj: dict[str, Any], message: str | None) -> None:
     """TestHandle of sarapprove_test.go."""
-    intents = reconcile(CertificateApprover(), Desk(may=may), obj).intents
-    assert [each.obj["status"]["conditions"][-1]["message"] for each in intents] == ([message] if message else [])  # type: ignore[union-attr]
+    actions = reconcile(CertificateApprover(), Desk(may=may), obj).actions
+    assert [each.obj["status"]["conditions"][-1]["message"] for each in actions] == ([message] if message else [])  # type: ignore[union-attr]
 
 
-JANE = Requested("jane", ["developers"])
+JANE = CsrSubject("jane", ["developers"])
 
 
 @pytest.mark.parametrize(
@@ -130,11 +130,11 @@ JANE = Requested("jane", ["developers"])
         ("example.com/own", ["client auth"], JANE, None),
     ],
 )
-def test_what_is_signed(signer: str, usages: list[str], requested: Requested, outcome: str | None) -> None:
+def test_what_is_signed(signer: str, usages: list[str], requested: CsrSubject, outcome: str | None) -> None:
     """TestHandle of signer_test.go: refused for good with SignerValidationFailure."""
     obj = request(signer, usages, conditions=[condition("Approved")])
-    intents = reconcile(CertificateSigner(), Desk(requested), obj).intents
-    statuses = [each.obj["status"] for each in intents]  # type: ignore[union-attr]
+    actions = reconcile(CertificateSigner(), Desk(requested), obj).actions
+    statuses = [each.obj["status"] for each in actions]  # type: ignore[union-attr]
     assert [status.get("certificate") or status["conditions"][-1]["message"] for status in statuses] == ([outcome] if outcome else [])
 
 
@@ -163,5 +163,5 @@ def test_when_a_request_goes(status: dict[str, Any], end_ns: int | None) -> None
         assert reconcile(cleaner, Desk(), obj, NOW_NS + 300 * DAY) == Result()
         return
     assert reconcile(cleaner, Desk(), obj, NOW_NS + end_ns - SECOND).requeue_after_ns == SECOND + 1
-    (gone,) = reconcile(cleaner, Desk(), obj, NOW_NS + end_ns + 1).intents
+    (gone,) = reconcile(cleaner, Desk(), obj, NOW_NS + end_ns + 1).actions
     assert gone.verb == "delete"  # type: ignore[union-attr]

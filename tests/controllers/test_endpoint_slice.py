@@ -11,7 +11,7 @@ from kubesim.controllers.deployment import DeploymentController
 from kubesim.controllers.endpoint_plan import ENDPOINTS_MAX, plan
 from kubesim.controllers.endpoint_slice import EndpointSliceController, ports_value
 from kubesim.controllers.replicaset import ReplicaSetController
-from kubesim.controllers.service_endpoints import Endpoint, Family, PortsKey, pod_key_of
+from kubesim.controllers.service_endpoints import Endpoint, FamilyEndpoints, PortsKey, pod_key_of
 from kubesim.types import Object
 
 
@@ -213,17 +213,17 @@ def endpoint(name: str, ready: bool, ports: PortsKey) -> Endpoint:
     return Endpoint(ports, {"addresses": ["10.0.0.1"], "conditions": {"ready": ready}, "targetRef": target})
 
 
-def apply_plan(family: Family, counter: list[int]) -> None:
+def apply_plan(family: FamilyEndpoints, counter: list[int]) -> None:
     """Do to the family's slices what the requests of a plan would do."""
     found = plan(family)
     for key in found.delete:
-        family.show(key, None)
+        family.update_slice(key, None)
     writes = list(found.update)
     for ports, endpoints in found.create:
         counter[0] += 1
         writes.append((f"ns/slice-{counter[0]}", ports, endpoints))
     for key, ports, endpoints in writes:
-        family.show(key, {"addressType": "IPv4", "ports": ports_value(ports), "endpoints": endpoints or None})
+        family.update_slice(key, {"addressType": "IPv4", "ports": ports_value(ports), "endpoints": endpoints or None})
 
 
 CHANGES = st.lists(
@@ -234,12 +234,12 @@ CHANGES = st.lists(
 @settings(max_examples=60, deadline=None)
 @given(first=st.integers(0, 230), rounds=st.lists(CHANGES, max_size=5))
 def test_after_every_plan_each_pod_is_shown_once(first: int, rounds: list[list[tuple[int, str, PortsKey]]]) -> None:
-    family, counter = Family("IPv4"), [0]
+    family, counter = FamilyEndpoints("IPv4"), [0]
     for number in range(first):
-        family.want(f"ns/p{number}", endpoint(f"p{number}", True, HTTP))
+        family.set_desired(f"ns/p{number}", endpoint(f"p{number}", True, HTTP))
     for changes in [[], *rounds]:
         for number, what, ports in changes:
-            family.want(f"ns/p{number}", None if what == "gone" else endpoint(f"p{number}", what == "ready", ports))
+            family.set_desired(f"ns/p{number}", None if what == "gone" else endpoint(f"p{number}", what == "ready", ports))
         apply_plan(family, counter)
         shown: dict[str, Endpoint] = {}
         for slice_ in family.slices.values():
@@ -249,41 +249,43 @@ def test_after_every_plan_each_pod_is_shown_once(first: int, rounds: list[list[t
                 assert pod_key_of(value) not in shown
                 shown[pod_key_of(value)] = Endpoint(ports, value)
         assert shown == family.desired
-        assert not family.different and not family.odd
+        assert not family.out_of_sync and not family.irregular_slices
         assert family.slices, "one slice always stays"
         again = plan(family)
         assert (again.create, again.update, again.delete) == ([], [], [])
 
 
 def test_two_pods_that_swap_their_ports_swap_their_slices() -> None:
-    family, counter = Family("IPv4"), [0]
+    family, counter = FamilyEndpoints("IPv4"), [0]
     for ports in ((HTTP, GRPC), (GRPC, HTTP)):
         for name, mine in zip(("a", "b"), ports, strict=True):
-            family.want(f"ns/{name}", endpoint(name, True, mine))
+            family.set_desired(f"ns/{name}", endpoint(name, True, mine))
         apply_plan(family, counter)
-    assert not family.different and not family.odd and len(family.slices) == 2
+    assert not family.out_of_sync and not family.irregular_slices and len(family.slices) == 2
 
 
 def test_a_slice_that_shows_a_pod_twice_or_a_stranger_is_put_right() -> None:
-    family = Family("IPv4")
+    family = FamilyEndpoints("IPv4")
     good = endpoint("a", True, HTTP)
-    family.want("ns/a", good)
+    family.set_desired("ns/a", good)
     stranger = {"addresses": ["10.9.9.9"], "conditions": {}}
-    family.show("ns/s1", {"addressType": "IPv4", "ports": ports_value(HTTP), "endpoints": [good.value, stranger]})
-    family.show("ns/s2", {"addressType": "IPv4", "ports": ports_value(HTTP), "endpoints": [dict(good.value)]})
+    family.update_slice("ns/s1", {"addressType": "IPv4", "ports": ports_value(HTTP), "endpoints": [good.value, stranger]})
+    family.update_slice("ns/s2", {"addressType": "IPv4", "ports": ports_value(HTTP), "endpoints": [dict(good.value)]})
     apply_plan(family, [0])
     assert [slice_["endpoints"] for slice_ in family.slices.values()] == [[good.value]]
 
 
 def test_a_few_new_endpoints_go_into_the_fullest_slice_that_takes_them() -> None:
-    family = Family("IPv4")
+    family = FamilyEndpoints("IPv4")
     for index, size in enumerate((98, 40, 90)):
         values = [endpoint(f"s{index}-{number}", True, HTTP) for number in range(size)]
         for value in values:
-            family.want(pod_key_of(value.value), value)
-        family.show(f"ns/s{index}", {"addressType": "IPv4", "ports": ports_value(HTTP), "endpoints": [value.value for value in values]})
+            family.set_desired(pod_key_of(value.value), value)
+        family.update_slice(
+            f"ns/s{index}", {"addressType": "IPv4", "ports": ports_value(HTTP), "endpoints": [value.value for value in values]}
+        )
     for number in range(5):
-        family.want(f"ns/new{number}", endpoint(f"new{number}", True, HTTP))
+        family.set_desired(f"ns/new{number}", endpoint(f"new{number}", True, HTTP))
     found = plan(family)
     assert [(key, len(endpoints)) for key, _, endpoints in found.update] == [("ns/s2", 95)]
     assert found.create == found.delete == []

@@ -6,7 +6,7 @@ import pytest
 
 from kubesim._core.support.delivery import KeyHandler
 from kubesim.apiserver.requests import WatchEvent
-from kubesim.client.informer import FIRST_SIGNAL, GONE, Informer, looks_at, only_for, told_by
+from kubesim.client.informer import DELETED, FIRST_SIGNAL, Informer, looks_at, only_for, told_by
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.view import OWNED_PODS, Caches
 
@@ -48,7 +48,7 @@ def test_who_is_asked_about_a_pod(name: str, old: Any, new: Any, asked: list[str
     OwnedPods(caches)
     informer.on_list([old] if old is not None else [], 1)
     of_kinds = [told_by(OWNED_PODS[kind])(mapper(kind)) for kind in (SETS, JOBS, COUNTS)]
-    for declared in (*of_kinds, mapper(ALL), told_by(GONE)(mapper(ENDED))):
+    for declared in (*of_kinds, mapper(ALL), told_by(DELETED)(mapper(ENDED))):
         informer.add_handler(KeyHandler(declared, caches, calls.append), declared=declared)
     for _ in range(2):
         calls.clear()

@@ -8,7 +8,7 @@ from world import REPLICA_SETS, World, pod, replica_set
 from kubesim.apiserver.requests import WatchEvent, create, get, update
 from kubesim.client.informer import Informer
 from kubesim.controllers import all_controllers
-from kubesim.controllers.node_lifecycle import GRACE_NS, Zones, silence_deadline_ns
+from kubesim.controllers.node_lifecycle import GRACE_NS, Zones, heartbeat_deadline_ns
 from kubesim.controllers.pod_gc import PodGarbageCollector
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.controllers.taint_eviction import TaintEvictionController, tolerated_seconds
@@ -41,7 +41,7 @@ def lease(world: World, name: str) -> Object:
 
 
 def stand(world: World, name: str) -> Any:
-    return world.user.stand(create(LEASES, "kube-node-lease", lease(world, name)), 10 * SECOND)
+    return world.user.start_lazy_lease(create(LEASES, "kube-node-lease", lease(world, name)), 10 * SECOND)
 
 
 def taints(world: World, name: str) -> list[tuple[str, str]]:
@@ -198,7 +198,7 @@ def test_the_deadline_of_silence(heartbeat_s: int, renew_s: int | None, deadline
     heard = None
     if renew_s is not None:
         heard = {"metadata": {"name": "n"}, "spec": {"renewTime": format_micro_time(EPOCH_NS + renew_s * SECOND)}}
-    deadline = silence_deadline_ns(node, heard)
+    deadline = heartbeat_deadline_ns(node, heard)
     assert deadline is not None and (deadline - EPOCH_NS) // SECOND == deadline_s + 5
     assert GRACE_NS == 50 * SECOND
 
@@ -207,15 +207,15 @@ def test_a_zone_is_emptied_one_node_per_10_s_and_not_at_all_when_everything_is_d
     zones = Zones()
     node: Object = {"metadata": {"labels": {"topology.kubernetes.io/zone": "a"}}}
     for index in range(10):
-        zones.note(f"n{index}", node, ready=index >= 2)
+        zones.update_node(f"n{index}", node, ready=index >= 2)
     assert zones.wait_ns("n0", 0) is None
     assert zones.wait_ns("n1", 3 * SECOND) == 7 * SECOND
     assert zones.wait_ns("n1", 10 * SECOND) is None
     for index in range(6):
-        zones.note(f"n{index}", node, ready=False)
+        zones.update_node(f"n{index}", node, ready=False)
     assert zones.wait_ns("n2", 60 * SECOND) == 5 * SECOND, "60 % of a small zone: none goes, ask again at the next look"
     for index in range(10):
-        zones.note(f"n{index}", node, ready=False)
+        zones.update_node(f"n{index}", node, ready=False)
     assert zones.wait_ns("n3", 120 * SECOND) == 5 * SECOND, "every zone is down: the network is to blame, not the nodes"
 
 

@@ -3,13 +3,13 @@
 import pytest
 from world import REPLICA_SETS, World, replica_set
 
-from kubesim.controllers.ration import Ration
+from kubesim.controllers.rate_limiter import RateLimiter
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.kernel import MILLISECOND, SECOND
 
 
 def test_a_burst_is_free_then_one_per_interval_and_rest_pays_back() -> None:
-    ration = Ration(per_second=10, burst=3)
+    ration = RateLimiter(per_second=10, burst=3)
     assert [ration.reserve(1, 0) // MILLISECOND for _ in range(5)] == [0, 0, 0, 100, 200]
     assert ration.reserve(1, 200 * MILLISECOND) // MILLISECOND == 100
     assert ration.reserve(3, 10 * SECOND) == 0, "after a pause the whole burst is there again"
@@ -19,7 +19,7 @@ def test_a_burst_is_free_then_one_per_interval_and_rest_pays_back() -> None:
 @pytest.mark.parametrize(("per_second", "burst"), [(0, 1), (1, 0)])
 def test_a_ration_of_nothing_is_refused(per_second: int, burst: int) -> None:
     with pytest.raises(ValueError, match="must be at least 1"):
-        Ration(per_second, burst)
+        RateLimiter(per_second, burst)
 
 
 def test_under_load_the_status_lags_and_the_pods_do_not() -> None:

@@ -8,7 +8,7 @@ from world import REPLICA_SETS, World, pod, replica_set, template
 from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.apiserver.requests import Request
 from kubesim.client.informer import Informer
-from kubesim.controllers.contract import Burst
+from kubesim.controllers.contract import RequestBatch
 from kubesim.controllers.replicaset import BURST_REPLICAS, ReplicaSetController
 from kubesim.controllers.template_hash import safe_encode, template_hash
 from kubesim.controllers.view import Caches
@@ -48,11 +48,11 @@ def owned(
 
 def decide(view: Caches, now_ns: int = EPOCH_NS + SECOND) -> tuple[list[Any], int | None]:
     result = ReplicaSetController().reconcile("default/web", view, now_ns)
-    return list(result.intents), result.requeue_after_ns
+    return list(result.actions), result.requeue_after_ns
 
 
-def status_of(intents: list[Any]) -> Object:
-    (request,) = (intent for intent in intents if isinstance(intent, Request) and intent.subresource == "status")
+def status_of(actions: list[Any]) -> Object:
+    (request,) = (action for action in actions if isinstance(action, Request) and action.subresource == "status")
     status: Object = request.obj["status"]
     return status
 
@@ -62,7 +62,7 @@ WEB = stored(replica_set("web", 3), "rs")
 
 def test_too_few_pods_are_created_in_one_burst_of_one_shared_request() -> None:
     (burst,), _ = decide(make_view(WEB, owned("a", WEB)))
-    assert isinstance(burst, Burst) and len(burst.requests) == 2
+    assert isinstance(burst, RequestBatch) and len(burst.requests) == 2
     assert burst.requests[0] is burst.requests[1]
     made = burst.requests[0].obj
     assert made["metadata"]["generateName"] == "web-" and made["metadata"]["labels"] is WEB["spec"]["template"]["metadata"]["labels"]
@@ -87,8 +87,8 @@ def test_too_many_pods_lose_the_least_missed() -> None:
 def test_finished_and_dying_pods_do_not_count_and_dying_ones_are_told() -> None:
     pods = [owned("a", WEB), owned("b", WEB, ready=False), owned("c", WEB), owned("d", WEB, phase="Failed")]
     pods.append(owned("e", WEB, deletionTimestamp=format_time(EPOCH_NS)))
-    intents, _ = decide(make_view(WEB, *pods))
-    assert status_of(intents) == {
+    actions, _ = decide(make_view(WEB, *pods))
+    assert status_of(actions) == {
         "replicas": 3,
         "fullyLabeledReplicas": 3,
         "readyReplicas": 2,
@@ -107,17 +107,17 @@ def test_a_status_that_stands_is_not_written() -> None:
 def test_available_is_ready_for_longer_than_min_ready_seconds() -> None:
     slow = stored(replica_set("web", 1, minReadySeconds=10), "rs")
     view = make_view(slow, owned("a", slow))
-    intents, wait_ns = decide(view, EPOCH_NS + 4 * SECOND)
-    assert "availableReplicas" not in status_of(intents) and wait_ns == 6 * SECOND + 1
-    intents, wait_ns = decide(view, EPOCH_NS + 10 * SECOND + 1)
-    assert status_of(intents)["availableReplicas"] == 1 and wait_ns is None
+    actions, wait_ns = decide(view, EPOCH_NS + 4 * SECOND)
+    assert "availableReplicas" not in status_of(actions) and wait_ns == 6 * SECOND + 1
+    actions, wait_ns = decide(view, EPOCH_NS + 10 * SECOND + 1)
+    assert status_of(actions)["availableReplicas"] == 1 and wait_ns is None
 
 
 def test_a_dying_replica_set_only_counts() -> None:
     dying = stored(replica_set("web", 3), "rs", deletionTimestamp=format_time(EPOCH_NS))
-    intents, _ = decide(make_view(dying, owned("a", dying), stored(pod("orphan", {"app": "web"}), "o")))
-    assert [type(intent) for intent in intents] == [Request]
-    assert status_of(intents)["replicas"] == 1
+    actions, _ = decide(make_view(dying, owned("a", dying), stored(pod("orphan", {"app": "web"}), "o")))
+    assert [type(action) for action in actions] == [Request]
+    assert status_of(actions)["replicas"] == 1
 
 
 def test_orphans_are_adopted_only_after_a_live_look() -> None:
@@ -219,5 +219,5 @@ def test_any_number_of_replicas_and_no_event_storm(replicas: int) -> None:
     world.run_until_quiet()
     assert world.get(REPLICA_SETS, "web")["status"]["availableReplicas"] == replicas
     assert len(world.events("SuccessfulCreate")) <= 10, "from the tenth on they are combined in one"
-    group = world.manager.caches.derived(ReplicaSetController.derives[0]).group(world.get(REPLICA_SETS, "web")["metadata"]["uid"])
+    group = world.manager.caches.derived(ReplicaSetController.derived_views[0]).group(world.get(REPLICA_SETS, "web")["metadata"]["uid"])
     group.check(world.manager.caches.informer("pods").objects)

@@ -10,7 +10,7 @@ from world import World
 from kubesim.api.errors import ApiError, already_exists, conflict
 from kubesim.apiserver.requests import Request, create, update
 from kubesim.client.link import DirectLink
-from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, EventIntent, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, RecordEvent, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.runner import ControllerManager
 from kubesim.kernel import MILLISECOND, SECOND
 from kubesim.types import Object
@@ -23,7 +23,7 @@ class Scripted(ControllerBase):
 
     name = "scripted-controller"
     resource = "configmaps"
-    watches = {"configmaps": own_key}  # noqa: RUF012
+    watches = {"configmaps": enqueue_own_key}  # noqa: RUF012
 
     def __init__(self, reconcile: Reconcile) -> None:
         self._reconcile = reconcile
@@ -81,7 +81,7 @@ def children(names: Sequence[str], **hooks: Any) -> Reconcile:
         if key != "default/parent":
             return DONE
         missing = [name for name in names if view.get("configmaps", f"default/{name}") is None]
-        return Result([Burst([create("configmaps", "default", config_map(name)) for name in missing], **hooks)] if missing else [])
+        return Result([RequestBatch([create("configmaps", "default", config_map(name)) for name in missing], **hooks)] if missing else [])
 
     return reconcile
 
@@ -116,8 +116,8 @@ def test_slow_start_drops_the_rest_at_the_first_failure_and_tries_again(late_ns:
 def test_hooks_speak_about_every_outcome() -> None:
     parent = config_map("parent")
     hooks = {
-        "on_success": lambda obj: [EventIntent(parent, "Normal", "Made", f"made {obj['metadata']['name']}")],
-        "on_failure": lambda error: [EventIntent(parent, "Warning", "Failed", error.message)],
+        "on_success": lambda obj: [RecordEvent(parent, "Normal", "Made", f"made {obj['metadata']['name']}")],
+        "on_failure": lambda error: [RecordEvent(parent, "Warning", "Failed", error.message)],
     }
     world, _, _ = make(children(["c0", "c1"], **hooks), failures={"c1": [already_exists("configmaps", "c1")]})
     world.create("configmaps", parent)
@@ -171,7 +171,7 @@ def test_a_key_is_not_worked_on_before_the_cache_shows_its_own_writes() -> None:
 
 
 def test_requeues_replace_one_another_and_again_speaks_last() -> None:
-    plan = [Result((), 5 * SECOND), Result((), None), Result([Again(2 * SECOND)], 9 * SECOND)]
+    plan = [Result((), 5 * SECOND), Result((), None), Result([Requeue(2 * SECOND)], 9 * SECOND)]
 
     def reconcile(key: str, view: View, now_ns: int) -> Result:
         return plan.pop(0) if plan and key == "default/a" else DONE
@@ -196,7 +196,7 @@ def test_expected_errors_are_answers() -> None:
         if key != "default/a":
             return DONE
         hooks = {"on_failure": lambda error: seen.append(error.reason) or (), "expected": ("AlreadyExists",)}
-        return Result([Burst([create("configmaps", "default", config_map("a"))], **hooks)])
+        return Result([RequestBatch([create("configmaps", "default", config_map("a"))], **hooks)])
 
     world, controller, _ = make(reconcile)
     world.create("configmaps", config_map("a"))

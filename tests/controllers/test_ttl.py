@@ -4,7 +4,7 @@ import pytest
 from world import World
 
 from kubesim.controllers import all_controllers
-from kubesim.controllers.node_lifecycle import NodeLifecycleController, old_labels
+from kubesim.controllers.node_lifecycle import NodeLifecycleController, beta_label_updates
 from kubesim.controllers.ttl import ANNOTATION, TtlController
 
 
@@ -26,7 +26,7 @@ def test_a_node_is_registered_once_and_keeps_its_old_labels() -> None:
     world = World([NodeLifecycleController()], nodes=0)
     labels = {"kubernetes.io/os": "linux", "kubernetes.io/arch": "arm64"}
     node = world.create("nodes", {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "new", "labels": labels}})
-    assert old_labels(node) == {"beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": "arm64"}
+    assert beta_label_updates(node) == {"beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": "arm64"}
     world.run()
-    assert old_labels(world.get("nodes", "new", "")) == {}
+    assert beta_label_updates(world.get("nodes", "new", "")) == {}
     assert len(world.events("RegisteredNode")) == 1

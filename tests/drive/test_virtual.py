@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import pytest
 
 from kubesim.drive import virtual
-from kubesim.drive.session import GC_THRESHOLDS, steady_collector
+from kubesim.drive.session import GC_THRESHOLDS, infrequent_gc
 from kubesim.drive.virtual import BATCH_EVENTS, DEADLINE, PREDICATE, QUIET, STOPPED
-from kubesim.kernel import EPOCH_NS, PRIORITY_STANDING, SECOND, Kernel
+from kubesim.kernel import EPOCH_NS, PRIORITY_BACKGROUND, SECOND, Kernel
 
 
 @pytest.fixture(autouse=True)
@@ -81,22 +81,22 @@ def test_stop_from_an_event() -> None:
 def test_until_quiet_ends_the_instant_and_leaves_standing_events(with_predicate: bool) -> None:
     kernel, seen = ticking(3)
     for second in (2, 3, 4):
-        kernel.at(second * SECOND, seen.append, "standing", priority=PRIORITY_STANDING)
+        kernel.at(second * SECOND, seen.append, "standing", priority=PRIORITY_BACKGROUND)
     predicate = (lambda: False) if with_predicate else None
-    assert virtual.run(kernel, predicate=predicate, until_quiet=True) == QUIET
+    assert virtual.run(kernel, predicate=predicate, until_idle=True) == QUIET
     assert seen == [1, 1, 2, 2, "standing", 3, 3, "standing"]
-    assert virtual.run(kernel, predicate=predicate, until_quiet=True) == QUIET
+    assert virtual.run(kernel, predicate=predicate, until_idle=True) == QUIET
     assert (kernel.now_ns, kernel.pending_count) == (3 * SECOND, 1)
     kernel.at(5 * SECOND, seen.append, "work")
-    assert virtual.run(kernel, 4 * SECOND, predicate, until_quiet=True) == DEADLINE
-    assert virtual.run(kernel, predicate=predicate, until_quiet=True) == QUIET
+    assert virtual.run(kernel, 4 * SECOND, predicate, until_idle=True) == DEADLINE
+    assert virtual.run(kernel, predicate=predicate, until_idle=True) == QUIET
     assert seen[-2:] == ["standing", "work"]
 
 
 def test_a_standing_event_may_make_work_in_the_instant_that_was_quiet() -> None:
     kernel, seen = ticking(1)
-    kernel.at(SECOND, kernel.after, SECOND, seen.append, "more", priority=PRIORITY_STANDING)
-    assert virtual.run(kernel, until_quiet=True) == QUIET
+    kernel.at(SECOND, kernel.after, SECOND, seen.append, "more", priority=PRIORITY_BACKGROUND)
+    assert virtual.run(kernel, until_idle=True) == QUIET
     assert seen == [1, 1, "more"]
 
 
@@ -166,7 +166,7 @@ def test_garbage_that_survived_a_young_collection_is_freed_within_a_long_run(def
 
 def test_opting_in_to_rare_collections_ends_with_the_block() -> None:
     before = collector()
-    with steady_collector():
+    with infrequent_gc():
         assert gc.get_threshold() == GC_THRESHOLDS
     assert collector() == before
 

@@ -128,7 +128,7 @@ class Gateway:
         return self.headed(without_defaults(answer))
 
     def leases(self, body: Line, expected: Line) -> Line:
-        leases = self.named([{"ID": str(lease)} for lease in self.etcd.leases.listed()])
+        leases = self.named([{"ID": str(lease)} for lease in self.etcd.leases.ids_by_deadline()])
         return self.headed({"leases": sorted(leases, key=lambda lease: lease["ID"])} if leases else {})
 
     def resolved(self, body: Any) -> Any:
@@ -149,9 +149,7 @@ class Gateway:
         if not isinstance(answer, dict):
             return answer
         symbols = {number: symbol for symbol, number in self.symbols.items()}
-        return {
-            name: symbols.get(value, value) if name in ("ID", "lease") else self.named(value) for name, value in answer.items()
-        }
+        return {name: symbols.get(value, value) if name in ("ID", "lease") else self.named(value) for name, value in answer.items()}
 
     def headed(self, answer: Line) -> Line:
         return {"header": {"revision": str(self.etcd.store.revision)}, **answer}
@@ -255,9 +253,7 @@ def untied(answer: Any, body: Line) -> Any:
         pairs = zip(answer["responses"], branch, strict=True)
         return {
             **answer,
-            "responses": [
-                {name: untied(value, next(iter(item.values()))) for name, value in response.items()} for response, item in pairs
-            ],
+            "responses": [{name: untied(value, next(iter(item.values()))) for name, value in response.items()} for response, item in pairs],
         }
     field = SORT_FIELDS.get(body.get("sort_target", "KEY"))
     if field is None or int(answer.get("count", 0)) <= 12 or "kvs" not in answer:

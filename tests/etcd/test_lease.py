@@ -150,7 +150,7 @@ def test_a_failed_compare_does_not_look_at_the_lease(etcd: LocalEtcd) -> None:
 
 def test_leases_are_listed_by_their_end(kernel: Kernel, etcd: LocalEtcd) -> None:
     long, short = etcd.execute(("grant", 100)), etcd.execute(("grant", 10))
-    assert [short, long] == etcd.leases.listed()
+    assert [short, long] == etcd.leases.ids_by_deadline()
 
 
 def test_lease_numbers_come_from_the_seed() -> None:

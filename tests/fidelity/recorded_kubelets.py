@@ -70,7 +70,7 @@ class RecordedKubelets:
             "metadata": {"name": name, "namespace": "kube-node-lease"},
             "spec": {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": now},
         }
-        return self.link.stand(create("leases.coordination.k8s.io", "kube-node-lease", lease), 10 * SECOND)
+        return self.link.start_lazy_lease(create("leases.coordination.k8s.io", "kube-node-lease", lease), 10 * SECOND)
 
     def stop_node(self, name: str) -> None:
         """The kubelet of a node falls silent."""

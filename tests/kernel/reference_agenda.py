@@ -6,7 +6,7 @@ from typing import Any
 
 
 class ReferenceAgenda:
-    """What ``kubesim._core.kernel.agenda.Agenda`` does, without slots, ties or reuse: the oracle of the tests."""
+    """What ``kubesim._core.kernel.event_queue.EventQueue`` does, without slots, ties or reuse: the oracle of the tests."""
 
     def __init__(self, start_ns: int = 0) -> None:
         self.now_ns = start_ns

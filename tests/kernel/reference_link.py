@@ -1,6 +1,6 @@
 """A link in plain Python: the reference implementation of ``kubesim/_core/kernel/link.pyx``."""
 
-from kubesim.kernel import PRIORITY_NORMAL, PRIORITY_STANDING
+from kubesim.kernel import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 
 
 class ReferenceLink:
@@ -32,7 +32,7 @@ class ReferenceLink:
             else:
                 self.batch = messages
             self.last_arrival_ns = arrival_ns
-        self.kernel.at(arrival_ns, self.arrive, messages, priority=PRIORITY_STANDING if profile.standing else PRIORITY_NORMAL)
+        self.kernel.at(arrival_ns, self.arrive, messages, priority=PRIORITY_BACKGROUND if profile.is_background else PRIORITY_NORMAL)
 
     def arrive(self, messages):
         if messages is self.batch:

@@ -11,7 +11,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from kubesim._core.kernel.agenda import TIME_NS_MAX, Agenda
+from kubesim._core.kernel.event_queue import TIME_NS_MAX, EventQueue
 from tests.kernel.reference_agenda import ReferenceAgenda
 
 TIMES = st.integers(0, 60)
@@ -27,7 +27,7 @@ class AgendaMachine(RuleBasedStateMachine):
 
     @initialize(start_ns=st.integers(0, 30))
     def start(self, start_ns: int) -> None:
-        self.agendas: tuple[Any, Any] = (Agenda(start_ns), ReferenceAgenda(start_ns))
+        self.agendas: tuple[Any, Any] = (EventQueue(start_ns), ReferenceAgenda(start_ns))
         self.seen: tuple[list[Any], list[Any]] = ([], [])
         self.handles: list[tuple[int, int]] = []
 
@@ -82,7 +82,7 @@ class AgendaMachine(RuleBasedStateMachine):
         assert self.seen[0] == self.seen[1]
         for name in ("now_ns", "pending_count", "standing_count", "dispatched_count", "cancelled_count"):
             assert getattr(agenda, name) == getattr(twin, name)
-        assert agenda.quiet == (twin.pending_count == twin.standing_count)
+        assert agenda.is_idle == (twin.pending_count == twin.standing_count)
         assert agenda.next_time() == twin.next_time()
 
 
@@ -95,7 +95,7 @@ def nothing() -> None:
 
 
 def test_a_stale_handle_is_refused_also_after_its_slot_is_used_again() -> None:
-    agenda = Agenda()
+    agenda = EventQueue()
     first = agenda.at(1, nothing)
     assert first > 0
     assert agenda.cancel(first)
@@ -111,7 +111,7 @@ def test_a_stale_handle_is_refused_also_after_its_slot_is_used_again() -> None:
 
 @pytest.mark.parametrize("handle", [0, -1, -(2**63), 1, 2, 2**24 + 1, 2**25, 3 * 2**24, 2**62, 2**63 - 1])
 def test_a_handle_that_never_was_is_refused(handle: int) -> None:
-    agenda = Agenda()
+    agenda = EventQueue()
     agenda.at(1, nothing)
     agenda.cancel(agenda.at(1, nothing))
     assert not agenda.cancel(handle)
@@ -119,7 +119,7 @@ def test_a_handle_that_never_was_is_refused(handle: int) -> None:
 
 
 def test_an_exception_propagates_and_the_rest_stays() -> None:
-    agenda, seen = Agenda(), []
+    agenda, seen = EventQueue(), []
 
     def fail() -> None:
         agenda.at(9, seen.append, "scheduled by the failing call")
@@ -137,7 +137,7 @@ def test_an_exception_propagates_and_the_rest_stays() -> None:
 
 
 def test_stop_returns_after_the_present_call_and_keeps_the_clock_there() -> None:
-    agenda, seen = Agenda(), []
+    agenda, seen = EventQueue(), []
     agenda.at(1, agenda.stop)
     agenda.at(1, seen.append, 1)
     assert agenda.run_due(5) == 1
@@ -150,7 +150,7 @@ def test_stop_returns_after_the_present_call_and_keeps_the_clock_there() -> None
 
 
 def test_a_call_may_not_run_the_agenda() -> None:
-    agenda = Agenda()
+    agenda = EventQueue()
     agenda.at(1, agenda.run_due, 5)
     with pytest.raises(RuntimeError, match="a call may not run it again"):
         agenda.run_due(1)
@@ -166,11 +166,11 @@ def test_a_call_may_not_run_the_agenda() -> None:
         (lambda agenda: agenda.at(1, nothing, priority=2**31), OverflowError, None),
         (lambda agenda: agenda.schedule(1, 0, nothing, None), TypeError, None),
         (lambda agenda: agenda.schedule(1, 0, nothing, [1]), TypeError, None),
-        (lambda agenda: Agenda(-1), ValueError, "start_ns is -1"),
+        (lambda agenda: EventQueue(-1), ValueError, "start_ns is -1"),
     ],
 )
-def test_bad_input_changes_nothing(call: Callable[[Agenda], object], error: type[Exception], message: str | None) -> None:
-    agenda = Agenda(10)
+def test_bad_input_changes_nothing(call: Callable[[EventQueue], object], error: type[Exception], message: str | None) -> None:
+    agenda = EventQueue(10)
     with pytest.raises(error, match=message):
         call(agenda)
     agenda.check()
@@ -178,7 +178,7 @@ def test_bad_input_changes_nothing(call: Callable[[Agenda], object], error: type
 
 
 def test_the_end_of_time_can_be_scheduled() -> None:
-    agenda = Agenda(10)
+    agenda = EventQueue(10)
     agenda.after(TIME_NS_MAX - 10, nothing)
     assert agenda.next_time() == TIME_NS_MAX
     assert agenda.drain() == 1
@@ -188,7 +188,7 @@ def test_the_end_of_time_can_be_scheduled() -> None:
 def test_cycles_through_calls_are_collected() -> None:
     class Component:
         def __init__(self) -> None:
-            self.agenda = Agenda()
+            self.agenda = EventQueue()
             self.agenda.at(1, self.work, self)
             self.agenda.cancel(self.agenda.at(2, self.work, self))
 
@@ -203,7 +203,7 @@ def test_references_are_dropped_at_once() -> None:
     class Thing:
         """Something that can be referenced weakly."""
 
-    agenda, things = Agenda(), [Thing(), Thing(), Thing()]
+    agenda, things = EventQueue(), [Thing(), Thing(), Thing()]
     references = [weakref.ref(thing) for thing in things]
     handles = [agenda.at(number, nothing_with, thing) for number, thing in enumerate(things)]
     things.clear()
@@ -221,7 +221,7 @@ def nothing_with(thing: object) -> None:
 
 
 def test_a_finaliser_may_use_the_agenda() -> None:
-    agenda = Agenda()
+    agenda = EventQueue()
 
     class Last:
         def __del__(self) -> None:
@@ -237,7 +237,7 @@ def test_a_finaliser_may_use_the_agenda() -> None:
 
 
 def test_memory_is_bounded_by_the_pending_events() -> None:
-    agenda = Agenda()
+    agenda = EventQueue()
     for number in range(10):
         agenda.at(TIME_NS_MAX, nothing, number)
     for number in range(20_000):
@@ -250,7 +250,7 @@ def test_memory_is_bounded_by_the_pending_events() -> None:
 
 def test_shuffled_ties_are_a_permutation_with_working_handles() -> None:
     def order(seed: int) -> list[int]:
-        agenda, seen = Agenda(0, seed), []
+        agenda, seen = EventQueue(0, seed), []
         handles = [agenda.at(1, seen.append, number) for number in range(500)]
         for handle in handles[100:450]:
             assert agenda.cancel(handle)
@@ -266,7 +266,7 @@ def test_shuffled_ties_are_a_permutation_with_working_handles() -> None:
 
 
 def test_a_time_beyond_64_bits_is_the_last_instant():
-    agenda = Agenda(10)
+    agenda = EventQueue(10)
     agenda.at(2**70, nothing)
     agenda.after(TIME_NS_MAX, nothing)
     assert (agenda.next_time(), agenda.pending_count) == (TIME_NS_MAX, 2)

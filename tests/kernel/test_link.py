@@ -30,7 +30,7 @@ def deliveries(is_compiled, profile, steps):
         else:
             link.send(number)
             kernel.run_due(kernel.now_ns + step)
-            log.append(kernel.quiet)
+            log.append(kernel.is_idle)
     kernel.drain()
     assert not is_compiled or link.in_flight == 0
     return log, stream.u64()

@@ -7,7 +7,7 @@ import pytest
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.eviction import images, ranking, thresholds
-from kubesim.kubelet.eviction.images import Unused
+from kubesim.kubelet.eviction.images import UnusedImage
 from kubesim.kubelet.eviction.limits import oom_score_adjust
 from kubesim.kubelet.eviction.pressure import admit_under_pressure
 from kubesim.kubelet.eviction.ranking import Candidate, Usage
@@ -170,7 +170,7 @@ def test_a_node_without_memory_kills_by_score() -> None:
     w.place(uses("growing", "100Mi+50Mi/s", request="200Mi"))
     for name, least, most in (("guaranteed", -997, -997), ("besteffort", 1000, 1000), ("growing", 804, 805)):
         w.run(1)
-        running = next(each for each in w.kubelets.node("node-0").watch().usage.running.values() if each.worker.name == name)
+        running = next(each for each in w.kubelets.node("node-0").ensure_monitor().usage.running.values() if each.worker.name == name)
         assert least <= oom_score_adjust(running, 1024 * MI) <= most
     w.run(4)
     assert w.status("besteffort")["containerStatuses"][0]["state"]["running"]
@@ -242,7 +242,7 @@ def test_disk_pressure_removes_images_before_it_evicts() -> None:
     w.run(60)
     w.delete("old")
     w.run(120)
-    w.kubelets.node("node-0").watch().reserve("ephemeral-storage", 7500 * MI)
+    w.kubelets.node("node-0").ensure_monitor().reserve("ephemeral-storage", 7500 * MI)
     w.run(20)
     assert ("Warning", "EvictionThresholdMet", "Attempting to reclaim ephemeral-storage") in w.events("node-0")
     names = [each["names"][1] for each in w.get("node-0", "nodes")["status"].get("images") or ()]
@@ -266,14 +266,14 @@ def test_disk_pressure_removes_images_before_it_evicts() -> None:
     ],
 )
 def test_which_images_go(rule: str, wanted: int | None, chosen: list[str], freed: int) -> None:
-    known = [Unused("a", 10, 0, 95), Unused("b", 20, 5, 1), Unused("c", 30, 7, 2), Unused("d", 40, 7, 3)]
-    assert images.choose(known, wanted, 100, 10) == (chosen, freed), rule
+    known = [UnusedImage("a", 10, 0, 95), UnusedImage("b", 20, 5, 1), UnusedImage("c", 30, 7, 2), UnusedImage("d", 40, 7, 3)]
+    assert images.choose_for_removal(known, wanted, 100, 10) == (chosen, freed), rule
 
 
 @pytest.mark.parametrize(("available", "expected"), [(16, 0), (15, 5), (0, 20), (-5, 20)])
 def test_how_much_is_to_be_freed(available: int, expected: int) -> None:
     """Above the high threshold (85 %) down to the low one (80 %)."""
-    assert images.excess(100, available, 85, 80) == expected
+    assert images.bytes_to_free(100, available, 85, 80) == expected
 
 
 def test_images_are_collected_at_the_high_threshold() -> None:

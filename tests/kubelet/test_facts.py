@@ -7,7 +7,7 @@ import pytest
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.backoff import Backoff
-from kubesim.kubelet.facts import TemplateFacts, default_pull_policy
+from kubesim.kubelet.facts import ParsedPodSpec, default_pull_policy
 from tests.kubelet.world import container
 
 
@@ -35,7 +35,7 @@ SIDECAR = asking("s", cpu="1", restartPolicy="Always")
     ids=["sum", "init", "sidecar-first", "sidecar-last", "overhead", "limits", "pod-level", "nothing"],
 )
 def test_requests(spec: dict[str, Any], expected: dict[str, int]) -> None:
-    assert TemplateFacts(default_pod_spec(spec)).requests == expected
+    assert ParsedPodSpec(default_pod_spec(spec)).requests == expected
 
 
 BOTH = {"cpu": "1", "memory": "1Gi"}
@@ -53,7 +53,7 @@ BOTH = {"cpu": "1", "memory": "1Gi"}
     ],
 )
 def test_qos(containers: list[dict[str, Any]], expected: str) -> None:
-    assert TemplateFacts(default_pod_spec({"containers": containers})).qos == expected
+    assert ParsedPodSpec(default_pod_spec({"containers": containers})).qos == expected
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_host_ports_of_sidecars_count_and_of_init_containers_do_not() -> None:
     port = {"ports": [{"containerPort": 80, "hostPort": 80}]}
     other = {"ports": [{"containerPort": 53, "hostPort": 53, "protocol": "UDP", "hostIP": "10.0.0.1"}]}
     spec = {"containers": [container(**port)], "initContainers": [container("s", restartPolicy="Always", **other), container("i", **port)]}
-    assert TemplateFacts(spec).host_ports == (("0.0.0.0", "TCP", 80), ("10.0.0.1", "UDP", 53))
+    assert ParsedPodSpec(spec).host_ports == (("0.0.0.0", "TCP", 80), ("10.0.0.1", "UDP", 53))
 
 
 def test_back_off() -> None:
@@ -83,7 +83,7 @@ def test_back_off() -> None:
     for _ in range(8):
         due_ns = backoff.due_ns(now_ns)
         waits.append((due_ns - now_ns) // SECOND)
-        backoff.next(now_ns, due_ns)
+        backoff.record_retry(now_ns, due_ns)
         now_ns = due_ns + SECOND
     assert waits == [0, 10, 20, 40, 80, 160, 300, 300]
     assert backoff.due_ns(now_ns + 599 * SECOND) > now_ns + 599 * SECOND

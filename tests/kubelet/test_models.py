@@ -9,10 +9,10 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kubelet.interfaces.simulated import SimulatedImages, repository_of
 from kubesim.kubelet.interfaces.volumes import NEVER_NS
-from kubesim.kubelet.models.annotations import PLAIN, behaviour_of
+from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR, behaviour_of
 from kubesim.kubelet.models.contract import Crashes, Image, Writes
 from kubesim.kubelet.models.default import DefaultModel, Latencies
-from kubesim.kubelet.models.distribution import Distribution, drawn, parse_distribution
+from kubesim.kubelet.models.distribution import Distribution, parse_distribution, sample_value
 from kubesim.kubelet.models.recorded import RecordedModel
 from kubesim.kubelet.models.settings import parse_span
 from tests.kubelet.world import STEADY, World, pod
@@ -44,12 +44,12 @@ def test_annotations(name: str, text: str, field: str, expected: object) -> None
     assert getattr(behaviour.of("any"), field) == expected and not behaviour.problems
     only = behaviour_of({f"kubesim.dev/{name}.app": text})
     assert getattr(only.of("app"), field) == expected
-    assert getattr(only.of("other"), field) == getattr(PLAIN.default, field)
+    assert getattr(only.of("other"), field) == getattr(DEFAULT_BEHAVIOUR.default, field)
 
 
 @pytest.mark.parametrize("annotations", [None, {}, {"a": "b"}, {"kubesim.dev/standing-renewal": "10s"}])
 def test_no_behaviour(annotations: dict[str, str] | None) -> None:
-    assert behaviour_of(annotations) is PLAIN
+    assert behaviour_of(annotations) is DEFAULT_BEHAVIOUR
 
 
 @pytest.mark.parametrize(
@@ -192,7 +192,7 @@ def test_runs_are_equal() -> None:
 def test_draws_are_those_of_the_distribution(text: str, low: int, high: int, mean: float) -> None:
     found = parse_distribution(text, parse_span)
     stream = Kernel(seed=1).rng("test")
-    draws = [drawn(found, stream) for _ in range(2000)]
+    draws = [sample_value(found, stream) for _ in range(2000)]
     assert low * SECOND <= min(draws) and max(draws) <= high * SECOND
     assert abs(sum(draws) / len(draws) / SECOND - mean) < 0.15 * mean
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kubesim.kubelet.facts import FactsCache
+from kubesim.kubelet.facts import ParsedSpecCache
 from kubesim.kubelet.image_names import why_invalid
 from kubesim.kubelet.models.contract import Image
 from tests.kubelet.world import World, container, pod
@@ -436,14 +436,14 @@ def test_nobody_waits_for_a_pod_for_ever(image: str, annotations: dict[str, str]
 def lived(monkeypatch: pytest.MonkeyPatch, is_general: bool) -> tuple[Any, Any]:
     """What is written and said of some Pods; ``is_general``: the machine is asked about each step of their lives."""
     if is_general:
-        of = FactsCache.of
+        of = ParsedSpecCache.of
 
-        def unusual(cache: FactsCache, spec: Any, *known: Any) -> Any:
-            facts = of(cache, spec, *known)
-            facts.is_usual = False
-            return facts
+        def unusual(cache: ParsedSpecCache, spec: Any, *known: Any) -> Any:
+            parsed = of(cache, spec, *known)
+            parsed.allows_fast_start = False
+            return parsed
 
-        monkeypatch.setattr(FactsCache, "of", unusual)
+        monkeypatch.setattr(ParsedSpecCache, "of", unusual)
     world = World(images=IMAGES)
     world.place(pod("plain"))
     world.place(pod("present", restartPolicy="Never"))

@@ -6,7 +6,7 @@ import pytest
 
 from kubesim.kernel.time import EPOCH_NS, SECOND
 from kubesim.kubelet import pod_state as s
-from kubesim.kubelet.facts import READINESS, FactsCache, TemplateFacts
+from kubesim.kubelet.facts import READINESS, ParsedPodSpec, ParsedSpecCache
 from kubesim.kubelet.pod_machine import step
 from kubesim.kubelet.status import Host, render
 from tests.kubelet.world import container, pod
@@ -33,7 +33,7 @@ class Machine:
     def __init__(self, **spec: Any) -> None:
         self.pod = pod(**spec)
         self.pod["metadata"] |= {"uid": "u", "generation": 1}
-        self.state = s.PodState(self.pod, TemplateFacts(self.pod["spec"]))
+        self.state = s.PodState(self.pod, ParsedPodSpec(self.pod["spec"]))
         self.calls: list[s.Call] = []
 
     def send(self, time_s: float, *event: Any) -> list[str]:
@@ -54,7 +54,7 @@ def exit_(code: int, time_s: float, index: int = 0, attempt: int = 1) -> s.Event
 
 def deleted(machine: Machine, grace: int = 30) -> s.Event:
     ending = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace, "generation": 2}
-    return s.UPDATE, {**machine.pod, "metadata": {**machine.pod["metadata"], **ending}}, machine.state.facts
+    return s.UPDATE, {**machine.pod, "metadata": {**machine.pod["metadata"], **ending}}, machine.state.parsed
 
 
 KILL = (s.KILL, "Evicted", "why", SECOND, "")
@@ -198,22 +198,22 @@ def test_an_event_that_changes_nothing_reports_nothing() -> None:
     machine.send(0, s.START)
     machine.send(1, *up())
     machine.status(1)
-    machine.send(2, s.UPDATE, machine.pod, machine.state.facts)
+    machine.send(2, s.UPDATE, machine.pod, machine.state.parsed)
     machine.send(3, s.WAKE)
     machine.send(4, *exit_(1, 4, attempt=7))
     assert not machine.state.dirty
 
 
 def test_pods_of_a_template_share_what_is_equal() -> None:
-    cache = FactsCache()
+    cache = ParsedSpecCache()
     template = pod()["spec"]
     specs = [{**template, "nodeName": f"node-{index}"} for index in range(3)]
-    facts = [cache.of(spec) for spec in specs]
-    assert facts[0] is facts[1] is facts[2]
-    assert cache.of({**template, "restartPolicy": "Never"}) is not facts[0]
+    parsed = [cache.of(spec) for spec in specs]
+    assert parsed[0] is parsed[1] is parsed[2]
+    assert cache.of({**template, "restartPolicy": "Never"}) is not parsed[0]
     machines = [Machine() for _ in range(2)]
     for machine in machines:
-        machine.state.facts = facts[0]
+        machine.state.parsed = parsed[0]
         machine.send(0, s.START)
     first, second = (machine.status(0) for machine in machines)
     assert first["containerStatuses"] is second["containerStatuses"]

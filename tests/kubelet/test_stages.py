@@ -85,7 +85,7 @@ DELAYS = [
 def test_how_long_a_stage_waits(delay: dict[str, Any], least_ns: int, most_ns: int) -> None:
     obj = pod(annotations={"delay": "7s"}, deletionTimestamp="2026-01-01T00:00:30Z", creationTimestamp="2025-12-31T00:00:00Z")
     stream, found = Stream(0, "x"), read(delay=delay)
-    spans = [found.span(obj, NOW_NS, stream) for _ in range(200)]
+    spans = [found.delay_ns(obj, NOW_NS, stream) for _ in range(200)]
     assert all(least_ns <= span <= most_ns for span in spans)
     assert (len({*spans}) > 1) is (least_ns < most_ns)
 

@@ -97,7 +97,7 @@ class World:
     def converge(self, seconds_max: float = 1000) -> bool:
         """Run until only standing events are left; returns whether that came within ``seconds_max``."""
         until_ns = self.kernel.now_ns + int(seconds_max * SECOND)
-        return virtual.run(self.kernel, until_ns=until_ns, until_quiet=True) == virtual.QUIET
+        return virtual.run(self.kernel, until_ns=until_ns, until_idle=True) == virtual.QUIET
 
     def status(self, name: str = "web") -> Object:
         status: Object = self.get(name)["status"]

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.job.indexes import INDEX
+from kubesim.controllers.job.pod_index import PodIndex
 from kubesim.controllers.job.pods import FINALIZER
-from kubesim.controllers.job.roster import Roster
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.view import Caches
 from kubesim.types import Object
@@ -61,11 +61,11 @@ def test_a_roster_kept_is_a_roster_made_anew(rounds: Any) -> None:
         group = owned.group("job")
         if group is None:
             continue
-        kept = group.roster = group.roster or Roster(JOB)
+        kept = group.pod_index = group.pod_index or PodIndex(JOB)
         kept.update(group.take_changes(), caches)
-        anew = Roster(JOB)
+        anew = PodIndex(JOB)
         anew.update(group.states, caches)
-        assert {name: getattr(kept, name) for name in Roster.__slots__} == {name: getattr(anew, name) for name in Roster.__slots__}
+        assert {name: getattr(kept, name) for name in PodIndex.__slots__} == {name: getattr(anew, name) for name in PodIndex.__slots__}
         assert kept.ready == sum(1 for pod in kept.active.values() if pod["status"]["conditions"][0]["status"] == "True")
         alive = [pod for pod in informer.objects.values() if "deletionTimestamp" not in pod["metadata"]]
         active = [f"ns/{pod['metadata']['name']}" for pod in alive if pod["status"]["phase"] in ("Pending", "Running")]

@@ -4,7 +4,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from kubesim._core.support.members import FINISHED, READY, TERMINATING, WAITING
+from kubesim._core.support.pod_counts import FINISHED, READY, TERMINATING, WAITING
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
@@ -19,7 +19,7 @@ OWNERS = st.sampled_from(["", *KINDS])
 
 
 def state_of(pod: Object) -> int:
-    """What ``_core/members.pyx`` says of a Pod, in plain words."""
+    """What ``_core/support/pod_counts.pyx`` says of a Pod, in plain words."""
     if pod["status"].get("phase") in ("Succeeded", "Failed"):
         return FINISHED
     if "deletionTimestamp" in pod["metadata"]:
@@ -99,10 +99,10 @@ class OwnedPodsMachine(RuleBasedStateMachine):
         for group in self.owned.groups.values():
             if group.owner["kind"] != "Job":
                 continue  # its controller looks at the counts only
-            roster = group.roster = group.roster or {}
+            pod_index = group.pod_index = group.pod_index or {}
             for key in group.take_changes():
-                roster[key] = self.informer.objects[key] if key in group.states else None
-            known = {key: pod for key, pod in roster.items() if pod is not None}
+                pod_index[key] = self.informer.objects[key] if key in group.states else None
+            known = {key: pod for key, pod in pod_index.items() if pod is not None}
             assert known == {key: self.informer.objects[key] for key in group.states}
 
     @invariant()

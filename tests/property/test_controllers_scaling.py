@@ -90,7 +90,7 @@ def rollouts(draw: st.DrawFn) -> Rollout:
 def test_a_step_of_a_rolling_update_keeps_surge_and_availability(rollout: Rollout) -> None:
     assert rollout.new is not None
     sizes = {found["metadata"]["name"]: replicas_of(found) for found in rollout.all}
-    written = [intent for intent in step(rollout) if hasattr(intent, "verb")]
+    written = [action for action in step(rollout) if hasattr(action, "verb")]
     for request in written:
         sizes[request.name] = request.obj["spec"]["replicas"]
     assert len({request.name for request in written}) == len(written), "one write per ReplicaSet"
@@ -112,7 +112,7 @@ def test_a_rolling_update_ends(replicas: int, surge: Any, unavailable: Any, old:
     sets = [make_replica_set(index, size, size) for index, size in enumerate(old)]
     new = make_replica_set(9, 0, 0)
     for _ in range(400):
-        written = [intent for intent in step(Rollout(deployment, new, tuple(sets), 0)) if hasattr(intent, "verb")]
+        written = [action for action in step(Rollout(deployment, new, tuple(sets), 0)) if hasattr(action, "verb")]
         if not written:
             break
         for request in written:

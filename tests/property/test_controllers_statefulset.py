@@ -9,8 +9,8 @@ from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.statefulset.plan import plan
-from kubesim.controllers.statefulset.pods import available_in_ns, member_of
-from kubesim.controllers.statefulset.roster import Roster
+from kubesim.controllers.statefulset.pod_index import PodIndex
+from kubesim.controllers.statefulset.pods import available_in_ns, pod_state_of
 from kubesim.controllers.view import Caches
 from kubesim.kernel import EPOCH_NS, SECOND, format_time
 from kubesim.types import Object
@@ -67,10 +67,10 @@ def plain_plan(spec: Any, pods: dict[str, Object]) -> tuple[list[int], list[str]
     places = [f"db-{ordinal}" for ordinal in range(start, start + spec["replicas"])]
 
     def is_available(name: str) -> bool:
-        return name in pods and member_of(pods[name]).is_healthy and available_in_ns(pods[name], wait, NOW_NS) == 0
+        return name in pods and pod_state_of(pods[name]).is_healthy and available_in_ns(pods[name], wait, NOW_NS) == 0
 
     for ordinal, name in enumerate(places, start):
-        member = member_of(pods[name]) if name in pods else None
+        member = pod_state_of(pods[name]) if name in pods else None
         if member is None:
             create.append(ordinal)
         elif member.phase in ("Failed", "Succeeded"):
@@ -83,17 +83,17 @@ def plain_plan(spec: Any, pods: dict[str, Object]) -> tuple[list[int], list[str]
         if member is not None and member.phase and not member.has_identity:
             mend.append(name)
     condemned = [name for name in (f"db-{ordinal}" for ordinal in range(8, -1, -1)) if name in pods and name not in places]
-    mend += [name for name in condemned if not member_of(pods[name]).has_identity]
+    mend += [name for name in condemned if not pod_state_of(pods[name]).has_identity]
     unavailable = [name for name in condemned if not is_available(name)]
     for name in condemned:
-        is_ready = member_of(pods[name]).is_running_and_ready and available_in_ns(pods[name], wait, NOW_NS) == 0
-        if not member_of(pods[name]).is_terminating and (not ordered or name in unavailable[-1:] or is_ready):
+        is_ready = pod_state_of(pods[name]).is_running_and_ready and available_in_ns(pods[name], wait, NOW_NS) == 0
+        if not pod_state_of(pods[name]).is_terminating and (not ordered or name in unavailable[-1:] or is_ready):
             delete.append(name)
         if ordered:
             return create, delete, mend
     strategy = spec["updateStrategy"]
     for name in reversed(places[strategy["rollingUpdate"]["partition"] :] if strategy["type"] == "RollingUpdate" else []):
-        member = member_of(pods[name]) if name in pods else None
+        member = pod_state_of(pods[name]) if name in pods else None
         if member is not None and member.phase and member.revision != "new" and not member.is_terminating:
             return create, [*delete, *({name} - set(delete))], mend
         if not is_available(name):
@@ -122,9 +122,9 @@ def test_the_next_step_is_that_of_a_look_at_every_pod(spec: Any, revisions: Any,
         group = owned.group("set")
         if group is None:
             continue
-        roster = group.roster = group.roster or Roster(stateful_set)
-        roster.update(group.take_changes(), caches)
-        found = plan(stateful_set, roster, "new", NOW_NS, lambda pod: member_of(pod).has_identity, lambda _: True)
-        deleted, mended = ([pod["metadata"]["name"] for pod in pods] for pods in (found.delete, found.mend))
+        pod_index = group.pod_index = group.pod_index or PodIndex(stateful_set)
+        pod_index.update(group.take_changes(), caches)
+        found = plan(stateful_set, pod_index, "new", NOW_NS, lambda pod: pod_state_of(pod).has_identity, lambda _: True)
+        deleted, mended = ([pod["metadata"]["name"] for pod in pods] for pods in (found.delete, found.repair))
         members = {pod["metadata"]["name"]: pod for pod in informer.objects.values()}
         assert (found.create, deleted, mended) == plain_plan(spec, members)

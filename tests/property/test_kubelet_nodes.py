@@ -83,8 +83,8 @@ class Nodes(RuleBasedStateMachine):
             def __getattr__(self, name: str) -> Any:
                 return getattr(inner, name)
 
-            def stop_container(self, uid: str, obj: Any, facts: Any, grace_ns: int) -> Any:
-                outcome = ask(uid, obj, facts, grace_ns)
+            def stop_container(self, uid: str, obj: Any, parsed: Any, grace_ns: int) -> Any:
+                outcome = ask(uid, obj, parsed, grace_ns)
                 exit_code, _, duration_ns = outcome
                 assert exit_code != 137 or duration_ns >= grace_ns
                 deleted = obj["metadata"].get("deletionGracePeriodSeconds")
@@ -115,7 +115,7 @@ class Nodes(RuleBasedStateMachine):
 
     def _running(self, uid: str) -> list[str]:
         return [
-            each.facts.name
+            each.parsed.name
             for agent in self.world.kubelets.nodes.values()
             if agent.alive and uid in agent.workers
             for each in agent.workers[uid].state.containers
@@ -181,10 +181,10 @@ class Nodes(RuleBasedStateMachine):
             (each, each.attempt)
             for agent in cut
             for worker in agent.workers.values()
-            if worker.behaviour.is_plain and worker.state.facts.restart_policy == "Always" and not worker.state.closing
-            and worker.state.facts.active_deadline_ns is None
+            if worker.behaviour.is_default and worker.state.parsed.restart_policy == "Always" and not worker.state.terminating
+            and worker.state.parsed.active_deadline_ns is None
             for each in worker.state.containers
-            if each.status == RUNNING and each.facts.kind != 0
+            if each.status == RUNNING and each.parsed.kind != 0
         ]  # fmt: skip
         self.world.run(30)
         assert all(each.status == RUNNING and each.attempt == attempt for each, attempt in before)
@@ -193,13 +193,13 @@ class Nodes(RuleBasedStateMachine):
     def rules_hold(self) -> None:
         addresses: list[str] = []
         for agent in (getattr(self, "world", None) and self.world.kubelets.nodes.values()) or ():
-            active = [worker for worker in agent.workers.values() if worker.taken is not None]
-            assert sum(worker.taken.cpu for worker in active) == agent.resources.cpu_used <= 2000, "N3"
+            active = [worker for worker in agent.workers.values() if worker.allocated is not None]
+            assert sum(worker.allocated.cpu for worker in active) == agent.resources.cpu_used <= 2000, "N3"
             assert len(active) == agent.resources.pods_used <= 5, "N3"
             for worker in agent.workers.values():
                 assert worker.pod["spec"]["nodeName"] == agent.name, "N4"
                 if any(each.status == RUNNING for each in worker.state.containers):
-                    assert worker.taken is not None, "N3: a refused Pod runs"
+                    assert worker.allocated is not None, "N3: a refused Pod runs"
             addresses += agent.network.in_use.values()
         assert len(addresses) == len(set(addresses)), "an address is in use twice"
 
@@ -221,8 +221,8 @@ class Nodes(RuleBasedStateMachine):
             phase = obj["status"]["phase"]
             if worker is None:
                 assert RANK[phase] == 2
-            elif worker.behaviour.is_plain and worker.state.facts.restart_policy == "Always" and not worker.state.done:
-                broken = any("broken" in each.image for each in worker.state.facts.containers)
+            elif worker.behaviour.is_default and worker.state.parsed.restart_policy == "Always" and not worker.state.done:
+                broken = any("broken" in each.image for each in worker.state.parsed.containers)
                 assert phase == ("Pending" if broken else "Running")
                 assert broken or all(each["ready"] for each in obj["status"]["containerStatuses"])
 

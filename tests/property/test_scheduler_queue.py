@@ -11,7 +11,7 @@ from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.scheduler import SchedulerConfig
 from kubesim.scheduler.framework.contract import NODE_ADD, NODE_LABEL, POD_LABEL, ClusterEvent
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
-from kubesim.scheduler.state.pod_facts import FactsMemo
+from kubesim.scheduler.state.pod_facts import PodFactsCache
 from tests.scheduler.builders import pod
 
 EVENTS = (NODE_ADD, NODE_LABEL)
@@ -63,7 +63,7 @@ class Queue(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.now_ns = 0
-        self.memo = FactsMemo()
+        self.memo = PodFactsCache()
         self.queue = SchedulingQueue(SchedulerConfig(), self.gate, HINTS)
         self.records: dict[str, Record] = {}
         self.objects: dict[str, Any] = {}

@@ -15,7 +15,7 @@ from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers
-from kubesim.controllers.endpoints import Listing, subsets_of
+from kubesim.controllers.endpoints import AddressIndex, subsets_of
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.controllers.quota_usage import QuotaUsage
 from kubesim.controllers.service_endpoints import ServiceEndpoints
@@ -51,7 +51,7 @@ class Views(RuleBasedStateMachine):
         self.caches = Caches(cache(partial(Informer, None)))
         self.budgets, self.services = self.caches.derived(BudgetMembers), self.caches.derived(ServiceEndpoints)
         self.pods = self.caches.informer("pods").objects
-        self.listings: dict[str, Listing] = {}
+        self.listings: dict[str, AddressIndex] = {}
         self.now_ns = 0
 
     def write(self, resource: str, key: str, metadata: Any = (), **parts: Any) -> None:
@@ -111,7 +111,7 @@ class Views(RuleBasedStateMachine):
     @rule()
     def list_addresses(self) -> None:
         for key, state in self.services.by_key.items():
-            self.listings.setdefault(key, Listing()).update(state, self.caches)
+            self.listings.setdefault(key, AddressIndex()).update(state, self.caches)
             (subset,) = subsets_of(self.listings[key].by_ports)[0] or [{}]
             living = sorted((self.pods[pod]["status"]["podIP"], pod) for pod in state.families["IPv4"].desired if not self.is_dying(pod))
             for field, ready in (("addresses", True), ("notReadyAddresses", False)):

@@ -86,10 +86,10 @@ class StoreMachine(RuleBasedStateMachine):
             assert self.twin.put(name, i, lease) == self.store.put(name, i, lease)
 
     @rule(lease=LEASES, others=st.lists(KEYS, max_size=3))
-    def leased(self, lease, others) -> None:
+    def keys_with_lease(self, lease, others) -> None:
         leases = {record.key: record.lease for record in self.twin.range(b"\0", b"\0", 0, 0)[0]}
         keys = [*others, *leases]
-        assert self.store.leased(keys, lease) == [key for key in keys if leases.get(key) == lease]
+        assert self.store.keys_with_lease(keys, lease) == [key for key in keys if leases.get(key) == lease]
 
     @precondition(lambda self: self.twin.open is None)
     @rule()

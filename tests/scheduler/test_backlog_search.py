@@ -5,10 +5,10 @@ from random import Random
 import numpy as np
 import pytest
 
+from kubesim._core.scheduler.availability import AFTER_PREEMPTION, FREE
 from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, Backlog
 from kubesim._core.scheduler.changes import RowChanges
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.room import AFTER_PREEMPTION, FREE
 from kubesim.scheduler import SchedulingEngine
 from tests.scheduler.builders import node, pod
 

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim.scheduler.plugins.devices import allocation as device_allocation
-from kubesim.scheduler.plugins.devices.allocation import Allocator, InUse
+from kubesim.scheduler.plugins.devices.allocation import Allocator, DevicesInUse
 from kubesim.scheduler.plugins.devices.slices import DeviceError, pools_of
 from tests.scheduler.test_dynamic_resources import CLASS, DRIVER, A, B, claim, device, devices_of, engine_with, request, slice_of, user
 
@@ -28,7 +28,7 @@ CONSTRAINTS = st.sampled_from([[], [{"matchAttribute": NUMA}], [{"distinctAttrib
 
 def outcome(pools, in_use, claims):
     try:
-        return Allocator(pools, InUse(in_use), {"gpu": CLASS}).allocate(claims)
+        return Allocator(pools, DevicesInUse(in_use), {"gpu": CLASS}).allocate(claims)
     except DeviceError as error:
         return str(error)
 

@@ -67,7 +67,7 @@ def test_decisions(name: str) -> None:
 def test_whoever_completes_the_gang_lets_the_others_go() -> None:
     engine = engine_with(group())
     settled: list[str] = []
-    engine.waiting.on_settled = lambda found: settled.append(found.info.key)
+    engine.waiting.on_decided = lambda found: settled.append(found.info.key)
     engine.schedule_all([member("a"), member("b")])
     assert (settled, len(engine.waiting)) == (["default/a"], 0)
 

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from kubesim._core.kernel.random import Stream
-from kubesim._core.support.keeper import Keeper
+from kubesim._core.support.pod_refresher import PodRefresher
 from kubesim.apiserver.requests import WatchEvent
-from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, Informer, told_by
+from kubesim.client.informer import ADDED, DELETED, FIRST_SIGNAL, Informer, told_by
 from kubesim.types import Object
 
 
@@ -25,7 +25,7 @@ def kept(seed: int, is_twin: bool) -> list[Any]:
     informer, stream = Informer(None, "pods"), Stream(seed, "changes")
     records = {f"u{number}": Record({}, number) for number in range(3)}
     unsettled, starts, told = {"u1": None}, [], []
-    spec, start = informer.part("spec"), informer.part("status.startTime")
+    spec, start = informer.field_bit("spec"), informer.field_bit("status.startTime")
 
     def twin(key: str, old: Object | None, new: Object | None) -> None:
         uid = (new or old or {})["metadata"]["uid"]
@@ -40,7 +40,7 @@ def kept(seed: int, is_twin: bool) -> list[Any]:
     def on_told(old: Object | None, new: Object | None) -> None:
         told.append((old, new))
 
-    keeper = Keeper(informer, records, unsettled, ADDED | GONE | spec, FIRST_SIGNAL, start, starts)
+    keeper = PodRefresher(informer, records, unsettled, ADDED | DELETED | spec, FIRST_SIGNAL, start, starts)
     informer.add_keyed_handler(twin if is_twin else keeper.on_change)
     informer.add_handler(on_told)
     for revision in range(1, 200):

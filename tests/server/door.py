@@ -17,7 +17,7 @@ from kubesim.server.apiserver.auth.reviews import Reviews
 from kubesim.server.apiserver.auth.users import Authenticator, User, authenticated
 from kubesim.server.apiserver.discovery.groups import Groups
 from kubesim.server.apiserver.discovery.routes import Routes
-from kubesim.server.apiserver.pages import Pages
+from kubesim.server.apiserver.pages import NonResourceHandler
 
 ADMIN = authenticated(User("admin", ("system:masters",), "uid-admin"))
 ALICE = authenticated(User("alice", ("dev",), "uid-alice"))
@@ -55,7 +55,9 @@ class Door:
         Groups(routes, self.server)
         authenticator = Authenticator({"admin-token": ADMIN, "alice-token": ALICE}, issuer.user_of)
         self.app = App(self.server, lambda: self.kernel.run_due(self.kernel.now_ns), routes, authenticator, authorizer)
-        self.app.pages = Pages(routes, self.app.encoder, "192.0.2.1:6443", self.app.failing_checks, self.app.metrics, None, issuer)
+        self.app.pages = NonResourceHandler(
+            routes, self.app.encoder, "192.0.2.1:6443", self.app.failing_checks, self.app.metrics, None, issuer
+        )
         self.app.reviews = Reviews(self.server, self.app.encoder, authenticator, authorizer, issuer)
 
     def ask(self, method: str, path: str, body: Any = None, user: str | None = "admin", headers: Mapping[str, str] | None = None) -> Reply:

@@ -16,7 +16,7 @@ pytest.importorskip("uvicorn", reason="the server extra is not installed")
 from kubesim.api import conditions
 from kubesim.api.errors import ApiError, not_found
 from kubesim.server.apiserver.auth.certificates import make_authority
-from kubesim.server.apiserver.outbound.forwarding import kept
+from kubesim.server.apiserver.outbound.forwarding import end_to_end_headers
 from kubesim.server.embedded import Embedded
 from kubesim.server.http_client import Client
 from tests.server.aggregated import PREFIX, RESOURCES, Server, document, write_certificate
@@ -265,4 +265,4 @@ def test_versions_of_custom_resources_have_their_apiservice(served: Embedded, au
 
 def test_headers_of_one_connection_are_not_handed_on() -> None:
     given = [("Connection", "keep-alive, X-Mine"), ("Keep-Alive", "5"), ("X-Mine", "1"), ("Transfer-Encoding", "chunked"), ("Etag", "e")]
-    assert kept(given) == [("Etag", "e")]
+    assert end_to_end_headers(given) == [("Etag", "e")]

@@ -97,7 +97,7 @@ def test_a_bad_policy_is_one_sentence(document: dict[str, Any], message: str, tm
 
 
 def test_resources_subresources_and_names() -> None:
-    from kubesim.server.apiserver.audit import fits
+    from kubesim.server.apiserver.audit import rule_matches
     from kubesim.server.apiserver.call import Call
 
     (rule,) = policy_of(
@@ -111,4 +111,4 @@ def test_resources_subresources_and_names() -> None:
         f"{space}/replicationcontrollers/a/scale": True,
         "/apis/apps/v1/namespaces/n/deployments/a/scale": False,
     }
-    assert {path: fits(rule, Call("GET", path, "", [])) for path in asked} == asked
+    assert {path: rule_matches(rule, Call("GET", path, "", [])) for path in asked} == asked

@@ -5,7 +5,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
-from kubesim.server.apiserver.bootstrap import USER, bootstrap, bootstrap_requests, keep_service
+from kubesim.server.apiserver.bootstrap import USER, bootstrap, bootstrap_requests, maintain_kubernetes_service
 from kubesim.server.apiserver.identity import IdentityLease
 
 APISERVICES, LEASES = "apiservices.apiregistration.k8s.io", "leases.coordination.k8s.io"
@@ -74,7 +74,7 @@ def test_the_lease_is_renewed_every_ten_seconds_and_survives_that_somebody_delet
 
 def test_the_service_of_the_server_comes_back_within_ten_seconds() -> None:
     server = started()
-    keep_service(server, "10.96.0.0/16", "192.0.2.10", 6443)
+    maintain_kubernetes_service(server, "10.96.0.0/16", "192.0.2.10", 6443)
     for resource in ("services", "endpoints"):
         server.call(Request("delete", resource, "default", "kubernetes"))
     server.kernel.run_due(11 * SECOND + server.kernel.now_ns)

@@ -6,7 +6,7 @@ from typing import Any
 import orjson
 import pytest
 
-from kubesim.apiserver.outside import Reply
+from kubesim.apiserver.outbound import Reply
 from kubesim.kernel.time import MINUTE
 from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
 
@@ -17,6 +17,7 @@ DEFINITIONS, GROUP = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", 
 
 def definition() -> Object:
     """v1 is stored, with a name in two parts; v2 has it in one."""
+
     def version(name: str, *fields: str) -> Object:
         spec = {"type": "object", "properties": {field: {"type": "string"} for field in fields}}
         schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}
@@ -83,6 +84,7 @@ def test_what_is_written_in_one_version_is_read_in_the_other(zoo) -> None:
 
 def failing(**response: Any) -> Any:
     """A webhook whose response has other fields."""
+
     def answer(review: Object) -> Object:
         found = convert(review)
         return {**found, "response": {**found["response"], **response}}

@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 import pytest
 
-from kubesim.apiserver.outside import Question, Reply
+from kubesim.apiserver.outbound import OutboundRequest, Reply
 from kubesim.kernel.time import MILLISECOND
 
 Object = dict[str, Any]
@@ -86,9 +86,9 @@ async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 def with_hooks(door) -> None:
     """Let a door ask its hooks over HTTP."""
-    from kubesim.server.apiserver.outbound.hooks import HttpHooks
+    from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
 
-    door.server.outside = HttpHooks(door.server, lambda: None)
+    door.server.outside = HttpOutboundClient(door.server, lambda: None)
 
 
 def asked(door, handler: Handler, directory: Path, client: Callable[[int], Object], is_tls: bool = True) -> tuple[Any, Any]:
@@ -165,14 +165,14 @@ async def plain(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 def test_time_is_over(door) -> None:
-    from kubesim.server.apiserver.outbound.hooks import HttpHooks
+    from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
 
     async def run() -> Reply:
         server = await asyncio.start_server(silent, "127.0.0.1", 0)
         port = server.sockets[0].getsockname()[1]
         answered: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
-        HttpHooks(door.server, lambda: None).ask_later(
-            Question(f"http://127.0.0.1:{port}/", {}, timeout_ns=20 * MILLISECOND), answered.set_result
+        HttpOutboundClient(door.server, lambda: None).ask_later(
+            OutboundRequest(f"http://127.0.0.1:{port}/", {}, timeout_ns=20 * MILLISECOND), answered.set_result
         )
         reply = await answered
         server.close()

@@ -7,9 +7,9 @@ import yaml
 
 from kubesim.filesystem import FileSystem
 from kubesim.server.apiserver.auth import kubeconfig
-from kubesim.server.apiserver.auth.certificates import Pair
+from kubesim.server.apiserver.auth.certificates import KeyPair
 
-OURS = kubeconfig.kubeconfig("https://127.0.0.1:1", b"ca", Pair(b"crt", b"key"))
+OURS = kubeconfig.kubeconfig("https://127.0.0.1:1", b"ca", KeyPair(b"crt", b"key"))
 THEIRS = """
 kind: Config
 preferences: {colors: true}

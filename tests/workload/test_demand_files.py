@@ -5,7 +5,7 @@ import json
 import pytest
 
 from kubesim.kernel.time import DAY, HOUR
-from kubesim.workload.amounts import Steps
+from kubesim.workload.amounts import StepSeries
 from kubesim.workload.demand import read_demand, read_demands
 
 FIRST, SECOND = "2026-03-01T23:00:00Z", "2026-03-02T00:00:00Z"
@@ -46,7 +46,7 @@ def saved(tmp_path):
 
 @pytest.mark.parametrize("text", FILES.values(), ids=FILES)
 def test_each_form_gives_the_same_series(text, saved):
-    expected = Steps((0, HOUR), (1, 1200.5))
+    expected = StepSeries((0, HOUR), (1, 1200.5))
     assert read_demand("cpu", saved(text)) == expected
     assert list(read_demands(saved(text))[""].values()) == [expected]
 
@@ -57,7 +57,7 @@ def test_dates_without_dashes_are_days_apart(saved):
 
 def test_times_of_day_start_again_for_each_workload(saved):
     demands = read_demands(saved("time,workload,cpu\n08:00,a,1\n25:00,a,2\n08:00,b,3\n"))
-    assert demands == {"a": {"cpu": Steps((8 * HOUR, 25 * HOUR), (1, 2))}, "b": {"cpu": Steps((8 * HOUR,), (3,))}}
+    assert demands == {"a": {"cpu": StepSeries((8 * HOUR, 25 * HOUR), (1, 2))}, "b": {"cpu": StepSeries((8 * HOUR,), (3,))}}
 
 
 @pytest.mark.parametrize(

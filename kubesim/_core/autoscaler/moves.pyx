@@ -4,7 +4,7 @@ Moves are *deferred* in the table's undo log: they update only the used resource
 The reference implementation is in tests/autoscaler/test_search.py.
 """
 
-from kubesim._core.autoscaler.records cimport Host, Movable
+from kubesim._core.autoscaler.records cimport NodeBase, PodBase
 from kubesim._core.autoscaler.search cimport Search
 from kubesim._core.scheduler.changes cimport ChangeLog
 from kubesim._core.scheduler.undo cimport UndoLog
@@ -37,22 +37,22 @@ cdef class Moves:
         """Revert the changes made since ``mark``."""
         self.log.undo(mark)
 
-    cpdef place(self, Movable pod, Py_ssize_t row):
+    cpdef place(self, PodBase pod, Py_ssize_t row):
         """Put a Pod on a row."""
-        self.log.defer(self.add_in_full, pod, row, (<Movable?> pod).demand, 1)
+        self.log.defer(self.add_in_full, pod, row, (<PodBase?> pod).demand, 1)
         if pod.facts.has_pod_terms:  # its anti-affinity can affect other Pods, whose filters must therefore see it
             self.log.complete()
 
-    def lift(self, pods, Py_ssize_t row):
+    def remove_pods(self, pods, Py_ssize_t row):
         """Remove Pods from their row."""
         for pod in pods:
-            self.log.defer(self.remove_in_full, pod, row, (<Movable?> pod).demand, -1)
+            self.log.defer(self.remove_in_full, pod, row, (<PodBase?> pod).demand, -1)
 
-    def movable(self, Host node not None):
+    def movable(self, NodeBase node not None):
         """Return the Pods that would have to leave a node: its own, and those that ``place`` has put there."""
         return [*node.movable.values(), *self.log.arrivals.get(node.row, ())]
 
-    cpdef Py_ssize_t find(self, Movable pod, Search search) except -2:
+    cpdef Py_ssize_t find(self, PodBase pod, Search search) except -2:
         """Return the first row of a search where a Pod passes all filters, or -1."""
         if pod is None or search is None:
             raise TypeError("expected a Pod and a search")
@@ -62,11 +62,11 @@ cdef class Moves:
         mask = self.filters.plain_mask(pod)
         if mask is not None:
             return search.find(pod, mask)
-        if self.filters.amounts_must_fit and not search.has_room(pod):
+        if self.filters.amounts_must_fit and not search.has_resources_for(pod):
             return -1
         return search.find(pod, Mask(self.feasible_N(pod)), False)
 
-    cpdef feasible_N(self, Movable pod):
+    cpdef feasible_N(self, PodBase pod):
         """Return the rows where a Pod passes all filters: a bool array (row_count,)."""
         self.log.complete()
         return self.filters.feasible_N(pod)
@@ -78,7 +78,7 @@ cdef class Moves:
                 return pod
         return None
 
-    cpdef Py_ssize_t fit(self, Movable pod, Search search) except -2:
+    cpdef Py_ssize_t fit(self, PodBase pod, Search search) except -2:
         """Place a Pod on the row that ``find`` returns, and return that row."""
         cdef Py_ssize_t row = self.find(pod, search)
         if row >= 0:
@@ -88,7 +88,7 @@ cdef class Moves:
 
 def add_pod(table, pod, row):
     """Add a Pod's replacement to a row; return the function that reverts this."""
-    info = pod.elsewhere()
+    info = pod.unbound_info()
     table.add_pod(info, table.names[row])
     return partial(table.remove_pod, info)
 

@@ -10,7 +10,7 @@ cpdef enum:  # The phase of a row. A probe stands for a node that could be launc
     ABSENT, PROBE, UPCOMING, READY, UNREADY, DELETING
 
 
-cdef class Host:
+cdef class NodeBase:
     cdef public object name
     cdef public Py_ssize_t row
     cdef public dict pods, movable  # by uid: all its Pods, and those that would have to run elsewhere without it
@@ -20,7 +20,7 @@ cdef class Host:
     cdef list largest_first(self)
 
 
-cdef class Movable:
+cdef class PodBase:
     cdef int64_t cpu, memory
     cdef readonly Demand demand
     cdef public Mask mask          # the rows that the Pod is allowed on, or None
@@ -28,13 +28,13 @@ cdef class Movable:
     cdef public tuple order        # its sort key: (-cpu, -memory, creation time, sequence number)
     cdef public PodInfo info
     cdef public Facts facts
-    cdef public Host node
+    cdef public NodeBase node
     cdef public object uid, created_ns
     cdef public double cost
     cdef public bint moves, is_simple, is_unguarded
-    cdef Py_ssize_t tentative_row  # the row on which a ``Vacancy`` has tentatively placed it
+    cdef Py_ssize_t tentative_row  # the row on which a ``RemovalPrecheck`` has tentatively placed it
 
-    cdef inline bint is_before(self, Movable other) except -1:
+    cdef inline bint is_before(self, PodBase other) except -1:
         if self.cpu != other.cpu:
             return self.cpu > other.cpu
         if self.memory != other.memory:
@@ -42,9 +42,9 @@ cdef class Movable:
         return self.order < other.order
 
 
-cdef class Tally:
+cdef class ColumnsBase:
     cdef int64_t[::1] phase, group, type, movable_count, non_simple_count, changed_ns, held_ns
     cdef double[::1] price, cost
     cdef const uint8_t[::1] is_spot
 
-    cdef int count(self, Host node, Movable pod, int sign, int64_t now_ns) except -1
+    cdef int count(self, NodeBase node, PodBase pod, int sign, int64_t now_ns) except -1

@@ -10,13 +10,13 @@ READY: int
 UNREADY: int
 DELETING: int
 
-class Host:
+class NodeBase:
     name: str
     row: int
     expected: list[PodInfo]
     def __init__(self, name: str, row: int) -> None: ...
 
-class Movable:
+class PodBase:
     demand: Demand
     mask: Any
     hint: int
@@ -33,11 +33,11 @@ class Movable:
 
 def eviction_cost(priority: float, deletion_cost: float) -> float: ...
 
-class Tally:
+class ColumnsBase:
     def bind(self) -> None: ...
     def rows(self, *phases: int) -> list[int]: ...
 
 class Utilization:
     def __init__(self, used_NR: Any, allocatable_NR: Any, gpus: list[int], threshold: float, gpu_threshold: float) -> None: ...
     def of(self, row: int) -> tuple[float, float]: ...
-    def low_rows(self, columns: Tally, takes_ready: bool, takes_unready: bool) -> list[int]: ...
+    def low_rows(self, columns: ColumnsBase, takes_ready: bool, takes_unready: bool) -> list[int]: ...

@@ -15,20 +15,20 @@ from operator import attrgetter
 cdef object order_of = attrgetter("order")
 
 
-cdef class Host:
+cdef class NodeBase:
     """One node and its Pods. This is the base class of ``Node``."""
 
     def __init__(self, name, Py_ssize_t row):
         self.name, self.row, self.pods, self.movable, self.expected = name, row, {}, {}, []
 
     cdef list largest_first(self):
-        """Return the movable Pods, the largest first. The list is cached, and ``Tally.count`` keeps it up to date."""
+        """Return the movable Pods, the largest first. The list is cached, and ``ColumnsBase.count`` keeps it up to date."""
         if self.by_size is None:
             self.by_size = sorted(self.movable.values(), key=order_of)
         return self.by_size
 
 
-cdef class Movable:
+cdef class PodBase:
     """One Pod. This is the base class of ``Pod``. ``hint`` is the row on which the Pod last fitted, or -1."""
 
     def __init__(self, PodInfo info not None, Demand demand not None, created_ns, number):
@@ -43,7 +43,7 @@ cpdef double eviction_cost(double priority, double deletion_cost) noexcept:
     return min(max(1 + priority / (1 << 25) + deletion_cost / (1 << 27), 0), 10)
 
 
-cdef class Tally:
+cdef class ColumnsBase:
     """Typed views of the autoscaler's per-node arrays. This is the base class of ``Columns``, which owns the arrays."""
 
     def bind(self):
@@ -52,7 +52,7 @@ cdef class Tally:
         self.movable_count, self.non_simple_count = self.movable_count_N, self.intricate_count_N
         self.changed_ns, self.held_ns, self.is_spot = self.changed_ns_N, self.held_ns_N, self.is_spot_N
 
-    cdef int count(self, Host node, Movable pod, int sign, int64_t now_ns) except -1:
+    cdef int count(self, NodeBase node, PodBase pod, int sign, int64_t now_ns) except -1:
         """Update a node's columns after a movable Pod was added to it (``sign=1``) or removed from it (``sign=-1``)."""
         cdef Py_ssize_t index = 0
         if not 0 <= node.row < self.cost.shape[0]:
@@ -64,7 +64,7 @@ cdef class Tally:
         if node.by_size is not None and sign < 0:
             node.by_size.remove(pod)
         elif node.by_size is not None:
-            while index < len(node.by_size) and not pod.is_before(<Movable> node.by_size[index]):
+            while index < len(node.by_size) and not pod.is_before(<PodBase> node.by_size[index]):
                 index += 1
             node.by_size.insert(index, pod)
         return 0
@@ -101,7 +101,7 @@ cdef class Utilization:
         cdef double gpu_share = self.gpu_share(row)
         return (gpu_share, self.gpu_threshold) if gpu_share >= 0 else (max(self.share(row, 0), self.share(row, 1)), self.threshold)
 
-    def low_rows(self, Tally columns not None, bint takes_ready, bint takes_unready):
+    def low_rows(self, ColumnsBase columns not None, bint takes_ready, bint takes_unready):
         """Return, in ascending order, the rows that belong to a node group and whose utilization is at most their threshold.
 
         ``takes_ready`` and ``takes_unready`` select whether ready and unready nodes are included.

@@ -2,8 +2,8 @@
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
-from kubesim._core.autoscaler.gpu_room cimport GpuRoom
-from kubesim._core.autoscaler.records cimport Movable, Tally
+from kubesim._core.autoscaler.gpu_fit cimport GpuFitChecker
+from kubesim._core.autoscaler.records cimport PodBase, ColumnsBase
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.verdicts cimport Mask
 
@@ -16,13 +16,13 @@ cdef class Search:
     cdef Py_ssize_t count, row_count  # K and N
     cdef bint wraps                   # a search starts at ``cursor`` and wraps around, instead of starting at the first row
     cdef public Py_ssize_t cursor     # the index in ``order_K`` after the previous match
-    cdef public GpuRoom gpu_room      # None unless the scheduler assigns each GPU share to one particular GPU
+    cdef public GpuFitChecker gpu_checker      # None unless the scheduler assigns each GPU share to one particular GPU
 
     cdef int allocate(self, Rows rows, Py_ssize_t count_max) except -1
     cdef int append(self, Py_ssize_t row) except -1
     cpdef Search copy(self)
     cpdef bint set_open(self, Py_ssize_t row, bint is_open) except -1
-    cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) except -2
+    cdef Py_ssize_t first(self, PodBase pod, Mask mask, Demand demand) except -2
 
     cdef inline bint fits(self, Py_ssize_t row, Mask mask, Demand demand) noexcept:
         """Return whether a row is included, has the resources for ``demand`` and is allowed by ``mask``. None skips either check."""
@@ -38,5 +38,5 @@ cdef class Search:
                 return False
         return mask is None or mask.allows(row)
 
-    cdef inline bint has_gpus(self, Py_ssize_t row, Movable pod, list tentative_pods) except -1:
-        return self.gpu_room is None or self.gpu_room.fits(row, pod, tentative_pods)
+    cdef inline bint has_gpus(self, Py_ssize_t row, PodBase pod, list tentative_pods) except -1:
+        return self.gpu_checker is None or self.gpu_checker.fits(row, pod, tentative_pods)

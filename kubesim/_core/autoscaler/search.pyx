@@ -8,7 +8,7 @@ from cpython.mem cimport PyMem_Free, PyMem_Malloc
 from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcpy, memset
 
-from kubesim._core.autoscaler.records cimport Movable, Tally
+from kubesim._core.autoscaler.records cimport PodBase, ColumnsBase
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.verdicts cimport Mask
 
@@ -54,7 +54,7 @@ cdef class Search:
         cdef Search other = Search.__new__(Search)
         other.allocate(self.rows, self.count)
         other.count, other.wraps, other.cursor = self.count, self.wraps, self.cursor
-        other.gpu_room = self.gpu_room
+        other.gpu_checker = self.gpu_checker
         memcpy(other.order_K, self.order_K, self.count * sizeof(int64_t))
         memcpy(other.open_N, self.open_N, min(self.row_count, other.row_count))
         return other
@@ -67,13 +67,13 @@ cdef class Search:
         self.open_N[row] = is_open
         return was_open
 
-    def find(self, Movable pod not None, Mask mask not None, bint checks_amounts=True):
+    def find(self, PodBase pod not None, Mask mask not None, bint checks_amounts=True):
         """Return the first row that ``mask`` allows and on which the Pod fits, or -1. The Pod is not added to that row."""
         if pod.demand is None:
             raise ValueError("pod: it has no demand")
         return self.first(pod, mask, pod.demand if checks_amounts else None)
 
-    def has_room(self, Movable pod not None):
+    def has_resources_for(self, PodBase pod not None):
         """Return whether any included row has enough free resources for a Pod, ignoring all other filters."""
         cdef Py_ssize_t index
         for index in range(self.count):
@@ -81,7 +81,7 @@ cdef class Search:
                 return True
         return False
 
-    cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) except -2:
+    cdef Py_ssize_t first(self, PodBase pod, Mask mask, Demand demand) except -2:
         cdef Py_ssize_t step, row, count = self.count
         cdef Py_ssize_t index = self.cursor if self.wraps and 0 <= self.cursor < count else 0
         if self.wraps and 0 <= pod.hint < self.row_count and self.fits(pod.hint, mask, demand):
@@ -103,7 +103,7 @@ cdef class Search:
         return -1
 
 
-def search_in(Rows rows not None, Tally columns not None, tuple phases not None, bint wraps=False, const int64_t[::1] order_K=None):
+def search_in(Rows rows not None, ColumnsBase columns not None, tuple phases not None, bint wraps=False, const int64_t[::1] order_K=None):
     """Return a search over the rows whose node is in one of ``phases`` (such as READY), one phase after the other.
 
     Within a phase, the rows are in ascending order, or in the order of ``order_K`` if that is given.

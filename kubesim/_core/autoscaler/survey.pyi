@@ -1,9 +1,9 @@
 from typing import Any
 
-from kubesim._core.autoscaler.records import Tally
+from kubesim._core.autoscaler.records import ColumnsBase
 from kubesim._core.autoscaler.search import Search
 
-class Ranking: ...
+class NodeRanking: ...
 
 class Survey:
     empty: list[int]
@@ -11,6 +11,6 @@ class Survey:
     counts: list[tuple[int, int]]
     next_ns: int
     def __init__(
-        self, columns: Tally, ranking: Ranking, after_ns_G: Any, never_ns: int, planned: set[int], takes_ready: bool, now_ns: int
+        self, columns: ColumnsBase, ranking: NodeRanking, after_ns_G: Any, never_ns: int, planned: set[int], takes_ready: bool, now_ns: int
     ) -> None: ...
     def settled(self, search: Search) -> Search: ...

@@ -7,13 +7,13 @@ Dimension key: N rows of the node table, G NodePools.
 
 from libc.stdint cimport int64_t
 
-from kubesim._core.autoscaler.records cimport DELETING, READY, Tally
+from kubesim._core.autoscaler.records cimport DELETING, READY, ColumnsBase
 from kubesim._core.autoscaler.search cimport Search
 
 import numpy as np
 
 
-cdef class Ranking:
+cdef class NodeRanking:
     """The rows sorted by price / (1 + cost), the highest first. On a tie, the lower row comes first.
 
     Few Pods move between two disruption loops, so the order is kept and repaired with an insertion sort.
@@ -25,7 +25,7 @@ cdef class Ranking:
     def __init__(self):
         self.row_N, self.key_N = np.zeros(0, np.int64), np.zeros(0)
 
-    cdef int update(self, Tally columns) except -1:
+    cdef int update(self, ColumnsBase columns) except -1:
         cdef Py_ssize_t index, position, size = columns.price.shape[0]
         cdef int64_t row
         cdef double key
@@ -63,7 +63,7 @@ cdef class Survey:
     cdef list waiting  # the rows whose consolidateAfter has not elapsed since their Pods last changed
 
     def __init__(
-        self, Tally columns not None, Ranking ranking not None, const int64_t[::1] after_ns_G not None, int64_t never_ns,
+        self, ColumnsBase columns not None, NodeRanking ranking not None, const int64_t[::1] after_ns_G not None, int64_t never_ns,
         set planned, bint takes_ready, int64_t now_ns,
     ):
         cdef Py_ssize_t index, row, group, group_count = after_ns_G.shape[0]

@@ -13,11 +13,11 @@ from libc.stdint cimport int64_t
 from kubesim._core.batch.jobs cimport ABSENT, ENDLESS, GIVEN_UP, RUNNING, SUBMITTED, WAITING, Jobs
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.quota cimport Quota
-from kubesim._core.batch.room cimport UnitRequest, Room
+from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
 from kubesim._core.batch.strategy cimport FINISHED, SUSPEND, Strategy
 from kubesim._core.batch.timeline cimport Timeline
-from kubesim._core.batch.walk cimport Walk
-from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.batch.in_order cimport InOrderStrategy
+from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT
 
 import numpy as np
@@ -36,7 +36,7 @@ cdef class Dispatcher:
     Args:
         player: The ``Player`` that submits the jobs of the trace.
         strategy: Decides which units start or are suspended.
-        quota: The owners' quotas, or None. Jobs are charged here, except with a ``Reshuffle``, which charges them itself.
+        quota: The owners' quotas, or None. Jobs are charged here, except with a ``SuspendingStrategy``, which charges them itself.
         nodes: Maps node names to rows (node indexes), and Pods to their GPUs.
         timing: A ``Timing`` with the latencies and the interval between decisions.
 
@@ -46,12 +46,12 @@ cdef class Dispatcher:
     """
 
     cdef object player, nodes, timing, step_call, alarm_call
-    cdef Agenda kernel
+    cdef EventQueue kernel
     cdef int64_t origin_ns, latency_ns, cycle_ns, interval_ns
     cdef Strategy strategy
-    cdef Walk in_order                 # the same object as ``strategy``, or None if the strategy suspends jobs
+    cdef InOrderStrategy in_order                 # the same object as ``strategy``, or None if the strategy suspends jobs
     cdef readonly Jobs jobs
-    cdef Room resources
+    cdef NodeResources resources
     cdef Order order
     cdef Quota quota
     cdef Timeline timeline             # None without backfilling
@@ -74,7 +74,7 @@ cdef class Dispatcher:
         self.has_one_row = strategy.resources.row_count == 1 and not nodes.may_change
         self.strategy, self.quota = strategy, quota
         self.jobs, self.resources, self.order = strategy.jobs, strategy.resources, strategy.order
-        self.in_order = strategy if isinstance(strategy, Walk) else None
+        self.in_order = strategy if isinstance(strategy, InOrderStrategy) else None
         self.timeline = None if self.in_order is None else self.in_order.timeline
         self.ended = []
         self.deferred = [] if player.trace.done_ns_J.any() else None

@@ -4,7 +4,7 @@ cimport cython
 
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.quota cimport Quota
-from kubesim._core.kernel.agenda cimport Wakeup
+from kubesim._core.kernel.event_queue cimport Wakeup
 
 from kubesim._core.batch.dispatcher import PRIORITY_LAST
 

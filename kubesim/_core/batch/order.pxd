@@ -19,7 +19,7 @@ cdef class ParetoFront:
 
 
 @cython.final
-cdef class Sieve:
+cdef class JobFilter:
     cdef const int64_t[:, ::1] size_JX      # estimated run time, the smallest Pod's requests, and optionally the sum for a whole gang
     cdef Py_ssize_t size_width, width       # the lengths of a row of ``size_JX`` and of a profile, which appends the job's quota demand
     cdef Quota quota                        # None without quotas
@@ -35,7 +35,7 @@ cdef class Sieve:
 
 
 cdef class Order:
-    cdef Sieve job_filter
+    cdef JobFilter job_filter
     cdef uint8_t[::1] is_member_J  # whether the job is in the order
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1

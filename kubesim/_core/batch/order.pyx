@@ -1,7 +1,7 @@
 """Yield the jobs of a batch queue in priority order, skipping those that certainly cannot start.
 
-``Index`` implements an order that is fixed in advance, and ``Ranking`` one that is recomputed for each *decision* (pass over
-the queue). Both use a ``Sieve``, a cheap test of a job's *profile*: a vector of its estimated run time, its requests and its demand
+``IndexedOrder`` implements an order that is fixed in advance, and ``RankedOrder`` one that is recomputed for each *decision* (pass over
+the queue). Both use a ``JobFilter``, a cheap test of a job's *profile*: a vector of its estimated run time, its requests and its demand
 for quota. A *member* is a job that is currently in the order.
 
 Dimension key: J jobs, Q members, O quota owners, X columns of a job's size, R resources, F points of a Pareto front, T nodes of a tree.
@@ -73,7 +73,7 @@ cdef class ParetoFront:
 
 
 @cython.final
-cdef class Sieve:
+cdef class JobFilter:
     """Necessary conditions for a job to start: enough free resources and enough quota.
 
     If a profile passes, so does every smaller one. Testing the elementwise minimum of many profiles can therefore rule out all of them.
@@ -127,7 +127,7 @@ cdef inline bint is_within(const int64_t *values, const int64_t *bounds, Py_ssiz
 
 
 cdef class Order:
-    """The interface of ``Index`` and ``Ranking``. Between two calls of ``rewind``, the filter may only become stricter."""
+    """The interface of ``IndexedOrder`` and ``RankedOrder``. Between two calls of ``rewind``, the filter may only become stricter."""
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
         """Add or remove a job, or note that its profile has changed."""
@@ -155,7 +155,7 @@ cdef class Order:
 
 
 @cython.final
-cdef class Index(Order):
+cdef class IndexedOrder(Order):
     """An order that is known in advance: a binary tree in which each node has the minimum rank and profile of the members below it.
 
     A search descends only where the minimum passes the filter and may beat the best job so far, so it skips most of a long queue.
@@ -175,7 +175,7 @@ cdef class Index(Order):
     cdef Py_ssize_t taken_count, best_node
     cdef int64_t best_rank
 
-    def __init__(self, Sieve job_filter not None, rank_J, leaves_J):
+    def __init__(self, JobFilter job_filter not None, rank_J, leaves_J):
         count = len(rank_J)
         self.job_filter = job_filter
         self.rank_J, self.leaves_J = rank_J, leaves_J
@@ -255,7 +255,7 @@ cdef class Index(Order):
 
 
 @cython.final
-cdef class Ranking(Order):
+cdef class RankedOrder(Order):
     """An order that is recomputed for each decision.
 
     ``keys(jobs, now_ns)`` receives the members in order of arrival, and returns a float sort key for each, which must not be NaN.
@@ -273,7 +273,7 @@ cdef class Ranking(Order):
     cdef uint8_t[::1] is_ranked_J
     cdef int64_t[::1] profile
 
-    def __init__(self, Sieve job_filter not None, keys):
+    def __init__(self, JobFilter job_filter not None, keys):
         count = job_filter.size_JX.shape[0]
         self.job_filter = job_filter
         self.keys = keys

@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.room cimport Room
+from kubesim._core.batch.node_resources cimport NodeResources
 
 cdef enum:  # ``next_start`` returns these instead of a unit
     FINISHED = -1  # the decision is over
@@ -18,9 +18,9 @@ cpdef enum:  # whether a job needs a trial (a dry run of the scheduler), because
 
 cdef class Strategy:
     cdef Jobs jobs
-    cdef Room resources
+    cdef NodeResources resources
     cdef Order order
-    cdef object trials             # a ``Trials``, which runs the dry runs
+    cdef object trials             # a ``SchedulerTrials``, which runs the dry runs
     cdef const uint8_t[::1] needs_trial_J
     cdef bint blocking             # a unit that cannot start blocks all units behind it
     cdef bint is_limited           # the unit that ``next_start`` returned last must stay within ``resources.limit_N``

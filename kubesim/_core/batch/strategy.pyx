@@ -8,13 +8,13 @@ from libc.stdint cimport int64_t
 
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.room cimport UnitRequest, Room
+from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
 
 
 cdef class Strategy:
-    """The base of ``Walk`` and ``Reshuffle``. ``needs_trial_J`` has a ``TRIAL_`` constant for each job."""
+    """The base of ``InOrderStrategy`` and ``SuspendingStrategy``. ``needs_trial_J`` has a ``TRIAL_`` constant for each job."""
 
-    def __init__(self, Room resources not None, Order order not None, trials, needs_trial_J, bint blocking):
+    def __init__(self, NodeResources resources not None, Order order not None, trials, needs_trial_J, bint blocking):
         self.jobs = resources.jobs
         self.resources = resources
         self.order = order

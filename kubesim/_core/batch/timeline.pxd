@@ -4,7 +4,7 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.batch.heap cimport Item
-from kubesim._core.batch.room cimport UnitRequest, Room
+from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
 
 
 cdef struct Track:  # the expected changes of one node's free resources
@@ -19,7 +19,7 @@ cdef struct Track:  # the expected changes of one node's free resources
 
 @cython.final
 cdef class Timeline:
-    cdef Room resources
+    cdef NodeResources resources
     cdef Track *tracks
     cdef Item *heap
     cdef Py_ssize_t row_count, width

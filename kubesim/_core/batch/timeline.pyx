@@ -14,7 +14,7 @@ from libc.string cimport memcpy, memmove, memset
 
 from kubesim._core.batch.heap cimport Item, heapify, pop, sift_down
 from kubesim._core.batch.jobs cimport ENDLESS
-from kubesim._core.batch.room cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest, Room, add
+from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest, NodeResources, add
 
 import numpy as np
 
@@ -24,9 +24,9 @@ cdef enum:  # the columns of ``booked``
 
 @cython.final
 cdef class Timeline:
-    """The expected future of the nodes in a ``Room``. Call ``resize`` after each ``Room.resize``."""
+    """The expected future of the nodes in a ``NodeResources``. Call ``resize`` after each ``NodeResources.resize``."""
 
-    def __init__(self, Room resources not None):
+    def __init__(self, NodeResources resources not None):
         self.resources = resources
         self.end_ns_P = np.zeros(resources.row_P.shape[0], np.int64)
 
@@ -58,12 +58,12 @@ cdef class Timeline:
         return sorted([(self.end_ns_P[pod], pod) for pod in self.resources.placed_pods() if self.end_ns_P[pod] < ENDLESS])
 
     cdef int add_pod(self, Py_ssize_t pod, int64_t end_ns) except -1:
-        """Record the expected end of a Pod. Call this after adding the Pod to the ``Room``."""
+        """Record the expected end of a Pod. Call this after adding the Pod to the ``NodeResources``."""
         self.end_ns_P[pod] = end_ns
         return add_change(&self.tracks[self.resources.row_P[pod]], end_ns, self.resources.footprint(pod), 1, self.width)
 
     cdef int remove_pod(self, Py_ssize_t pod) except -1:
-        """Remove the expected end of a Pod. Call this before removing the Pod from the ``Room``."""
+        """Remove the expected end of a Pod. Call this before removing the Pod from the ``NodeResources``."""
         return add_change(&self.tracks[self.resources.row_P[pod]], self.end_ns_P[pod], self.resources.footprint(pod), -1, self.width)
 
     cdef int clear(self, int64_t now_ns) except -1:
@@ -94,7 +94,7 @@ cdef class Timeline:
         ``least`` and ``most`` are the lower and upper bound of its request. This sets ``self.resources.limits`` to the number of its Pods
         that each node can take.
         """
-        cdef Room resources = self.resources
+        cdef NodeResources resources = self.resources
         cdef Py_ssize_t row
         cdef int64_t copies, total = 0, until_ns = self.now_ns + length_ns
         cdef int verdict = ANYWHERE
@@ -246,7 +246,7 @@ cdef int64_t recount(Timeline timeline, Py_ssize_t count, const UnitRequest *req
 
 cdef int64_t count_in_window(Timeline timeline, Py_ssize_t row, const UnitRequest *request) noexcept:
     """Return how many Pods that start now fit in ``timeline.low_C``, given the GPUs that the scheduler will assign to them."""
-    cdef Room resources = timeline.resources
+    cdef NodeResources resources = timeline.resources
     cdef int64_t *low = &timeline.low_C[0]
     cdef int64_t *free_now = &timeline.other_C[0]
     cdef int64_t taken, most = resources.copies(low, request)
@@ -274,7 +274,7 @@ cdef inline bint lower_to(int64_t *low, const int64_t *free_C, Py_ssize_t width)
     return has_changed
 
 
-cdef int64_t free_fraction_sum(Room resources, Py_ssize_t row) noexcept:
+cdef int64_t free_fraction_sum(NodeResources resources, Py_ssize_t row) noexcept:
     """Return the sum of the free fractions of a node's resources, in millionths."""
     cdef Py_ssize_t column
     cdef double total = 0

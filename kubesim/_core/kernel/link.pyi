@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from kubesim._core.kernel.agenda import Agenda
+from kubesim._core.kernel.event_queue import EventQueue
 from kubesim._core.kernel.random import Stream
 
 class NetworkCounts:
@@ -21,7 +21,7 @@ class Link:
     before_send: Callable[[], object] | None
     profile: Any
     def __init__(
-        self, queue: Agenda, stream: Stream, counts: NetworkCounts, source: str, receive: Callable[[str, Any], object], profile: Any
+        self, queue: EventQueue, stream: Stream, counts: NetworkCounts, source: str, receive: Callable[[str, Any], object], profile: Any
     ) -> None: ...
     @property
     def is_open(self) -> bool: ...

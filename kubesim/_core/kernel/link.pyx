@@ -10,10 +10,10 @@ The reference implementation is in ``tests/kernel/reference_link.py``.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
-from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.kernel.random cimport Stream
 
-from kubesim._core.kernel.agenda import PRIORITY_STANDING
+from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 
 
 @cython.dataclasses.dataclass
@@ -35,7 +35,7 @@ cdef class Link:
     cdef public bint can_send               # the source is up
     cdef public bint can_deliver            # the destination is up, and no cut or partition is in between
     cdef public object before_send          # called before every send, or None
-    cdef Agenda queue
+    cdef EventQueue queue
     cdef Stream stream
     cdef NetworkCounts counts
     cdef object receive
@@ -48,7 +48,7 @@ cdef class Link:
     cdef double loss, duplication, reorder
     cdef int32_t priority
 
-    def __init__(self, Agenda queue not None, Stream stream not None, NetworkCounts counts not None, str source, receive, profile):
+    def __init__(self, EventQueue queue not None, Stream stream not None, NetworkCounts counts not None, str source, receive, profile):
         self.queue = queue
         self.stream = stream
         self.counts = counts
@@ -72,7 +72,7 @@ cdef class Link:
         self.loss = profile.loss
         self.duplication = profile.duplication
         self.reorder = profile.reorder
-        self.priority = PRIORITY_STANDING if profile.standing else 0
+        self.priority = PRIORITY_BACKGROUND if profile.is_background else 0
 
     @property
     def is_open(self):

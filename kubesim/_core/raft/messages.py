@@ -208,7 +208,7 @@ class Message(NamedTuple):
     context: Any = None
     responses: tuple["Message", ...] = ()
 
-    def signed(self, sender: int, term: int) -> "Message":
+    def with_sender(self, sender: int, term: int) -> "Message":
         """Return a copy with this sender and term. It is equivalent to ``_replace``, at a third of the cost."""
         return Message._make((self.type, self.to, sender, term, *self[4:]))
 

@@ -64,7 +64,7 @@ cdef class Raft:
         else:
             assert not message.term, f"a {message.type} with a term of its own"
         has_term = message.type not in (messages.PROPOSE, messages.READ_INDEX)  # these are forwarded to the leader like local messages
-        message = message.signed(message.from_ or self.id, message.term or (self.term if has_term else 0))
+        message = message.with_sender(message.from_ or self.id, message.term or (self.term if has_term else 0))
         if message.type in messages.AFTER_APPEND_TYPES:
             self.after_append.append(message)
         else:

@@ -4,9 +4,9 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Agenda, Wakeup
+from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
 from kubesim._core.replay.feed cimport Feed
-from kubesim._core.replay.watcher cimport Watcher
+from kubesim._core.replay.watcher cimport SchedulerWatcher
 from kubesim._core.scheduler.pods cimport PodInfo
 
 
@@ -31,7 +31,7 @@ cdef class Fifo:
 
 @cython.final
 cdef class DirectPods:
-    cdef Agenda kernel
+    cdef EventQueue kernel
     cdef Feed feed                          # has the user's callbacks, and is notified when an attempt ends
     cdef list attempts                      # by number, which is also the uid; None once the scheduler has seen the attempt end
     cdef dict current                       # index of a Pod in the trace -> its attempt, until that ends
@@ -44,11 +44,11 @@ cdef class DirectPods:
     cdef Py_ssize_t unsent_count, in_transit_count  # the writes that wait for the next batch, and the earlier ones in transit
     cdef Fifo pending_reports               # the attempts whose kubelet has a status to report
     cdef Wakeup send_wakeup, report_wakeup  # schedule ``_send_writes`` and ``_write_reports``
-    cdef Agenda exits                       # a separate event queue for the times at which Pods complete
+    cdef EventQueue exits                       # a separate event queue for the times at which Pods complete
     cdef int64_t next_exit_ns
     cdef object deliver_call, exits_call, exit_call, end_call  # bound methods, created once
     cdef public dict node_numbers           # node name -> the number that the log stores
-    cdef public Watcher watcher
+    cdef public SchedulerWatcher watcher
 
     cpdef Attempt attempt(self, str uid)
     cdef int schedule_exit_timer(self, int64_t time_ns) except -1

@@ -4,7 +4,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.replay.feed import Feed
-from kubesim._core.replay.watcher import Watcher
+from kubesim._core.replay.watcher import SchedulerWatcher
 from kubesim._core.scheduler.pods import PodInfo
 from kubesim.kernel.loop import Kernel
 from kubesim.studies.replay.trace_pods import TracePods
@@ -17,7 +17,7 @@ class Attempt:
 class DirectPods:
     attempt_count: int
     node_numbers: dict[str, int]
-    watcher: Watcher
+    watcher: SchedulerWatcher
     def __init__(self, kernel: Kernel, feed: Feed, pods: TracePods, latency_ns: int) -> None: ...
     def create(self, pod: int) -> None: ...
     def interrupt(self, pod: int, state: int) -> None: ...

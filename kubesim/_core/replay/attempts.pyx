@@ -11,13 +11,13 @@ Dimension key: P Pods of the trace, A attempts, F fields of the log.
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Agenda, Wakeup
+from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
 from kubesim._core.replay.feed cimport COMPLETED, NEVER, RUNNING, STARTING, TIMED_OUT, UNSCHEDULED, Feed
 from kubesim._core.scheduler.pods cimport PodInfo
 
 import numpy as np
 
-from kubesim._core.kernel.agenda import PRIORITY_STANDING
+from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim._core.replay.feed import integers
 
 cdef enum:  # the fields of the log, in the order of ``Attempts``
@@ -73,7 +73,7 @@ cdef class Fifo:
 cdef class DirectPods:
     """Stores the Pods that a ``Feed`` creates. ``watcher`` delivers each write to the scheduler, whose record is ``attempt.info``."""
 
-    def __init__(self, Agenda kernel not None, Feed feed not None, pods, int64_t latency_ns):
+    def __init__(self, EventQueue kernel not None, Feed feed not None, pods, int64_t latency_ns):
         self.kernel, self.feed, self.endless, self.latency_ns = kernel, feed, pods.endless, latency_ns
         self.duration_ns_P, self.deadline_ns_P = integers(pods.duration_ns_P), integers(pods.deadline_ns_P)
         self.log_FA = np.empty((FIELDS, self.duration_ns_P.shape[0] + 1), np.int64)
@@ -81,8 +81,8 @@ cdef class DirectPods:
         self.writes, self.pending_reports = Fifo(), Fifo()
         self.send_wakeup = Wakeup(kernel, self._send_writes)
         self.report_wakeup = Wakeup(kernel, self._write_reports, priority=PRIORITY_LATE)
-        self.exits, self.exits_call, self.next_exit_ns = Agenda(), self._run_exits, NEVER
-        self.deliver_call, self.exit_call, self.end_call = self._deliver, self._exit, (<object> feed).settle
+        self.exits, self.exits_call, self.next_exit_ns = EventQueue(), self._run_exits, NEVER
+        self.deliver_call, self.exit_call, self.end_call = self._deliver, self._exit, (<object> feed).handle_end
 
     cpdef Attempt attempt(self, str uid):
         """Return the attempt with a uid. Raise KeyError once the scheduler has seen it end."""
@@ -238,7 +238,7 @@ cdef class DirectPods:
             self.exits.insert(now_ns + self.duration_ns_P[pod], 0, self.exit_call, (attempt, COMPLETED))
             self.schedule_exit_timer(now_ns + self.duration_ns_P[pod])
         if self.deadline_ns_P[pod] != NEVER:
-            self.kernel.insert(now_ns + self.deadline_ns_P[pod], PRIORITY_STANDING, self.exit_call, (attempt, TIMED_OUT))
+            self.kernel.insert(now_ns + self.deadline_ns_P[pod], PRIORITY_BACKGROUND, self.exit_call, (attempt, TIMED_OUT))
         return 0
 
     cdef int schedule_exit_timer(self, int64_t time_ns) except -1:

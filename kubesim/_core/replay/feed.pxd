@@ -1,7 +1,7 @@
 # Declarations for feed.pyx, which submits the jobs of a workload trace. Dimension key: J jobs, P Pods of the trace.
 from libc.stdint cimport int64_t, uint8_t
 
-from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.kernel.event_queue cimport EventQueue
 
 cdef enum:  # kubesim.results.attempts.State
     UNSCHEDULED, UNSCHEDULABLE, STARTING, RUNNING, COMPLETED, PREEMPTED, TIMED_OUT, DELETED, EVICTED, SCHEDULER_ERROR, SUSPENDED
@@ -11,7 +11,7 @@ cdef enum:
 
 
 cdef class Feed:
-    cdef readonly Agenda kernel
+    cdef readonly EventQueue kernel
     cdef readonly object trace
     cdef readonly int64_t origin_ns   # the simulated time that corresponds to time 0 of the trace
     cdef object create                # creates a Pod of the trace
@@ -29,7 +29,7 @@ cdef class Feed:
 
     cpdef int submit(self, Py_ssize_t job) except -1
     cpdef int release(self, Py_ssize_t pod) except -1
-    cpdef int settle(self, Py_ssize_t pod, int state) except -1
+    cpdef int handle_end(self, Py_ssize_t pod, int state) except -1
     cdef int create_job(self, Py_ssize_t job) except -1
     cdef int schedule_deletion(self, Py_ssize_t pod) except -1
     cdef int schedule_next_arrival(self) except -1

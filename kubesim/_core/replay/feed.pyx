@@ -5,7 +5,7 @@ A gang is a job whose Pods must all run together, so it restarts as a whole. Dim
 
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.kernel.event_queue cimport EventQueue
 
 import numpy as np
 
@@ -19,11 +19,11 @@ cdef class Feed:
     Args:
         kernel: The event loop; the trace's time 0 is now.
         trace: The trace.
-        create: Creates a Pod. The caller must call ``settle`` when that Pod has ended.
+        create: Creates a Pod. The caller must call ``handle_end`` when that Pod has ended.
         interrupt: Ends a Pod now as PREEMPTED, EVICTED, SUSPENDED or DELETED, if it exists.
     """
 
-    def __init__(self, Agenda kernel not None, trace, create, interrupt):
+    def __init__(self, EventQueue kernel not None, trace, create, interrupt):
         self.kernel, self.trace, self.origin_ns = kernel, trace, kernel.now_ns
         self.create, self.interrupt = create, interrupt
         self.on_bind, self.on_unschedulable, self.on_end, self.on_job_end = [], [], [], []
@@ -92,7 +92,7 @@ cdef class Feed:
             self.create(pod)
         return 0
 
-    cpdef int settle(self, Py_ssize_t pod, int state) except -1:
+    cpdef int handle_end(self, Py_ssize_t pod, int state) except -1:
         """Handle the end of a Pod whose object is gone. Unless it finished, recreate it or, if it is in a gang, the whole gang."""
         cdef Py_ssize_t other, job = self.job_P[pod]
         cdef bint is_final = state == COMPLETED or state == TIMED_OUT or (self.has_deletion_times and self.gone_ns_P[pod] != NEVER)

@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t, uint8_t
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
 
 
-cdef class Infos:
+cdef class PodInfoFactory:
     cdef object source, template_of
     cdef dict templates                        # index of a Pod template in the trace -> its ``PodInfo``
     cdef const int64_t[:, ::1] requests_PR

@@ -4,7 +4,7 @@ from kubesim._core.scheduler.pods import PodInfo
 from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.workload.traces.trace import Trace
 
-class Infos:
+class PodInfoFactory:
     def __init__(
         self, trace: Trace, columns: Sequence[tuple[int, int]], template_of: Callable[[int], PodInfo], source: TracePods
     ) -> None: ...

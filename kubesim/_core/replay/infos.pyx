@@ -1,6 +1,6 @@
 """Build the scheduler's record of a Pod (``PodInfo``) directly from the arrays of a workload trace, without creating an API object.
 
-The reference implementation is ``FactsMemo.info``, applied to the Pod's object. Dimension key: P Pods, J jobs, R resources.
+The reference implementation is ``PodFactsCache.info``, applied to the Pod's object. Dimension key: P Pods, J jobs, R resources.
 """
 
 from libc.stdint cimport int64_t, uint8_t
@@ -14,7 +14,7 @@ import numpy as np
 from kubesim._core.replay.feed import integers
 
 
-cdef class Infos:
+cdef class PodInfoFactory:
     """Creates the ``PodInfo`` of each Pod of a trace.
 
     Args:

@@ -1,16 +1,16 @@
 from collections.abc import Callable
 
-from kubesim._core.autoscaler.ledger import Follower
-from kubesim._core.replay.infos import Infos
+from kubesim._core.autoscaler.pod_tracking import AutoscalerBase
+from kubesim._core.replay.infos import PodInfoFactory
 from kubesim._core.scheduler.pods import PodInfo
 from kubesim.kernel.loop import Kernel
 
-class Observer:
+class AutoscalerWatcher:
     def __init__(
         self,
         kernel: Kernel,
-        autoscaler: Follower,
-        infos: Infos,
+        autoscaler: AutoscalerBase,
+        infos: PodInfoFactory,
         latency_ns: int,
         record_type: type,
         on_bound: Callable[[PodInfo, str], object] | None,

@@ -5,18 +5,18 @@ Each change is delivered after the watch latency. In a cluster, the autoscaler's
 
 from libc.stdint cimport int64_t
 
-from kubesim._core.autoscaler.ledger cimport Follower
-from kubesim._core.autoscaler.records cimport Movable
-from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.autoscaler.pod_tracking cimport AutoscalerBase
+from kubesim._core.autoscaler.records cimport PodBase
+from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.replay.feed cimport EVICTED, PREEMPTED
-from kubesim._core.replay.infos cimport Infos
+from kubesim._core.replay.infos cimport PodInfoFactory
 from kubesim._core.scheduler.pods cimport PodInfo
 
 cdef int AFTER_DELIVERY = 1  # an event priority: within one instant, the scheduler sees a change first
 cdef int64_t SECOND = 1_000_000_000
 
 
-cdef class Observer:
+cdef class AutoscalerWatcher:
     """Register ``bound``, ``unschedulable`` and ``ended`` as callbacks of the replay. Their ``pod`` is an index into the trace.
 
     Args:
@@ -24,16 +24,16 @@ cdef class Observer:
         on_bound: Called with the ``PodInfo`` and the node name of each Pod that was bound. May be None.
     """
 
-    cdef Agenda kernel
-    cdef Follower autoscaler
-    cdef Infos infos
+    cdef EventQueue kernel
+    cdef AutoscalerBase autoscaler
+    cdef PodInfoFactory infos
     cdef int64_t latency_ns, count
     cdef dict records            # by the Pod's index in the trace
     cdef dict first_by_template  # the first record of each Pod template; later records share its mask of allowed nodes
     cdef object record_type, on_bound, bound_call, unschedulable_call, ended_call
 
     def __init__(
-        self, Agenda kernel not None, Follower autoscaler not None, Infos infos not None, int64_t latency_ns,
+        self, EventQueue kernel not None, AutoscalerBase autoscaler not None, PodInfoFactory infos not None, int64_t latency_ns,
         record_type, on_bound,
     ):
         self.kernel, self.autoscaler, self.infos, self.latency_ns = kernel, autoscaler, infos, latency_ns
@@ -52,9 +52,9 @@ cdef class Observer:
         """Report that a Pod has ended in ``state``."""
         self.kernel.insert(self.kernel.now_ns + self.latency_ns, AFTER_DELIVERY, self.ended_call, (pod, state in (PREEMPTED, EVICTED)))
 
-    cdef Movable record(self, pod):
+    cdef PodBase record(self, pod):
         """Return the autoscaler's record of a Pod, and create it if there is none."""
-        cdef Movable first, record = self.records.get(pod)
+        cdef PodBase first, record = self.records.get(pod)
         if record is not None:
             return record
         self.count += 1
@@ -66,17 +66,17 @@ cdef class Observer:
         return record
 
     def _bound(self, pod, node_name):
-        cdef Movable record = self.record(pod)
+        cdef PodBase record = self.record(pod)
         if self.on_bound is not None:
             self.on_bound(record.info, node_name)
         self.autoscaler.pod_changed(record, node_name)
 
     def _unschedulable(self, pod, nominated):
-        cdef Movable record = self.records.get(pod)
+        cdef PodBase record = self.records.get(pod)
         if record is None or nominated or record.uid not in self.autoscaler.view.pending:
             self.autoscaler.pod_changed(self.record(pod), "", True, nominated)
 
     def _ended(self, pod, bint is_disrupted):
-        cdef Movable record = self.records.pop(pod, None)
+        cdef PodBase record = self.records.pop(pod, None)
         if record is not None:
             self.autoscaler.pod_removed(record.uid, is_disrupted)

@@ -25,14 +25,14 @@ cdef class DirectPublisher(Publisher):
     def __init__(self, DirectPods store not None, wait_reason):
         self.store, self.wait_reason, self.wait_reasons = store, wait_reason, {}
 
-    cpdef bint bind_at_once(self, PodInfo info) except -1:
+    cpdef bint bind_directly(self, PodInfo info) except -1:
         """Bind an assumed Pod; false if it was deleted meanwhile."""
         # ``info.gpus`` is (indexes of the Pod's GPUs, thousandths of each).
         cdef bint has_share = info.gpus is not None and self.gpus.share(info) and info.gpus[0]
         return self.store.bind(info, info.gpus[0][0] if has_share else NEVER)
 
     cpdef bound(self, PodInfo info, node_name):
-        """Do nothing: ``bind_at_once`` has already recorded the binding."""
+        """Do nothing: ``bind_directly`` has already recorded the binding."""
 
     cpdef failed(self, PodInfo info, Failure failure, bint is_queued):
         """Write the Pod's condition and nominated node, each only if it differs from what the scheduler has last seen."""

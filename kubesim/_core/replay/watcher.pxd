@@ -2,8 +2,8 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Agenda, Wakeup
-from kubesim._core.replay.infos cimport Infos
+from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
+from kubesim._core.replay.infos cimport PodInfoFactory
 from kubesim._core.scheduler.cache cimport Cache
 from kubesim._core.scheduler.changes cimport ChangeLog
 from kubesim._core.scheduler.outcomes cimport Outcomes
@@ -12,10 +12,10 @@ from kubesim._core.scheduler.queue cimport Queue
 
 
 @cython.final
-cdef class Watcher:
+cdef class SchedulerWatcher:
     cdef object loop                                    # the ``DirectScheduler``
-    cdef Agenda kernel
-    cdef Infos infos                                    # creates Pod records; None if the Pods were given as API objects
+    cdef EventQueue kernel
+    cdef PodInfoFactory infos                                    # creates Pod records; None if the Pods were given as API objects
     cdef Queue queue
     cdef Wakeup wakeup
     cdef Outcomes outcomes

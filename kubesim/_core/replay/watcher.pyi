@@ -1,12 +1,12 @@
-from kubesim._core.replay.infos import Infos
+from kubesim._core.replay.infos import PodInfoFactory
 from kubesim.scheduler.framework.contract import ClusterEvent
 from kubesim.studies.replay.direct.scheduler import DirectScheduler
 
-class Watcher:
+class SchedulerWatcher:
     def __init__(
         self,
         loop: DirectScheduler,
-        infos: Infos | None,
+        infos: PodInfoFactory | None,
         events: tuple[ClusterEvent, ClusterEvent, ClusterEvent],
         plugins_read_objects: bool,
     ) -> None: ...

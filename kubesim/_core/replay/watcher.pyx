@@ -6,12 +6,12 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.replay.infos cimport Infos
+from kubesim._core.replay.infos cimport PodInfoFactory
 from kubesim._core.scheduler.pods cimport PodInfo
 
 
 @cython.final
-cdef class Watcher:
+cdef class SchedulerWatcher:
     """Updates the queue and the cache of a ``DirectScheduler``. API objects are built only if something reads them.
 
     Args:
@@ -21,7 +21,7 @@ cdef class Watcher:
         plugins_read_objects: Whether a plugin may read the objects of bound Pods and of events.
     """
 
-    def __init__(self, loop, Infos infos, events, bint plugins_read_objects):
+    def __init__(self, loop, PodInfoFactory infos, events, bint plugins_read_objects):
         self.loop, self.infos, self.plugins_read_objects = loop, infos, plugins_read_objects
         self.kernel, self.queue, self.wakeup, self.outcomes = loop.kernel, loop.queue, loop.wakeup, loop.outcomes
         self.pod_add, self.assigned_add, self.assigned_delete = events

@@ -7,7 +7,7 @@ from libc.stdint cimport int64_t
 from kubesim._core.scheduler.changes cimport ChangeLog, RowChanges
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
-from kubesim._core.scheduler.room cimport Room, Rooms
+from kubesim._core.scheduler.availability cimport AvailableResources, AvailabilityCache
 
 cdef enum:
     EMPTY = -1       # stands for "no slot" and for the empty sequence
@@ -16,21 +16,21 @@ cdef enum:
 
 @cython.final
 cdef class Backlog:
-    cdef object screen             # the Python ``Screen``, which assigns Pods to classes and computes the masks
+    cdef object screen             # the Python ``BacklogScreen``, which assigns Pods to classes and computes the masks
     cdef object gpu_plugin         # the name of the GpuDevices plugin
-    cdef Rooms rooms
+    cdef AvailabilityCache availability
     cdef Rows rows
     cdef ChangeLog node_log
     cdef int64_t nodes_version     # identifies the state of the nodes when the masks were last refreshed
     cdef readonly RowChanges changes
     cdef readonly set events       # the cluster events that trigger a new search
-    cdef public bint follows_pods  # whether a mask depends on other Pods
+    cdef public bint depends_on_pods  # whether a mask depends on other Pods
     # The classes:
     cdef readonly list counts_C         # the number of slots in the class
     cdef readonly list masks_C          # one byte per row, nonzero if the node is allowed; None retries all Pods of the class
     cdef readonly bytearray plane_C     # which available resources apply: FREE_PLANE, or PREEMPTED_PLANE for Pods that may preempt
-    cdef readonly bytearray is_local_C  # whether ``Screen.narrowed`` must apply more filters to the mask
-    cdef readonly dict stale            # the classes whose mask ``Screen.refresh`` must recompute, as keys
+    cdef readonly bytearray is_local_C  # whether ``BacklogScreen.narrowed`` must apply more filters to the mask
+    cdef readonly dict stale            # the classes whose mask ``BacklogScreen.refresh`` must recompute, as keys
     cdef readonly dict shortcuts        # the key that ``admit`` builds -> class, for Pods that differ only in their requests
     # The slots:
     cdef list free_slots                 # the released slots, which are reused first
@@ -41,13 +41,13 @@ cdef class Backlog:
     cdef Facts no_fit_facts
     cdef int64_t no_fit_at, no_fit_copies, no_fit_gpu_need
     # The state of one search:
-    cdef Room available
+    cdef AvailableResources available
     cdef int64_t since           # only rows that changed after this value of ``changes.clock`` are examined
     cdef int64_t[::1] changed_K  # the changed rows on which the minimum requests of the sequence fit
     cdef Py_ssize_t changed_count
     cdef int64_t[::1] largest_W  # per resource, the most that is available on any of those rows
     cdef bint can_prune          # subtrees that fit nowhere can be skipped, because no Pod is retried unconditionally
-    cdef list searched_masks_C   # ``masks_C`` after ``Screen.narrowed``
+    cdef list searched_masks_C   # ``masks_C`` after ``BacklogScreen.narrowed``
     cdef int64_t before, after   # the sequences on both sides of the slot that was found
 
     cpdef int64_t admit(self, PodInfo pod, tuple rejected_by, int64_t copies) except -2

@@ -1,11 +1,11 @@
 from collections.abc import Hashable
 
+from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim._core.scheduler.changes import RowChanges
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.pods import PodInfo
-from kubesim._core.scheduler.room import Rooms
 from kubesim.scheduler.backlog.classes import PodClass
-from kubesim.scheduler.backlog.screen import Screen
+from kubesim.scheduler.backlog.screen import BacklogScreen
 from kubesim.scheduler.framework.contract import ClusterEvent
 from kubesim.types import Object
 
@@ -21,8 +21,8 @@ class Backlog:
     stale: dict[PodClass, None]
     shortcuts: dict[Hashable, int]
     events: set[ClusterEvent]
-    follows_pods: bool
-    def __init__(self, rooms: Rooms, screen: Screen, gpu_plugin: str) -> None: ...
+    depends_on_pods: bool
+    def __init__(self, availability: AvailabilityCache, screen: BacklogScreen, gpu_plugin: str) -> None: ...
     def __len__(self) -> int: ...
     @property
     def clock(self) -> int: ...

@@ -1,6 +1,6 @@
 """Find the first unschedulable Pod that is worth retrying because its requests fit on a node that has changed.
 
-The scheduling queue uses this to skip attempts that would certainly fail. The Python class ``Screen`` evaluates the filter plugins.
+The scheduling queue uses this to skip attempts that would certainly fail. The Python class ``BacklogScreen`` evaluates the filter plugins.
 A *slot* records one Pod: its class, its nominated row (node), its requests, and how many copies of it must fit (more than 1 for a gang).
 A *class* groups the Pods that are allowed on the same nodes. A *sequence* is an ordered list of slots, stored as a treap (a randomized
 binary tree) and identified by its root slot. Each subtree stores its minimum requests, so a search skips subtrees that fit on no changed
@@ -16,7 +16,7 @@ from libc.stdint cimport int64_t, uint64_t
 from kubesim._core.scheduler.changes cimport RowChanges
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
-from kubesim._core.scheduler.room cimport EXTRA_COLUMNS, GPU_FROM_END, PREEMPTED_PLANE, Rooms, add_demand
+from kubesim._core.scheduler.availability cimport EXTRA_COLUMNS, GPU_FROM_END, PREEMPTED_PLANE, AvailabilityCache, add_demand
 
 import numpy as np
 
@@ -47,11 +47,11 @@ RETRY, NO_SLOT = RETRY_CLASS, EMPTY
 cdef class Backlog:
     """The unschedulable Pods of one scheduler, as slots. ``backlog.pxd`` describes the arguments and attributes."""
 
-    def __init__(self, Rooms rooms not None, screen, gpu_plugin):
-        table = rooms.table
-        self.rooms, self.screen, self.gpu_plugin = rooms, screen, gpu_plugin
+    def __init__(self, AvailabilityCache availability not None, screen, gpu_plugin):
+        table = availability.table
+        self.availability, self.screen, self.gpu_plugin = availability, screen, gpu_plugin
         self.rows, self.node_log = table.rows, table.node_log
-        self.changes = RowChanges(table, (table.node_log, table.pod_log, rooms.nominator.log))
+        self.changes = RowChanges(table, (table.node_log, table.pod_log, availability.nominator.log))
         self.masks_C, self.counts_C, self.plane_C, self.is_local_C = [None], [0], bytearray(1), bytearray(1)
         self.stale, self.shortcuts, self.events, self.free_slots = {}, {}, set(), []
         self.nodes_version, self.width = -1, EXTRA_COLUMNS
@@ -73,10 +73,10 @@ cdef class Backlog:
         """Create a slot for a Pod that has just failed to schedule, and return it.
 
         Return NO_SLOT if the backlog cannot determine when the Pod is worth retrying. A Pod whose class is cached in ``shortcuts`` is
-        handled here, and any other by ``Screen.admit``.
+        handled here, and any other by ``BacklogScreen.admit``.
         """
         cdef Facts facts = pod.facts
-        if facts.features or pod.uid in self.rooms.nominator or pod.nominated_name():
+        if facts.features or pod.uid in self.availability.nominator or pod.nominated_name():
             return self.screen.admit(pod, rejected_by, copies, None)
         key = (facts.node_rules, facts.scheduler_name, facts.preemption_policy, rejected_by)
         self.refresh()
@@ -89,22 +89,22 @@ cdef class Backlog:
         if facts is self.no_fit_facts and self.changes.clock == self.no_fit_at and copies >= self.no_fit_copies:
             if gpu_need >= self.no_fit_gpu_need:
                 return slot
-        self.available = self.rooms.for_priority(facts.priority, None)
+        self.available = self.availability.for_priority(facts.priority, None)
         if self.fits_anywhere(slot):
             self.release(slot)
-            return self.screen.admit(pod, rejected_by, copies, key) if self.rooms.table.index_of_pods.carriers else EMPTY
+            return self.screen.admit(pod, rejected_by, copies, key) if self.availability.table.index_of_pods.carriers else EMPTY
         self.record_no_fit(facts, copies, gpu_need)
         return slot
 
     cdef int record_no_fit(self, Facts facts, int64_t copies, int64_t gpu_need) except -1:
         """Record that such a request fits on no node now, so that ``admit`` can skip its pass over the nodes."""
-        self.changes.follow()
+        self.changes.read_logs()
         self.no_fit_facts, self.no_fit_at, self.no_fit_copies, self.no_fit_gpu_need = facts, self.changes.clock, copies, gpu_need
         return 0
 
     cpdef int64_t gpu_need(self, PodInfo pod, tuple rejected_by) except -1:
         """Return the thousandths of GPUs that a Pod waits for: 0 unless GpuDevices rejected it."""
-        return self.rooms.gpus.need(pod) if self.rooms.gpus is not None and self.gpu_plugin in rejected_by else 0
+        return self.availability.gpus.need(pod) if self.availability.gpus is not None and self.gpu_plugin in rejected_by else 0
 
     cpdef int64_t new_slot(self, Demand demand, int64_t copies, int64_t gpu_need=0) except -1:
         """Return a new slot of the class RETRY. ``demand`` is what must fit; with None, not even the Pod limit is checked."""
@@ -162,7 +162,7 @@ cdef class Backlog:
 
     cpdef bint wakes(self, event, old, new) except -1:
         """Process a cluster event that the node table already reflects. Return whether the Pods should be searched again."""
-        if self.follows_pods or event[0] == "Node":
+        if self.depends_on_pods or event[0] == "Node":
             return self.screen.wakes(event, old, new)
         return event in self.events
 
@@ -213,9 +213,9 @@ cdef class Backlog:
 
     cdef int refresh(self) except -1:
         """Read the change logs, and have the class masks recomputed if a node changed or a mask is stale."""
-        self.changes.follow()
-        if self.stale or self.nodes_version != self.node_log.end + len(self.rooms.pods):  # both terms only grow
-            self.nodes_version = self.node_log.end + len(self.rooms.pods)
+        self.changes.read_logs()
+        if self.stale or self.nodes_version != self.node_log.end + len(self.availability.pods):  # both terms only grow
+            self.nodes_version = self.node_log.end + len(self.availability.pods)
             self.screen.refresh()
         return 0
 
@@ -224,11 +224,11 @@ cdef class Backlog:
         cdef Py_ssize_t column, class_index, count = 0, row = self.changes.newest
         cdef const int64_t *available
         self.resize_to_table()
-        self.available = self.rooms.for_priority(priority, None)
+        self.available = self.availability.for_priority(priority, None)
         for column in range(self.width):
             self.largest_W[column] = -1
         while row >= 0 and self.changes.changed_at[row] > since:
-            self.rooms.update(self.available, row)
+            self.availability.update(self.available, row)
             available = &self.available.amounts_N2W[row, PREEMPTED_PLANE, 0]
             if fits(&self.amounts_S2W[sequence, SUBTREE_MIN, 0], available, self.width):
                 self.changed_K[count] = row
@@ -297,15 +297,15 @@ cdef class Backlog:
         return False
 
     cdef bint fits_anywhere(self, int64_t slot) except -1:
-        """Like ``is_worth_retrying``, but examine all rows. The slot's class must not need ``Screen.narrowed``."""
+        """Like ``is_worth_retrying``, but examine all rows. The slot's class must not need ``BacklogScreen.narrowed``."""
         cdef Py_ssize_t row, class_index = self.links_S5[slot, CLASS]
         cdef int plane = self.plane_C[class_index]
         if self.masks_C[class_index] is None:
             return True
         cdef const char *allowed_N = mask_bytes(self, self.masks_C[class_index])
-        for row in range(len(self.rooms.pods)):
+        for row in range(len(self.availability.pods)):
             if allowed_N[row]:
-                self.rooms.update(self.available, row)
+                self.availability.update(self.available, row)
                 if fits(&self.amounts_S2W[slot, REQUESTS, 0], &self.available.amounts_N2W[row, plane, 0], self.width):
                     return self.all_copies_fit(slot)
         return False
@@ -319,9 +319,9 @@ cdef class Backlog:
         cdef const char *allowed_N = mask_bytes(self, self.masks_C[class_index])
         cdef const int64_t *requests = &self.amounts_S2W[slot, REQUESTS, 0]
         cdef int plane = self.plane_C[class_index]
-        for row in range(len(self.rooms.pods)):
+        for row in range(len(self.availability.pods)):
             if allowed_N[row]:
-                self.rooms.update(self.available, row)
+                self.availability.update(self.available, row)
                 count = missing
                 for column in range(self.width):
                     if requests[column] and column != self.width - GPU_FROM_END:
@@ -333,8 +333,8 @@ cdef class Backlog:
 
 
 cdef const char *mask_bytes(Backlog backlog, bytes mask) except NULL:
-    if len(mask) < len(backlog.rooms.pods):
-        raise ValueError(f"a mask has {len(mask)} rows; expected {len(backlog.rooms.pods)}")
+    if len(mask) < len(backlog.availability.pods):
+        raise ValueError(f"a mask has {len(mask)} rows; expected {len(backlog.availability.pods)}")
     return PyBytes_AS_STRING(mask)
 
 

@@ -2,7 +2,7 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Wakeup
+from kubesim._core.kernel.event_queue cimport Wakeup
 from kubesim._core.scheduler.cycle cimport CompiledCycle
 from kubesim._core.scheduler.outcomes cimport Outcomes
 from kubesim._core.scheduler.queue cimport Queue

@@ -7,7 +7,7 @@ Both cycles pass their result to ``Outcomes``, which binds or requeues the Pod.
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Wakeup
+from kubesim._core.kernel.event_queue cimport Wakeup
 from kubesim._core.scheduler.cycle cimport CompiledCycle
 from kubesim._core.scheduler.failure cimport Failure
 from kubesim._core.scheduler.outcomes cimport Outcomes
@@ -16,7 +16,7 @@ from kubesim._core.scheduler.queue cimport Queue
 from kubesim._core.scheduler.scan cimport NO_ROW
 from kubesim._core.scheduler.waiting cimport QueuedPod
 
-from kubesim._core.kernel.agenda import PRIORITY_STANDING
+from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 
 
 @cython.final
@@ -57,7 +57,7 @@ cdef class Batches:
             return 0 if self.whole_gangs is None else self.bind_gang(cycle, queued)
         cdef Py_ssize_t row = cycle.decide(info)
         if row >= 0:
-            self.outcomes.bind(queued, cycle.rooms.names[row])
+            self.outcomes.bind(queued, cycle.availability.names[row])
             return 1
         cdef Failure failure = cycle.reject(info) if row == NO_ROW else None
         if failure is None:
@@ -80,7 +80,7 @@ cdef class Batches:
             row = cycle.choose(queued.info)
             if row < 0:
                 raise AssertionError(f"{queued.info} does not fit, though its gang does")
-            self.outcomes.bind(queued, cycle.rooms.names[row])
+            self.outcomes.bind(queued, cycle.availability.names[row])
         return len(members)
 
     cpdef int set_timer(self) except -1:
@@ -92,7 +92,7 @@ cdef class Batches:
         cdef int64_t deadline_ns = self.queue.deadline_ns()
         if deadline_ns < 0 and self.timer_ns < 0:
             return 0
-        cdef int priority = 0 if self.queue.is_backing_off() and self.table.node_count else PRIORITY_STANDING
+        cdef int priority = 0 if self.queue.is_backing_off() and self.table.node_count else PRIORITY_BACKGROUND
         if deadline_ns == self.timer_ns and priority == self.timer_priority:
             return 0
         if self.timer_ns >= 0:

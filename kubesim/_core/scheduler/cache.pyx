@@ -108,7 +108,7 @@ cdef class Cache:
         if (old.get("status") or NO_STATUS).get("startTime") != (obj.get("status") or NO_STATUS).get("startTime"):
             self.table.start_log.append(cached.row)
         if before.get("labels") is not after.get("labels") or before.get("deletionTimestamp") is not after.get("deletionTimestamp"):
-            self.table.regroup(cached)
+            self.table.update_pod_index(cached)
         return 0
 
     cdef int replace(self, PodInfo cached, PodInfo new) except -1:

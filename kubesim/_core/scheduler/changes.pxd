@@ -28,7 +28,7 @@ cdef class RowChanges:
     cdef Py_ssize_t newest
     cdef int32_t[::1] older_N, newer_N
 
-    cpdef int follow(self) except -1
+    cpdef int read_logs(self) except -1
     cdef int read_amount_changes(self) except -1
     cdef int tick(self) except -1
     cdef int mark_all(self) except -1

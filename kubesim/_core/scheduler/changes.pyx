@@ -69,7 +69,7 @@ cdef class RowChanges:
         self.older_N = self.newer_N = np.zeros(0, np.int32)
         self.newest = -1
 
-    cpdef int follow(self) except -1:
+    cpdef int read_logs(self) except -1:
         """Read the new entries of the logs. O(changes since the last call)."""
         cdef ChangeLog log
         cdef Py_ssize_t number, index

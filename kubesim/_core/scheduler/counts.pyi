@@ -17,7 +17,7 @@ class Counter(Counts):
     question: PodQuery
     def __init__(self, question: PodQuery) -> None: ...
 
-class Carrier(Counts):
+class TermCounts(Counts):
     term: AffinityTerm
     def __init__(self, term: AffinityTerm) -> None: ...
 

@@ -97,7 +97,7 @@ cdef class Counter(Counts):
 
 
 @cython.no_gc
-cdef class Carrier(Counts):
+cdef class TermCounts(Counts):
     """The number of Pods per row whose spec contains one particular affinity or anti-affinity term."""
 
     cdef readonly object term

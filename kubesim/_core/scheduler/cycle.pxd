@@ -6,7 +6,7 @@ from kubesim._core.scheduler.changes cimport ChangeLog
 from kubesim._core.scheduler.failure cimport Failure
 from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.pods cimport PodInfo
-from kubesim._core.scheduler.room cimport Rooms
+from kubesim._core.scheduler.availability cimport AvailabilityCache
 
 
 @cython.final
@@ -14,7 +14,7 @@ cdef class CompiledCycle:
     cdef object source     # a ``CycleSource``, which describes the scheduler profile
     cdef object table, objects
     cdef dict pod_terms    # the affinity terms of the Pods that are on nodes
-    cdef Rooms rooms
+    cdef AvailabilityCache availability
     cdef GpuColumns gpus   # None unless the profile filters by shared GPUs
     cdef object post_filter  # a ``PostFilter``; None until the first rejection
     cdef ChangeLog node_log

@@ -2,9 +2,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.kernel.random import Stream
+from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.pods import PodInfo
-from kubesim._core.scheduler.room import Rooms
 from kubesim._core.scheduler.scan import Scan, Step
 from kubesim.scheduler.placement.cycle_source import CycleSource
 from kubesim.scheduler.plugins.default_preemption import DefaultPreemption
@@ -19,7 +19,7 @@ class PostFilter:
     ) -> None: ...
 
 class CompiledCycle:
-    def __init__(self, source: CycleSource, rooms: Rooms, objects: Objects, filters_gpus: bool) -> None: ...
+    def __init__(self, source: CycleSource, availability: AvailabilityCache, objects: Objects, filters_gpus: bool) -> None: ...
     def choose(self, info: PodInfo) -> int: ...
     def fits(self, info: PodInfo, row: int) -> int: ...
     def filter_step(self, info: PodInfo) -> Step | None: ...

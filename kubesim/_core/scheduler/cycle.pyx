@@ -17,11 +17,11 @@ from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport PodInfo
-from kubesim._core.scheduler.reprieve cimport Evictable, Lineup, Reprieve
-from kubesim._core.scheduler.room cimport PREEMPTED_PLANE, Room, Rooms
+from kubesim._core.scheduler.reprieve cimport EvictablePodsCache, EvictablePods, VictimSelector
+from kubesim._core.scheduler.availability cimport PREEMPTED_PLANE, AvailableResources, AvailabilityCache
 from kubesim._core.scheduler.scan cimport NO_ROW, UNDECIDED, Scan, Step
 from kubesim._core.scheduler.verdicts cimport Mask
-from kubesim._core.scheduler.wording cimport Wording
+from kubesim._core.scheduler.messages cimport FailureMessages
 
 from numpy import bool_ as BOOL, empty
 
@@ -80,7 +80,7 @@ cdef class PostFilter:
 
     cdef tuple before, after
     cdef object preemption
-    cdef Evictable evictable
+    cdef EvictablePodsCache evictable
     cdef Stream stream
     cdef int64_t percentage, absolute  # upstream's minCandidateNodesPercentage and minCandidateNodesAbsolute
 
@@ -101,7 +101,7 @@ cdef class CachedRules:
     cdef bint has_plan, has_mask  # whether the field was computed; it may still be None
     cdef FixedPlan plan           # None if the scores depend on more than the rules
     cdef Mask mask                # the nodes that the rules allow; None if the profile has other filters
-    cdef Wording messages
+    cdef FailureMessages messages
 
 
 @cython.final
@@ -115,17 +115,17 @@ cdef class CompiledCycle:
         filters_gpus: Whether the profile has GpuDevices.
     """
 
-    def __init__(self, source, Rooms rooms not None, objects, bint filters_gpus):
-        self.source, self.rooms, self.table, self.objects = source, rooms, rooms.table, objects
+    def __init__(self, source, AvailabilityCache availability not None, objects, bint filters_gpus):
+        self.source, self.availability, self.table, self.objects = source, availability, availability.table, objects
         self.pod_terms, self.node_log = self.table.index_of_pods.carriers, self.table.node_log
         self.rule_sets = {}
         if filters_gpus:
-            self.gpus = rooms.gpus = self.table.gpus
+            self.gpus = availability.gpus = self.table.gpus
 
     cdef Py_ssize_t decide(self, PodInfo info) except -3:
         """Return the Pod's nominated row if the Pod fits there, and otherwise the result of ``choose``."""
         node_name = info.nominated_name()
-        cdef Py_ssize_t row = self.rooms.nominator.row_of.get(node_name, NO_ROW) if node_name else NO_ROW
+        cdef Py_ssize_t row = self.availability.nominator.row_of.get(node_name, NO_ROW) if node_name else NO_ROW
         cdef int fits_nominated = False if row == NO_ROW else self.fits(info, row)
         if fits_nominated == UNDECIDED:
             return UNDECIDED
@@ -137,7 +137,7 @@ cdef class CompiledCycle:
         cdef FixedPlan plan = None if rules is None else plan_for(self, rules, info)
         if plan is None:
             return UNDECIDED
-        cdef NodeFits fits = node_fits_for(self, rules, info, len(self.rooms.nominator) > 0)
+        cdef NodeFits fits = node_fits_for(self, rules, info, len(self.availability.nominator) > 0)
         if fits is not None and not fits.feasible_count and not plan.samples:
             return NO_ROW
         cdef tuple filters = filter_steps(self, plan, fits, info)
@@ -152,7 +152,7 @@ cdef class CompiledCycle:
         if row < 0 or not rules.mask.allows(row):
             return False
         cdef int64_t need = gpu_need(self, info)
-        return not filter_reasons(self.rooms, self.rooms.for_priority(info.facts.priority, info.uid), row, demand, need)
+        return not filter_reasons(self.availability, self.availability.for_priority(info.facts.priority, info.uid), row, demand, need)
 
     def filter_step(self, PodInfo info not None):
         """Return all filters and nominations as one step, valid until the next call; None for a Pod that is not simple."""
@@ -164,7 +164,7 @@ cdef class CompiledCycle:
         cdef Scan scan = filtered_scan(self, info)
         if scan is None:
             return None
-        cdef Py_ssize_t row, count = len(self.rooms.names)
+        cdef Py_ssize_t row, count = len(self.availability.names)
         feasible_N = empty(count, BOOL)
         cdef unsigned char[::1] flags_N = feasible_N
         for row in range(count):
@@ -173,13 +173,13 @@ cdef class CompiledCycle:
 
     cdef bint all_copies_fit(self, PodInfo info, int64_t copies) except -1:
         """Return whether ``choose`` is certain to find a node for ``copies`` such Pods, scheduled one after the other."""
-        cdef Scan scan = None if len(self.rooms.nominator) or gpu_need(self, info) else filtered_scan(self, info)
+        cdef Scan scan = None if len(self.availability.nominator) or gpu_need(self, info) else filtered_scan(self, info)
         cdef Py_ssize_t row
         if scan is None:
             return False
         for row in range(scan.size):
             if scan.totals.values[row] > -INFINITY:
-                copies -= copies_on(self.rooms.rows, row, info.facts.demand)
+                copies -= copies_on(self.availability.rows, row, info.facts.demand)
                 if copies <= 0:
                     return True
         return False
@@ -218,7 +218,7 @@ cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
         return None
     if info.facts.demand is None:
         cycle.table.demand(info.facts)
-    cdef Py_ssize_t capacity = cycle.rooms.rows.count_N.shape[0]
+    cdef Py_ssize_t capacity = cycle.availability.rows.count_N.shape[0]
     if cycle.nodes_version != cycle.node_log.end or cycle.capacity != capacity or len(cycle.rule_sets) > RULE_SETS_MAX:
         cycle.nodes_version, cycle.capacity = cycle.node_log.end, capacity
         cycle.rule_sets.clear()
@@ -280,13 +280,13 @@ cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info
         if fits is None:
             fits = cycle.recent_fits[bucket] = NodeFits.__new__(NodeFits)
         fits.reset(rules.mask, demand, priority, need, preempts)
-    fits.refresh(cycle.rooms, cycle.rooms.for_priority(priority, info.uid))
+    fits.refresh(cycle.availability, cycle.availability.for_priority(priority, info.uid))
     return fits
 
 
 cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodInfo info):
     """Return the filter steps that run after the resource pass. Return None if nominated Pods exist and ``fits`` is None."""
-    if len(cycle.rooms.nominator):
+    if len(cycle.availability.nominator):
         return None if fits is None else (fits,)
     cdef int64_t need = gpu_need(cycle, info)
     if not need:
@@ -302,7 +302,7 @@ cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
     cdef FixedPlan plan = None if rules is None else plan_for(cycle, rules, info)
     if plan is None:
         return None
-    cdef NodeFits fits = node_fits_for(cycle, rules, info, True) if len(cycle.rooms.nominator) else None
+    cdef NodeFits fits = node_fits_for(cycle, rules, info, True) if len(cycle.availability.nominator) else None
     cdef tuple filters = filter_steps(cycle, plan, fits, info)
     if filters is None or not plan.scan.start(info.facts.demand, info.facts.demand):
         return None
@@ -323,7 +323,7 @@ cdef int64_t copies_on(Rows rows, Py_ssize_t row, Demand demand) noexcept:
 # ---- PostFilter ----------------------------------------------------------------------------------------------------------------
 
 
-cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Wording messages, Failure failure):
+cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, FailureMessages messages, Failure failure):
     """Set the failure's nomination and victims, and return PostFilter's message; None if the Python cycle must handle the Pod."""
     cdef PostFilter post_filter = cycle.post_filter
     if post_filter.preemption is None:
@@ -335,31 +335,31 @@ cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Wordi
     if not fits.counts[CANDIDATE_BIT]:
         failure.nominated = ""
         return post_filter.message(messages.preemption_message(fits))
-    select_victims(cycle.rooms, post_filter, info, fits, failure)
+    select_victims(cycle.availability, post_filter, info, fits, failure)
     return "" if failure.victims else None
 
 
 cdef bint awaits_victims(CompiledCycle cycle, PodInfo info, NodeFits fits) except -1:
     """Return whether the Pod could still fit on its nominated node, and one of its victims is terminating there."""
     node_name = info.nominated_name()
-    cdef Py_ssize_t row = cycle.rooms.nominator.row_of.get(node_name, -1) if node_name else -1
+    cdef Py_ssize_t row = cycle.availability.nominator.row_of.get(node_name, -1) if node_name else -1
     if row < 0 or fits.verdict_N[row] >> EXCLUDED_BIT & 1 or fits.verdict_N[row] >> TOO_SMALL_BIT & 1:
         return False
     return (<PostFilter> cycle.post_filter).preemption.awaits_victims(info, row)
 
 
-cdef int select_victims(Rooms rooms, PostFilter post_filter, PodInfo info, NodeFits fits, Failure failure) except -1:
+cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, PodInfo info, NodeFits fits, Failure failure) except -1:
     """Choose the best node for preemption, and store it and its victims in ``failure``. There must be a candidate node."""
     cdef Py_ssize_t resolvable_count = fits.resolvable_count(), start = 0
     cdef Py_ssize_t wanted = max(resolvable_count * post_filter.percentage // 100, post_filter.absolute)
     if post_filter.stream is not None and resolvable_count > wanted:
         start = fits.resolvable_row(post_filter.stream.draw_below(resolvable_count))
-    cdef Room available = rooms.for_priority(fits.priority, info.uid)
-    cdef Evictable evictable = post_filter.evictable
-    cdef Reprieve selector = Reprieve(rooms, fits.demand, fits.gpu_need)
+    cdef AvailableResources available = availability.for_priority(fits.priority, info.uid)
+    cdef EvictablePodsCache evictable = post_filter.evictable
+    cdef VictimSelector selector = VictimSelector(availability, fits.demand, fits.gpu_need)
     cdef Py_ssize_t row = fits.best_candidate(evictable, available, selector, start, wanted)
-    cdef Lineup node_pods = evictable.pods_on(evictable.for_priority(fits.priority), row, fits.priority)
-    rooms.update(available, row)
+    cdef EvictablePods node_pods = evictable.pods_on(evictable.for_priority(fits.priority), row, fits.priority)
+    availability.update(available, row)
     failure.victims = selector.victims_in(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0])
     failure.nominated, failure.violation_count = node_pods.node_name, fits.victim_stats_N[row].violations
     return 0

@@ -4,8 +4,8 @@ cimport cython
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
 from kubesim._core.scheduler.placement cimport Demand
-from kubesim._core.scheduler.reprieve cimport Evictable, VictimStats, Reprieve
-from kubesim._core.scheduler.room cimport Room, Rooms
+from kubesim._core.scheduler.reprieve cimport EvictablePodsCache, VictimStats, VictimSelector
+from kubesim._core.scheduler.availability cimport AvailableResources, AvailabilityCache
 from kubesim._core.scheduler.scan cimport Step
 from kubesim._core.scheduler.verdicts cimport Mask
 
@@ -29,8 +29,8 @@ cdef class NodeFits(Step):
     cdef int64_t priority, gpu_need
     cdef bint preempts
     # The verdicts:
-    cdef int64_t layout_version           # the value of ``Rooms.layout_version`` for which the arrays were allocated
-    cdef int64_t evaluated_at             # the clock of ``Rooms.changes`` at the last ``refresh``; -1 to evaluate all rows
+    cdef int64_t layout_version           # the value of ``AvailabilityCache.layout_version`` for which the arrays were allocated
+    cdef int64_t evaluated_at             # the clock of ``AvailabilityCache.changes`` at the last ``refresh``; -1 to evaluate all rows
     cdef uint32_t[::1] verdict_N
     cdef uint8_t[::1] is_rejected_N
     cdef Py_ssize_t counts[VERDICT_BITS]  # for each bit, the number of rows that have it
@@ -38,21 +38,21 @@ cdef class NodeFits(Step):
     # The preemption victims on each candidate node:
     cdef uint8_t[::1] has_stats_N
     cdef VictimStats *victim_stats_N  # NULL until the first search
-    cdef int64_t stats_at             # the clock of ``Evictable.changes`` when stale entries were last invalidated
+    cdef int64_t stats_at             # the clock of ``EvictablePodsCache.changes`` when stale entries were last invalidated
 
     cdef bint matches(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept
     cdef void reset(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept
-    cdef int refresh(self, Rooms rooms, Room available) except -1
-    cdef int allocate(self, Rooms rooms) except -1
-    cdef int evaluate_row(self, Rooms rooms, Room available, Py_ssize_t row) except -1
+    cdef int refresh(self, AvailabilityCache availability, AvailableResources available) except -1
+    cdef int allocate(self, AvailabilityCache availability) except -1
+    cdef int evaluate_row(self, AvailabilityCache availability, AvailableResources available, Py_ssize_t row) except -1
     cdef Py_ssize_t resolvable_count(self) noexcept
     cdef Py_ssize_t resolvable_row(self, Py_ssize_t number) noexcept
     cdef Py_ssize_t best_candidate(
-        self, Evictable evictable, Room available, Reprieve selector, Py_ssize_t start, Py_ssize_t wanted
+        self, EvictablePodsCache evictable, AvailableResources available, VictimSelector selector, Py_ssize_t start, Py_ssize_t wanted
     ) except -1
-    cdef int invalidate_stats(self, Evictable evictable) except -1
+    cdef int invalidate_stats(self, EvictablePodsCache evictable) except -1
 
 
 cdef uint32_t filter_reasons(
-    Rooms rooms, Room available, Py_ssize_t row, Demand demand, int64_t gpu_need
+    AvailabilityCache availability, AvailableResources available, Py_ssize_t row, Demand demand, int64_t gpu_need
 ) except? 0xFFFFFFFF

@@ -15,9 +15,9 @@ from libc.string cimport memcmp, memset
 
 from kubesim._core.scheduler.changes cimport RowChanges
 from kubesim._core.scheduler.placement cimport Demand
-from kubesim._core.scheduler.reprieve cimport Evictable, VictimStats, Reprieve, is_better
-from kubesim._core.scheduler.room cimport (
-    FREE_PLANE, GPU_FROM_END, PREEMPTED_PLANE, SLOTS_FROM_END, Room, Rooms,
+from kubesim._core.scheduler.reprieve cimport EvictablePodsCache, VictimStats, VictimSelector, is_better
+from kubesim._core.scheduler.availability cimport (
+    FREE_PLANE, GPU_FROM_END, PREEMPTED_PLANE, SLOTS_FROM_END, AvailableResources, AvailabilityCache,
 )
 from kubesim._core.scheduler.scan cimport Scan
 from kubesim._core.scheduler.verdicts cimport Mask
@@ -51,40 +51,40 @@ cdef class NodeFits(Step):
 
     # ---- filters -------------------------------------------------------------------------------------------------------------
 
-    cdef int refresh(self, Rooms rooms, Room available) except -1:
+    cdef int refresh(self, AvailabilityCache availability, AvailableResources available) except -1:
         """Evaluate the rows that changed since the last call. The mask must be up to date."""
-        cdef RowChanges changes = rooms.changes
+        cdef RowChanges changes = availability.changes
         cdef Py_ssize_t row = changes.newest
-        if self.layout_version != rooms.layout_version:
-            self.allocate(rooms)
+        if self.layout_version != availability.layout_version:
+            self.allocate(availability)
         if self.evaluated_at < 0:
-            for row in range(len(rooms.pods)):
-                self.evaluate_row(rooms, available, row)
+            for row in range(len(availability.pods)):
+                self.evaluate_row(availability, available, row)
         else:
             while row >= 0 and changes.changed_at[row] > self.evaluated_at:
-                self.evaluate_row(rooms, available, row)
+                self.evaluate_row(availability, available, row)
                 row = changes.older_N[row]
         self.evaluated_at = changes.clock
         return 0
 
-    cdef int allocate(self, Rooms rooms) except -1:
-        self.verdict_N = np.full(rooms.capacity, EXCLUDED, np.uint32)
-        self.is_rejected_N = np.ones(rooms.capacity, np.uint8)
-        self.has_stats_N = np.zeros(rooms.capacity, np.uint8)
+    cdef int allocate(self, AvailabilityCache availability) except -1:
+        self.verdict_N = np.full(availability.capacity, EXCLUDED, np.uint32)
+        self.is_rejected_N = np.ones(availability.capacity, np.uint8)
+        self.has_stats_N = np.zeros(availability.capacity, np.uint8)
         PyMem_Free(self.victim_stats_N)
         self.victim_stats_N = NULL
         memset(self.counts, 0, sizeof(self.counts))
-        self.counts[EXCLUDED_BIT], self.feasible_count = rooms.capacity, 0
-        self.layout_version, self.evaluated_at = rooms.layout_version, -1
+        self.counts[EXCLUDED_BIT], self.feasible_count = availability.capacity, 0
+        self.layout_version, self.evaluated_at = availability.layout_version, -1
         return 0
 
-    cdef int evaluate_row(self, Rooms rooms, Room available, Py_ssize_t row) except -1:
+    cdef int evaluate_row(self, AvailabilityCache availability, AvailableResources available, Py_ssize_t row) except -1:
         """Recompute the verdict of one row, and update the counts of the bits that changed."""
         cdef uint32_t verdict = EXCLUDED, old = self.verdict_N[row]
         if self.mask.allows(row):
-            verdict = filter_reasons(rooms, available, row, self.demand, self.gpu_need)
+            verdict = filter_reasons(availability, available, row, self.demand, self.gpu_need)
             if verdict and self.preempts:
-                verdict |= preemption_verdict(rooms, available, row, self.demand, self.gpu_need)
+                verdict |= preemption_verdict(availability, available, row, self.demand, self.gpu_need)
         self.has_stats_N[row] = False
         cdef uint32_t changed_bits = verdict ^ old
         cdef int bit
@@ -122,7 +122,7 @@ cdef class NodeFits(Step):
         return 0
 
     cdef Py_ssize_t best_candidate(
-        self, Evictable evictable, Room available, Reprieve selector, Py_ssize_t start, Py_ssize_t wanted
+        self, EvictablePodsCache evictable, AvailableResources available, VictimSelector selector, Py_ssize_t start, Py_ssize_t wanted
     ) except -1:
         """Return the best row for preemption. At least one candidate must exist. On a tie, the lowest row wins.
 
@@ -139,7 +139,7 @@ cdef class NodeFits(Step):
                 continue
             stats = &self.victim_stats_N[row]
             if not self.has_stats_N[row]:
-                evictable.rooms.update(available, row)
+                evictable.availability.update(available, row)
                 node_pods = evictable.pods_on(pods_by_row, row, self.priority)
                 selector.select(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0], stats, None)
                 self.has_stats_N[row] = True
@@ -152,7 +152,7 @@ cdef class NodeFits(Step):
                 break
         return best
 
-    cdef int invalidate_stats(self, Evictable evictable) except -1:
+    cdef int invalidate_stats(self, EvictablePodsCache evictable) except -1:
         """Invalidate the victim statistics of the rows whose evictable Pods changed, for example because a Pod started."""
         cdef RowChanges changes = evictable.changes
         cdef Py_ssize_t row = changes.newest
@@ -177,39 +177,39 @@ cdef inline uint32_t shortage_bits(const int64_t *available_W, Py_ssize_t width,
 
 
 cdef uint32_t filter_reasons(
-    Rooms rooms, Room available, Py_ssize_t row, Demand demand, int64_t gpu_need
+    AvailabilityCache availability, AvailableResources available, Py_ssize_t row, Demand demand, int64_t gpu_need
 ) except? 0xFFFFFFFF:
     """Return the verdict bits that say why a request does not fit on a row, counting nominated Pods; 0 if it fits."""
-    rooms.update(available, row)
+    availability.update(available, row)
     cdef const int64_t *free = &available.amounts_N2W[row, FREE_PLANE, 0]
     cdef uint32_t bits = shortage_bits(free, available.width, demand)
     if bits or not gpu_need:
         return bits
     if free[available.width - GPU_FROM_END] < gpu_need:
         return ONE << NO_GPU_BIT
-    cdef list nominated = rooms.nominated_on(row, available.priority)
-    if nominated and rooms.gpus.largest_with_pods(row, [*(<dict> rooms.pods[row]).values(), *nominated]) < gpu_need:
+    cdef list nominated = availability.nominated_on(row, available.priority)
+    if nominated and availability.gpus.largest_with_pods(row, [*(<dict> availability.pods[row]).values(), *nominated]) < gpu_need:
         return ONE << NO_GPU_BIT
     return 0
 
 
 cdef inline uint32_t preemption_verdict(
-    Rooms rooms, Room available, Py_ssize_t row, Demand demand, int64_t gpu_need
+    AvailabilityCache availability, AvailableResources available, Py_ssize_t row, Demand demand, int64_t gpu_need
 ) except? 0xFFFFFFFF:
     """Return the verdict bits that say whether preemption would help on a row where a request does not fit."""
     cdef Py_ssize_t index
     for index in range(demand.size):
-        if demand.amounts[index] > rooms.rows.allocatable_NR[row, demand.columns[index]]:
+        if demand.amounts[index] > availability.rows.allocatable_NR[row, demand.columns[index]]:
             return TOO_SMALL
     if not available.lower_count_N[row]:
         return ONE << NO_VICTIMS_BIT
     cdef uint32_t bits = shortage_bits(&available.amounts_N2W[row, PREEMPTED_PLANE, 0], available.width, demand)
-    if not bits and gpu_need and largest_without_lower(rooms, row, available.priority) < gpu_need:
+    if not bits and gpu_need and largest_without_lower(availability, row, available.priority) < gpu_need:
         bits = ONE << NO_GPU_BIT
     return bits << REASON_BITS if bits else CANDIDATE
 
 
-cdef int64_t largest_without_lower(Rooms rooms, Py_ssize_t row, int64_t priority) except? -1:
+cdef int64_t largest_without_lower(AvailabilityCache availability, Py_ssize_t row, int64_t priority) except? -1:
     """Return the largest GPU request, in thousandths, that fits on a row once its Pods of lower priority are gone."""
-    remaining = rooms.unpreemptable_on(row, priority) + (rooms.nominated_on(row, priority) or [])
-    return rooms.gpus.largest_with_pods(row, remaining)
+    remaining = availability.unpreemptable_on(row, priority) + (availability.nominated_on(row, priority) or [])
+    return availability.gpus.largest_with_pods(row, remaining)

@@ -79,7 +79,7 @@ cdef class GpuColumns:
         if self.changes is None:
             self.changes = RowChanges(self.table, (), tracks_amounts=True)
             self.free_NG, self.largest_N, self.scratch_G = np.zeros((0, 1), np.int64), np.zeros(0), np.zeros(1, np.int64)
-        self.changes.follow()
+        self.changes.read_logs()
         self.find_column()
         if self.largest_N.shape[0] != capacity:
             self.free_NG, self.largest_N = np.zeros((capacity, self.free_NG.shape[1]), np.int64), np.zeros(capacity)

@@ -10,7 +10,7 @@ _EventRecord = tuple[ClusterEvent, Object | None, Object | None]
 
 class HintGroups:
     groups: dict[Hashable, dict[str, QueuedPod]]
-    listening: dict[str, dict[Hashable, dict[str, QueuedPod]]]
+    groups_by_topic: dict[str, dict[Hashable, dict[str, QueuedPod]]]
     def __init__(
         self,
         hints: Hints | Callable[[], Hints],

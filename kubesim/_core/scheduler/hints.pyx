@@ -24,14 +24,14 @@ cdef class HintGroups:
 
     cdef object hints_source, claims_of, key_of_claim
     cdef readonly dict groups     # group key -> uid -> Pod
-    cdef readonly dict listening  # topic (see ``topics_of``) -> group key -> uid -> Pod
+    cdef readonly dict groups_by_topic  # topic (see ``topics_of``) -> group key -> uid -> Pod
     cdef dict hints               # None until they are needed
     cdef tuple claim_hints
     cdef Py_ssize_t devices_feature
 
     def __init__(self, hints, tuple claim_hints not None, claims_of, key_of_claim, Py_ssize_t devices_feature):
         self.hints_source, self.claim_hints, self.claims_of, self.key_of_claim = hints, claim_hints, claims_of, key_of_claim
-        self.devices_feature, self.groups, self.listening = devices_feature, {}, {}
+        self.devices_feature, self.groups, self.groups_by_topic = devices_feature, {}, {}
 
     cdef dict hints_by_scheduler(self):
         if self.hints is None:
@@ -60,7 +60,7 @@ cdef class HintGroups:
         if pods is None:
             pods = self.groups[group] = {}
             for topic in self.topics_of(queued):
-                self.listening.setdefault(topic, {})[group] = pods
+                self.groups_by_topic.setdefault(topic, {})[group] = pods
         pods[queued.info.uid] = queued
         return 0
 
@@ -72,9 +72,9 @@ cdef class HintGroups:
         if not pods:
             del self.groups[group]
             for topic in self.topics_of(queued):
-                listeners = self.listening.get(topic)
+                listeners = self.groups_by_topic.get(topic)
                 if listeners is not None and listeners.pop(group, None) is not None and not listeners:
-                    del self.listening[topic]
+                    del self.groups_by_topic[topic]
         return 0
 
     cpdef list helped_by(self, tuple event_record):
@@ -84,7 +84,7 @@ cdef class HintGroups:
         for hints in self.hints_by_scheduler().values():
             for plugin, hint in (<dict> hints).get(event_record[0], ()):
                 topic = self.key_of_claim(event_record[2]) if hint in self.claim_hints else plugin
-                candidate_groups.update(self.listening.get(topic, ()))
+                candidate_groups.update(self.groups_by_topic.get(topic, ()))
         for pods in candidate_groups.values():
             if self.may_help(next(iter(pods.values())), event_record):
                 found.extend(pods.values())
@@ -102,5 +102,5 @@ cdef class HintGroups:
         """Verify that exactly these Pods are grouped and can be found. Raises AssertionError."""
         grouped = {queued for pods in self.groups.values() for queued in pods.values()}
         topics = {(topic, self.group_of(each)) for each in waiting for topic in self.topics_of(each)}
-        if grouped != set(waiting) or topics != {(topic, group) for topic, groups in self.listening.items() for group in groups}:
+        if grouped != set(waiting) or topics != {(topic, group) for topic, groups in self.groups_by_topic.items() for group in groups}:
             raise AssertionError("the hint groups do not hold exactly the waiting Pods")

@@ -11,7 +11,7 @@ from kubesim._core.scheduler.waiting cimport QueuedPod
 
 
 cdef class Publisher:
-    cpdef bint bind_at_once(self, PodInfo info) except -1
+    cpdef bint bind_directly(self, PodInfo info) except -1
     cpdef bound(self, PodInfo info, node_name)
     cpdef skipped(self, PodInfo info)
     cpdef failed(self, PodInfo info, Failure failure, bint is_queued)

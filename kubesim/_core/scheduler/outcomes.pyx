@@ -18,7 +18,7 @@ from kubesim._core.scheduler.waiting cimport QueuedPod
 cdef class Publisher:
     """The interface that makes outcomes visible: as API requests in a cluster, or as log entries in a replay without an API server."""
 
-    cpdef bint bind_at_once(self, PodInfo info) except -1:
+    cpdef bint bind_directly(self, PodInfo info) except -1:
         """Bind an assumed Pod without an API request, if possible. Return False if its binding cycle must send the request."""
         return False
 
@@ -57,13 +57,13 @@ cdef class Outcomes:
             self.bind_assumed(queued)
         else:
             self.bindings.fail(queued, "Reserve", *refusal)
-        if self.backlog is not None and self.backlog.follows_pods:
+        if self.backlog is not None and self.backlog.depends_on_pods:
             self.backlog.screen.pod_changed(info)
         return 0
 
     cpdef int bind_assumed(self, QueuedPod queued) except -1:
         """Begin the binding of a Pod that is assumed and reserved."""
-        if self.assumptions.needs_only_binding(queued.info) and self.publisher.bind_at_once(queued.info):
+        if self.assumptions.needs_only_binding(queued.info) and self.publisher.bind_directly(queued.info):
             return self.bound(queued, queued.info.node_name)
         self.bindings.begin(queued)
         return 0

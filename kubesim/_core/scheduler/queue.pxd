@@ -28,7 +28,7 @@ cdef class Queue:
     cpdef QueuedPod take(self, uid)
     cpdef int done(self, uid) except -1
     cpdef int fail(self, QueuedPod queued, tuple plugins, int64_t now_ns, int64_t copies=*) except -1
-    cpdef Py_ssize_t event(self, event, old, new, int64_t now_ns, but=*) except -1
+    cpdef Py_ssize_t event(self, event, old, new, int64_t now_ns, except_uid=*) except -1
     cpdef int flush(self, int64_t now_ns) except -1
     cpdef bint has_ready(self, int64_t now_ns) except -1
     cdef bint reads_objects(self) except -1

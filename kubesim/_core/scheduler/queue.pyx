@@ -189,14 +189,14 @@ cdef class Queue:
         """Return whether ``event`` may read the old and new objects of a Pod event. If not, the caller need not build them."""
         if self.waiting.single_count() or self.in_flight or self.gated:
             return True
-        return self.waiting.backlog is not None and self.waiting.backlog.follows_pods
+        return self.waiting.backlog is not None and self.waiting.backlog.depends_on_pods
 
-    cpdef Py_ssize_t event(self, event, old, new, int64_t now_ns, but="") except -1:
-        """Requeue the waiting Pods that an event may help, except the one with the uid ``but``; return how many entries moved."""
+    cpdef Py_ssize_t event(self, event, old, new, int64_t now_ns, except_uid="") except -1:
+        """Requeue the waiting Pods that an event may help, except the one with the uid ``except_uid``; return how many entries moved."""
         cdef QueuedPod queued
         cdef Py_ssize_t moved = 0
         if self.waiting.members or self.waiting.size:
-            for queued in self.waiting.helped_by(event, old, new, but):
+            for queued in self.waiting.helped_by(event, old, new, except_uid):
                 self.waiting.remove(queued)
                 self.requeue(queued, now_ns)
                 moved += 1

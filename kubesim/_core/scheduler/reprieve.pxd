@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.changes cimport RowChanges
 from kubesim._core.scheduler.placement cimport Demand
-from kubesim._core.scheduler.room cimport Rooms
+from kubesim._core.scheduler.availability cimport AvailabilityCache
 
 
 cdef struct VictimStats:  # describes the victims on one node; nodes are compared by these fields in order, and the lowest wins
@@ -16,39 +16,39 @@ cdef struct VictimStats:  # describes the victims on one node; nodes are compare
 
 
 @cython.final
-cdef class Lineup:
+cdef class EvictablePods:
     cdef readonly object node_name
     cdef readonly list pods          # in the order in which they are considered for being spared
     cdef Py_ssize_t row
     cdef Py_ssize_t violating_count  # this many Pods at the start of ``pods`` cannot be evicted without violating a PodDisruptionBudget
     cdef int64_t priority            # the preemptor's priority; all of ``pods`` have a lower one
-    cdef int64_t built_at            # the clock of ``Evictable.changes`` when this was built
+    cdef int64_t built_at            # the clock of ``EvictablePodsCache.changes`` when this was built
     cdef Py_ssize_t width
     cdef int64_t *pod_fields         # for each Pod: its priority, its start time, and its ``width`` requests
 
 
 @cython.final
-cdef class Evictable:
-    cdef readonly Rooms rooms
+cdef class EvictablePodsCache:
+    cdef readonly AvailabilityCache availability
     cdef object budgets          # the PodDisruptionBudgets; has ``version()``, ``exist()`` and ``order(pods)``
     cdef object budgets_version
     cdef bint has_budgets
     cdef RowChanges changes      # also tracks changes of the Pods' start times
-    cdef dict by_priority        # preemptor's priority -> a list with the ``Lineup`` (or None) of each row
-    cdef int64_t layout_version  # the value of ``Rooms.layout_version`` for which ``by_priority`` is valid
+    cdef dict by_priority        # preemptor's priority -> a list with the ``EvictablePods`` (or None) of each row
+    cdef int64_t layout_version  # the value of ``AvailabilityCache.layout_version`` for which ``by_priority`` is valid
 
     cdef list for_priority(self, int64_t priority)
-    cdef Lineup pods_on(self, list pods_by_row, Py_ssize_t row, int64_t priority)
+    cdef EvictablePods pods_on(self, list pods_by_row, Py_ssize_t row, int64_t priority)
 
 
 @cython.final
-cdef class Reprieve:
-    cdef Rooms rooms
+cdef class VictimSelector:
+    cdef AvailabilityCache availability
     cdef Demand demand
     cdef int64_t gpu_need
 
-    cdef int select(self, Lineup node_pods, const int64_t *available_W, VictimStats *stats, list victims) except -1
-    cdef tuple victims_in(self, Lineup node_pods, const int64_t *available_W)
+    cdef int select(self, EvictablePods node_pods, const int64_t *available_W, VictimStats *stats, list victims) except -1
+    cdef tuple victims_in(self, EvictablePods node_pods, const int64_t *available_W)
 
 
 cdef inline bint is_better(const VictimStats *one, const VictimStats *other) noexcept:

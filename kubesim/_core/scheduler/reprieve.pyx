@@ -15,13 +15,13 @@ from libc.string cimport memset
 from kubesim._core.scheduler.changes cimport RowChanges
 from kubesim._core.scheduler.placement cimport COLUMNS_MAX, Demand
 from kubesim._core.scheduler.pods cimport PodInfo
-from kubesim._core.scheduler.room cimport SLOTS_FROM_END, Rooms, add_demand
+from kubesim._core.scheduler.availability cimport SLOTS_FROM_END, AvailabilityCache, add_demand
 
 import numpy as np
 
 from kubesim._core.support.memo import make_room
 
-cdef enum:  # the offsets within one Pod's part of ``Lineup.pod_fields``
+cdef enum:  # the offsets within one Pod's part of ``EvictablePods.pod_fields``
     PRIORITY, START, REQUESTS
 
 cdef enum:
@@ -33,15 +33,15 @@ cdef int64_t PRIORITY_OFFSET = 2147483648LL  # 2^31, which makes every int32 pri
 
 @cython.final
 @cython.no_gc
-cdef class Lineup:
+cdef class EvictablePods:
     """A snapshot of the Pods on one node whose priority is below a preemptor's. It is replaced, not updated, when they change."""
 
     def __dealloc__(self):
         PyMem_Free(self.pod_fields)
 
 
-cdef Lineup new_evictable_pods(list pods, Py_ssize_t width):
-    cdef Lineup node_pods = Lineup.__new__(Lineup)
+cdef EvictablePods new_evictable_pods(list pods, Py_ssize_t width):
+    cdef EvictablePods node_pods = EvictablePods.__new__(EvictablePods)
     cdef size_t size = len(pods) * (REQUESTS + width) * sizeof(int64_t)
     cdef PodInfo pod
     node_pods.pods, node_pods.width = pods, width
@@ -57,68 +57,68 @@ cdef Lineup new_evictable_pods(list pods, Py_ssize_t width):
 
 
 @cython.final
-cdef class Evictable:
-    """Caches the ``Lineup`` of each node for each preemptor priority.
+cdef class EvictablePodsCache:
+    """Caches the ``EvictablePods`` of each node for each preemptor priority.
 
     Args:
         availability: The resources that are available on each node.
-        budgets: The PodDisruptionBudgets, as a ``Budgets``.
+        budgets: The PodDisruptionBudgets, as a ``DisruptionBudgets``.
     """
 
-    def __init__(self, Rooms rooms not None, budgets):
-        self.rooms, self.budgets, self.by_priority = rooms, budgets, {}
+    def __init__(self, AvailabilityCache availability not None, budgets):
+        self.availability, self.budgets, self.by_priority = availability, budgets, {}
 
     cdef list for_priority(self, int64_t priority):
         """Return the per-row cache for a preemptor priority, to pass to ``pods_on``. Call ``AvailabilityCache.for_priority`` first."""
         if self.changes is None:
-            table = self.rooms.table
-            self.changes = RowChanges(table, (table.node_log, table.pod_log, table.start_log, self.rooms.nominator.log))
-        self.changes.follow()
+            table = self.availability.table
+            self.changes = RowChanges(table, (table.node_log, table.pod_log, table.start_log, self.availability.nominator.log))
+        self.changes.read_logs()
         version = self.budgets.version()
-        if self.layout_version != self.rooms.layout_version or version != self.budgets_version:
-            self.layout_version, self.budgets_version, self.has_budgets = self.rooms.layout_version, version, self.budgets.exist()
+        if self.layout_version != self.availability.layout_version or version != self.budgets_version:
+            self.layout_version, self.budgets_version, self.has_budgets = self.availability.layout_version, version, self.budgets.exist()
             self.by_priority.clear()
             self.changes.mark_all()
         cdef list pods_by_row = self.by_priority.get(priority)
         if pods_by_row is None:
             make_room(self.by_priority, PRIORITIES_MAX)
-            pods_by_row = self.by_priority[priority] = [None] * self.rooms.capacity
+            pods_by_row = self.by_priority[priority] = [None] * self.availability.capacity
         return pods_by_row
 
-    cdef Lineup pods_on(self, list pods_by_row, Py_ssize_t row, int64_t priority):
+    cdef EvictablePods pods_on(self, list pods_by_row, Py_ssize_t row, int64_t priority):
         """Return the evictable Pods of a row, from ``pods_by_row`` if that entry is up to date."""
-        cdef Lineup node_pods = <Lineup> pods_by_row[row]
+        cdef EvictablePods node_pods = <EvictablePods> pods_by_row[row]
         cdef Py_ssize_t violating_count = 0
         if node_pods is not None and node_pods.built_at >= self.changes.changed_at[row]:
             return node_pods
-        cdef list pods = by_importance((<dict> self.rooms.pods[row]).values(), priority)
+        cdef list pods = by_importance((<dict> self.availability.pods[row]).values(), priority)
         if self.has_budgets:
             pods, violating_count = self.budgets.order(pods)
-        node_pods = pods_by_row[row] = new_evictable_pods(pods, self.rooms.width)
-        node_pods.node_name, node_pods.row, node_pods.priority = self.rooms.names[row], row, priority
+        node_pods = pods_by_row[row] = new_evictable_pods(pods, self.availability.width)
+        node_pods.node_name, node_pods.row, node_pods.priority = self.availability.names[row], row, priority
         node_pods.violating_count, node_pods.built_at = violating_count, self.changes.clock
         return node_pods
 
-    def lineups(self, int64_t priority, rows):
-        """Return the current ``Lineup`` of each of these rows. Raise IndexError for a row that is not in use."""
-        self.rooms.for_priority(priority, None)
+    def pods_on_rows(self, int64_t priority, rows):
+        """Return the current ``EvictablePods`` of each of these rows. Raise IndexError for a row that is not in use."""
+        self.availability.for_priority(priority, None)
         cdef list pods_by_row = self.for_priority(priority), found = []
         cdef Py_ssize_t row
         for row in rows:
-            if not 0 <= row < len(self.rooms.pods):
-                raise IndexError(f"row {row} of {len(self.rooms.pods)}")
+            if not 0 <= row < len(self.availability.pods):
+                raise IndexError(f"row {row} of {len(self.availability.pods)}")
             found.append(self.pods_on(pods_by_row, row, priority))
         return found
 
 
 @cython.final
-cdef class Reprieve:
+cdef class VictimSelector:
     """Selects victims for one preemptor. ``gpu_need`` is in thousandths of a GPU, or 0 if individual GPUs need not be checked."""
 
-    def __init__(self, Rooms rooms not None, Demand demand not None, int64_t gpu_need=0):
-        self.rooms, self.demand, self.gpu_need = rooms, demand, gpu_need
+    def __init__(self, AvailabilityCache availability not None, Demand demand not None, int64_t gpu_need=0):
+        self.availability, self.demand, self.gpu_need = availability, demand, gpu_need
 
-    cdef int select(self, Lineup node_pods, const int64_t *available_W, VictimStats *stats, list victims) except -1:
+    cdef int select(self, EvictablePods node_pods, const int64_t *available_W, VictimStats *stats, list victims) except -1:
         """Select the victims on one node. Write their statistics to ``stats``, and append them to ``victims`` unless that is None.
 
         ``available_W`` is what the node has available without its Pods of lower priority. The preemptor must fit into it.
@@ -128,7 +128,7 @@ cdef class Reprieve:
         cdef int64_t spare_slots = available_W[node_pods.width - SLOTS_FROM_END] - 1
         cdef const int64_t *pod = node_pods.pod_fields
         cdef Py_ssize_t index, position
-        cdef list kept = self.rooms.unpreemptable_on(node_pods.row, node_pods.priority) if self.gpu_need else None
+        cdef list kept = self.availability.unpreemptable_on(node_pods.row, node_pods.priority) if self.gpu_need else None
         for index in range(demand.size):
             spare[index] = available_W[demand.columns[index]] - demand.amounts[index]
         stats[0] = VictimStats(0, INT64_MIN, 0, 0, 0)
@@ -144,14 +144,14 @@ cdef class Reprieve:
             pod += REQUESTS + node_pods.width
         return 0
 
-    cdef tuple victims_in(self, Lineup node_pods, const int64_t *available_W):
+    cdef tuple victims_in(self, EvictablePods node_pods, const int64_t *available_W):
         """Return the victims on one node, the most important first."""
         cdef VictimStats stats
         cdef list found = []
         self.select(node_pods, available_W, &stats, found)
         return tuple(by_importance(found, node_pods.priority) if node_pods.violating_count else found)
 
-    def victims(self, Lineup node_pods not None, const int64_t[::1] available_W not None):
+    def victims(self, EvictablePods node_pods not None, const int64_t[::1] available_W not None):
         """Return the victims on a node that ``measure`` found to be a candidate, the most important first."""
         check_width(node_pods, available_W.shape[0])
         return self.victims_in(node_pods, &available_W[0])
@@ -163,13 +163,13 @@ cdef class Reprieve:
         otherwise has a bit set for each resource that would still be insufficient.
         """
         cdef Py_ssize_t k
-        cdef Lineup node_pods
+        cdef EvictablePods node_pods
         if room_KW.shape[0] != len(pods_by_node) or room_KW.strides[1] != sizeof(int64_t):
             raise ValueError("room_KW: expected a contiguous row for each lineup")
         stats = np.zeros((len(pods_by_node), sizeof(VictimStats) // sizeof(int64_t)), np.int64)
         cdef int64_t[:, ::1] stats_K5 = stats
         for k in range(len(pods_by_node)):
-            node_pods = <Lineup?> pods_by_node[k]
+            node_pods = <EvictablePods?> pods_by_node[k]
             check_width(node_pods, room_KW.shape[1])
             stats_K5[k, 0] = shortage_bits(self.demand, &room_KW[k, 0], node_pods.width) if node_pods.pods else -1
             if not stats_K5[k, 0]:
@@ -177,7 +177,7 @@ cdef class Reprieve:
         return stats
 
 
-cdef int check_width(Lineup node_pods, Py_ssize_t width) except -1:
+cdef int check_width(EvictablePods node_pods, Py_ssize_t width) except -1:
     if node_pods.width != width:
         raise ValueError(f"the room has {width} columns; expected {node_pods.width}")
     return 0
@@ -200,12 +200,12 @@ cdef inline bint fits(const int64_t *requests_W, Demand demand, const int64_t *s
     return True
 
 
-cdef bint spare_if_gpus_fit(Reprieve reprieve, Lineup node_pods, Py_ssize_t position, list kept) except -1:
+cdef bint spare_if_gpus_fit(VictimSelector reprieve, EvictablePods node_pods, Py_ssize_t position, list kept) except -1:
     """Return whether the preemptor's GPUs still fit if the Pod at ``position`` is spared. If so, append that Pod to ``kept``."""
-    cdef Rooms rooms = reprieve.rooms
+    cdef AvailabilityCache availability = reprieve.availability
     kept.append(node_pods.pods[position])
-    cdef list nominated = rooms.nominated_on(node_pods.row, node_pods.priority)
-    if rooms.gpus.largest_with_pods(node_pods.row, kept + nominated if nominated else kept) >= reprieve.gpu_need:
+    cdef list nominated = availability.nominated_on(node_pods.row, node_pods.priority)
+    if availability.gpus.largest_with_pods(node_pods.row, kept + nominated if nominated else kept) >= reprieve.gpu_need:
         return True
     kept.pop()
     return False

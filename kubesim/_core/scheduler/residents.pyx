@@ -61,7 +61,7 @@ cdef class Residents:
         priority = info.facts.priority
         self.rows.add_usage(info.row, <Demand?> info.facts.demand, sign)
         # The Python index handles affinity terms, and groups that appear or disappear while selectors are registered.
-        if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_questions):
+        if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_counters):
             self.index.add(info.row, info.counted_as, info.facts.terms(info.namespace), sign)
         else:
             if group is None:

@@ -7,16 +7,16 @@ from kubesim._core.scheduler.scan import Step
 class Reject(Step):
     def __init__(self, is_rejected_N: NDArray[np.bool_]) -> None: ...
 
-class AtLeast(Step):
+class MinimumFilter(Step):
     def __init__(self, values_N: NDArray[np.float64], low: float) -> None: ...
 
-class Apart(Step):
+class AntiAffinityFilter(Step):
     def __init__(self, counts: Counts, topology: Topology) -> None: ...
 
-class Together(Step):
+class AffinityFilter(Step):
     def __init__(self, counts: Counts, topologies: list[Topology], allows_first_pod: bool) -> None: ...
 
-class Skew(Step):
+class SpreadFilter(Step):
     def __init__(self, counts: Counts, topology: Topology, slack: int, domain_count_min: int) -> None: ...
 
 class Sample(Step):
@@ -27,11 +27,11 @@ class Sample(Step):
 class Score(Step):
     def __init__(self, raw_N: NDArray[np.float64], weight: int, by_maximum: bool) -> None: ...
 
-class Locality(Step):
+class ImageLocalityScore(Step):
     def __init__(self, weight: int, images: list[tuple[Counts, int]], low: int, high: int) -> None: ...
 
-class Attraction(Step):
+class AffinityScore(Step):
     def __init__(self, weight: int, terms: list[tuple[Counts, Topology, int]]) -> None: ...
 
-class Evenness(Step):
+class SpreadScore(Step):
     def __init__(self, weight: int, terms: list[tuple[Counts, Topology, int]], needs_all_keys: bool) -> None: ...

@@ -65,7 +65,7 @@ cdef class Reject(Step):
 
 
 @cython.no_gc
-cdef class AtLeast(Step):
+cdef class MinimumFilter(Step):
     """Rejects the rows where ``values_N`` (float64) is below ``low``. The array is read each time the step runs."""
 
     cdef const double[::1] values_N
@@ -81,7 +81,7 @@ cdef class AtLeast(Step):
 
 
 @cython.no_gc
-cdef class Apart(Step):
+cdef class AntiAffinityFilter(Step):
     """Required Pod anti-affinity, or a host port conflict: rejects the domains that contain a Pod in ``counts``."""
 
     cdef Counts counts
@@ -97,7 +97,7 @@ cdef class Apart(Step):
 
 
 @cython.no_gc
-cdef class Together(Step):
+cdef class AffinityFilter(Step):
     """Required Pod affinity: keeps a row only if, for every topology, its domain contains a Pod in ``counts``.
 
     With ``allows_first_pod``, all rows with the topology labels are kept while no domain contains such a Pod. This lets the first of
@@ -126,7 +126,7 @@ cdef class Together(Step):
 
 
 @cython.no_gc
-cdef class Skew(Step):
+cdef class SpreadFilter(Step):
     """A DoNotSchedule topology spread constraint: keeps the domains with at most ``slack`` more Pods than the emptiest domain.
 
     With fewer domains than ``domain_count_min`` (minDomains), the emptiest domain counts as having no Pods.
@@ -211,7 +211,7 @@ cdef class Score(Step):
         return 0
 
 
-cdef class Locality(Step):
+cdef class ImageLocalityScore(Step):
     """The ImageLocality score: ``100 * (clamp(sum, low, high) - low) / (high - low)``.
 
     ``images`` has a pair (the rows that have the image, its size in bytes) for each image. ``sum`` adds the sizes of a row's images.
@@ -238,7 +238,7 @@ cdef class Locality(Step):
 
 
 @cython.no_gc
-cdef class Attraction(Step):
+cdef class AffinityScore(Step):
     """Preferred Pod affinity and anti-affinity: ``raw = sum(term_weight * count)`` over ``terms``, each (counts, topology, weight).
 
     Normalized in float64: trunc(100 * ((raw - min) / (max - min))).
@@ -266,7 +266,7 @@ cdef class Attraction(Step):
 
 
 @cython.no_gc
-cdef class Evenness(Step):
+cdef class SpreadScore(Step):
     """The score of ScheduleAnyway topology spread constraints. Each of ``terms`` is (counts, topology, slack), with slack = maxSkew - 1.
 
         raw   = round(sum(count * ln(domains + 2) + slack))

@@ -56,7 +56,7 @@ cdef class Unschedulable:
     cdef int remove(self, QueuedPod entry) except -1
     cdef int drop_entry(self, Py_ssize_t position) except -1
     cdef int update(self, QueuedPod queued, PodInfo info) except -1
-    cdef list helped_by(self, event, old, new, but)
+    cdef list helped_by(self, event, old, new, except_uid)
     cdef QueuedPod take_from(self, Cohort cohort, int64_t now_ns)
 
 

@@ -156,11 +156,11 @@ cdef class Unschedulable:
         queued.info = info
         return 0
 
-    cdef list helped_by(self, event, old, new, but):
-        """Return the entries to requeue after an event, oldest first. A single Pod whose uid is ``but`` is left out."""
+    cdef list helped_by(self, event, old, new, except_uid):
+        """Return the entries to requeue after an event, oldest first. A single Pod whose uid is ``except_uid`` is left out."""
         cdef list found = []
         if self.single_count():
-            found = [queued for queued in self.groups.helped_by((event, old, new)) if (<QueuedPod> queued).info.uid != but]
+            found = [queued for queued in self.groups.helped_by((event, old, new)) if (<QueuedPod> queued).info.uid != except_uid]
         cdef bint has_singles = len(found) > 0
         if self.members and self.backlog.wakes(event, old, new):
             found.extend(self.cohorts)

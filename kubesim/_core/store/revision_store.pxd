@@ -9,7 +9,7 @@ cdef class Listener:                # a one-shot callback for the next write
     cdef RevisionStore store        # None once the listener is closed
     cdef object function
     cdef readonly bint is_armed
-    cdef public bint skips_drafts   # ignore writes of a LazyValue (a value that is built on first read)
+    cdef public bint skips_lazy_values   # ignore writes of a LazyValue (a value that is built on first read)
 
 cdef class RevisionStore:
     cdef KeyIndex index

@@ -58,7 +58,7 @@ class FutureRevision(PicklableError):
 cdef class Listener:
     """A one-shot callback: its function is called at the next write, and then not until ``arm`` is called again.
 
-    If ``skips_drafts`` is set, the write of a ``LazyValue`` outside a transaction does not trigger it.
+    If ``skips_lazy_values`` is set, the write of a ``LazyValue`` outside a transaction does not trigger it.
     """
 
     def arm(self):
@@ -156,7 +156,7 @@ cdef class RevisionStore:
         result.more = not count_only and result.count > PyList_GET_SIZE(result.kvs)
         return result
 
-    def leased(self, list keys not None, int64_t lease):
+    def keys_with_lease(self, list keys not None, int64_t lease):
         """Return those of ``keys`` that are now attached to this lease, in the given order. O(keys)."""
         cdef KeyValue record
         return [key for key in keys if (record := self.newest_record(key)) is not None and record.version and record.lease == lease]
@@ -227,7 +227,7 @@ cdef class RevisionStore:
         result.revision = self.revision + (self.sub > 0) if was_in_transaction else self.finish_revision()
         return result
 
-    def follow(self, list changes not None):
+    def replicate(self, list changes not None):
         """Apply the next changes of another store, so that this one is its replica. O(changes).
 
         ``changes`` must be whole revisions, in order. Raises AssertionError if one is missing.
@@ -315,11 +315,11 @@ cdef class RevisionStore:
         cdef Listener listener
         if not isinstance(value, LazyValue):
             self.armed_listeners = []
-        elif len(armed) == 1 and (<Listener> armed[0]).skips_drafts:
+        elif len(armed) == 1 and (<Listener> armed[0]).skips_lazy_values:
             return 0
         else:
-            self.armed_listeners = [listener for listener in armed if listener.skips_drafts]
-            armed = [listener for listener in armed if not listener.skips_drafts]
+            self.armed_listeners = [listener for listener in armed if listener.skips_lazy_values]
+            armed = [listener for listener in armed if not listener.skips_lazy_values]
         for listener in armed:
             listener.is_armed = False
         for listener in armed:

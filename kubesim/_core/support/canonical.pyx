@@ -21,7 +21,7 @@ cdef class CanonicalForm:
         self.definition = definition
         self.quantity = quantity
 
-    def holds(self, value, field):
+    def is_canonical(self, value, field):
         """Whether ``value`` is certainly valid for a ``schema.Field`` and already as the apiserver stores it."""
         return self.is_canonical_value(value, field, 0)
 

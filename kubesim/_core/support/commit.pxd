@@ -1,12 +1,12 @@
 # The apiserver's bookkeeping after each write that etcd has accepted.
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.kernel.trace cimport Trace
 
 
 cdef class CommitLog:
-    cdef Agenda clock
+    cdef EventQueue clock
     cdef Trace trace            # the digest of the simulation's history, into which each write is hashed
     cdef object compactor       # schedules etcd compactions; a write starts its timer
     cdef object on_policy       # called with (resource, revision) after a write of a resource that admission depends on

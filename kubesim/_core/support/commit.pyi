@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from typing import Any
 
-from kubesim._core.kernel.agenda import Agenda
+from kubesim._core.kernel.event_queue import EventQueue
 from kubesim._core.kernel.trace import Trace
 from kubesim._core.support.requests import Request, StorageDescriptor
 from kubesim.types import Object
 
 class CommitLog:
     def __init__(
-        self, clock: Agenda, trace: Trace, compactor: Any, on_policy: Callable[[Any, int], object], audit: list[Any]
+        self, clock: EventQueue, trace: Trace, compactor: Any, on_policy: Callable[[Any, int], object], audit: list[Any]
     ) -> None: ...
     def committed(
         self, request: Request, resource: StorageDescriptor, key: bytes, obj: Object, revision: int, is_deleted: bool

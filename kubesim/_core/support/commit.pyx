@@ -17,7 +17,7 @@ cdef class CommitLog:
     (time_ns, request, obj, revision) after every write.
     """
 
-    def __init__(self, Agenda clock not None, Trace trace not None, compactor not None, on_policy not None, list audit not None):
+    def __init__(self, EventQueue clock not None, Trace trace not None, compactor not None, on_policy not None, list audit not None):
         self.clock = clock
         self.trace = trace
         self.compactor = compactor
@@ -37,12 +37,12 @@ cdef class CommitLog:
             self.on_policy(resource, revision)
         for hook in self.audit:
             if isinstance(hook, WriteObserver):
-                (<WriteObserver> hook).wrote(self.clock.now_ns, request, obj, revision)
+                (<WriteObserver> hook).on_write(self.clock.now_ns, request, obj, revision)
             else:
                 hook(self.clock.now_ns, request, obj, revision)
 
     cdef int record(self, user, verb, str resource, bytes key, int64_t revision) except -1:
         self.trace.append((self.clock.now_ns, user, verb, resource, key.decode(), revision))
         if not self.compactor.is_armed:
-            self.compactor.written()
+            self.compactor.on_write()
         return 0

@@ -186,7 +186,7 @@ cdef bint is_exempt_from_rules(tuple first_events, tuple key) except -1:
 
 
 cdef class Correlator(Recorder):
-    """Records core/v1 Events. A subclass defines ``repeated(event)``, which sends the update of an Event that has recurred.
+    """Records core/v1 Events. A subclass defines ``on_repeat(event)``, which sends the update of an Event that has recurred.
 
     The cache maps each object to the tuple of its Events so far. Once a rule may apply, a ``History`` replaces the tuple.
     """
@@ -226,7 +226,7 @@ cdef class Correlator(Recorder):
                 return 0  # dropped by the spam filter
         if not count:
             return self.send(event)
-        self.repeated({**event.request().obj, "count": count + 1})
+        self.on_repeat({**event.request().obj, "count": count + 1})
         return 0
 
 

@@ -10,7 +10,7 @@ cdef class TrackedField:
     cdef dict value_bits        # tuple of values -> the bit that is set when the field changes to or from one of them
 
 
-cdef class Parts:
+cdef class TrackedFields:
     cdef TrackedField root      # stands for the whole object
     cdef int64_t tracked_bits   # the bits of all tracked fields
     cdef dict masks             # tuple of paths -> their bits
@@ -27,7 +27,7 @@ cdef class Event:
     cdef readonly int64_t revision
     cdef public object key      # namespace/name; "" until a reader has needed it
     # The cached change mask, and the tracked fields (and their bits at that time) for which it was computed.
-    cdef Parts parts
+    cdef TrackedFields tracked_fields
     cdef int64_t tracked_bits
     cdef int64_t changed
 
@@ -44,7 +44,7 @@ cdef class Cache:
     cdef public dict objects
     cdef public int64_t revision
     cdef public int64_t changed         # the change mask of the event that is being delivered
-    cdef public Parts parts
+    cdef public TrackedFields tracked_fields
     cdef readonly list keyed_handlers   # called first, with (key, old, new)
     cdef readonly list handlers         # called with (old, new)
     cdef FilteredHandler wrap_handler(self, object function, object declared, dict required_nonempty)

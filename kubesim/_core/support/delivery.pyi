@@ -15,17 +15,20 @@ class Event:
     @property
     def revision(self) -> int: ...
 
-PARTS_MAX: int
+TRACKED_FIELDS_MAX: int
 
 def key_of(obj: dict[str, Any]) -> str: ...
 
-class Parts:
+class TrackedFields:
     def bit(self, path: str) -> int: ...
     def changed(self, old: dict[str, Any] | None, new: dict[str, Any] | None) -> int: ...
 
 class FilteredHandler:
     def __init__(
-        self, trigger_mask: int, function: Callable[..., Any], spec_field: str | None = None,
+        self,
+        trigger_mask: int,
+        function: Callable[..., Any],
+        spec_field: str | None = None,
         required_nonempty: dict[Any, Any] | None = None,
     ) -> None: ...
     @property
@@ -44,8 +47,8 @@ class Cache:
     objects: dict[str, dict[str, Any]]
     revision: int
     changed: int
-    parts: Parts
-    def __init__(self, fields: Parts) -> None: ...
+    tracked_fields: TrackedFields
+    def __init__(self, fields: TrackedFields) -> None: ...
     @property
     def keyed_handlers(self) -> list[FilteredHandler]: ...
     @property
@@ -53,7 +56,7 @@ class Cache:
     def add_handler(self, handler: Callable[[Any, Any], Any], while_any: dict[Any, Any] | None = None, declared: object = None) -> None: ...
     def add_keyed_handler(self, handler: Callable[[str, Any, Any], Any], while_any: dict[Any, Any] | None = None) -> None: ...
     def deliver(self, events: list[Event], start: int) -> int: ...
-    def tell(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None: ...
+    def call_handlers(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None: ...
 
 def distribute(
     changes: list[Any],
@@ -64,5 +67,5 @@ def distribute(
     on_missing_version: Callable[[Any], object],
     callbacks_by_kind: dict[Any, Callable[[Any], object]],
     woken_selections: dict[Any, None],
-    skips_drafts: bool = False,
+    skips_lazy_values: bool = False,
 ) -> None: ...

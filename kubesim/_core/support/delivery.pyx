@@ -24,11 +24,11 @@ cdef extern from "Python.h":
 cdef enum:
     CHANGE = 1              # the bits of a change mask: the object was updated
     ADDED = 2               # it was added
-    GONE = 4                # it was deleted
+    DELETED = 4                # it was deleted
     FIRST_FIELD_BIT = 8     # tracked fields get the bits from this one to 1 << LAST_FIELD_SHIFT
     LAST_FIELD_SHIFT = 39
 
-PARTS_MAX = LAST_FIELD_SHIFT - 2  # the number of bits that are available for tracked fields
+TRACKED_FIELDS_MAX = LAST_FIELD_SHIFT - 2  # the number of bits that are available for tracked fields
 
 
 cdef class Event:
@@ -90,7 +90,7 @@ cdef class TrackedField:
         return field
 
 
-cdef class Parts:
+cdef class TrackedFields:
     """The tracked fields of one resource, each with a bit. Caches that share it compute an Event's change mask only once.
 
     >>> fields = TrackedFields()
@@ -137,18 +137,18 @@ cdef class Parts:
         """The bits of these fields, and those for added and deleted objects."""
         mask = self.masks.get(paths)
         if mask is None:
-            mask = ADDED | GONE
+            mask = ADDED | DELETED
             for path in paths:
                 mask |= self.bit(path)
             self.masks[paths] = mask
         return mask
 
     cpdef int64_t changed(self, object old, object new) except -1:
-        """Return the change mask: ``ADDED``, ``GONE``, or for an update ``CHANGE`` plus the bits of the tracked fields that differ."""
+        """Return the change mask: ``ADDED``, ``DELETED``, or for an update ``CHANGE`` plus the bits of the tracked fields that differ."""
         if old is None:
             return ADDED
         if new is None:
-            return GONE
+            return DELETED
         return _changed_bits(self.root, <PyObject *>old, <PyObject *>new)
 
 
@@ -186,11 +186,11 @@ cdef int64_t _changed_bits(TrackedField parent, PyObject *old, PyObject *new) ex
     return changed
 
 
-cdef int64_t _change_mask_of(Event event, Parts fields) except -1:
+cdef int64_t _change_mask_of(Event event, TrackedFields fields) except -1:
     """Return the change mask of an event. It is cached in the event, so that other informers need not compute it again."""
-    if event.parts is not fields or event.tracked_bits != fields.tracked_bits:
+    if event.tracked_fields is not fields or event.tracked_bits != fields.tracked_bits:
         event.changed = fields.changed(event.old, None if event.is_deleted else event.obj)
-        event.parts = fields
+        event.tracked_fields = fields
         event.tracked_bits = fields.tracked_bits
     return event.changed
 
@@ -242,10 +242,10 @@ cdef class Cache:
     is the mask of the change being delivered; a handler may add bits to it, to trigger later handlers.
     """
 
-    def __init__(self, Parts fields not None):
+    def __init__(self, TrackedFields fields not None):
         self.objects = {}
         self.revision = self.changed = 0
-        self.parts = fields
+        self.tracked_fields = fields
         self.keyed_handlers = []
         self.handlers = []
 
@@ -282,7 +282,7 @@ cdef class Cache:
         mask = getattr(declared, "told_by", None)
         if mask is None:
             paths = getattr(declared, "looks_at", None)
-            mask = CHANGE | ADDED | GONE if paths is None else self.parts.mask(tuple(paths))
+            mask = CHANGE | ADDED | DELETED if paths is None else self.tracked_fields.mask(tuple(paths))
         return FilteredHandler(mask, function, getattr(declared, "only_for", None), required_nonempty)
 
     def deliver(self, list events not None, Py_ssize_t start):
@@ -309,11 +309,11 @@ cdef class Cache:
             else:
                 self.objects[key] = event.obj
             self.revision = event.revision
-            self.changed = _change_mask_of(event, self.parts)
+            self.changed = _change_mask_of(event, self.tracked_fields)
             self.run_handlers(key, old, None if event.is_deleted else event.obj)
         return count
 
-    def tell(self, key, old, new):
+    def call_handlers(self, key, old, new):
         """Call the handlers whose filters accept this change. The caller must have set ``changed`` to its change mask."""
         self.run_handlers(key, old, new)
 
@@ -334,7 +334,7 @@ cdef class Cache:
 
 def distribute(
     list changes not None, dict by_type not None, tuple type_fields not None, dict selections_of not None, object event_of,
-    object on_missing_version, dict callbacks_by_kind not None, dict woken_selections not None, bint skips_drafts=False,
+    object on_missing_version, dict callbacks_by_kind not None, dict woken_selections not None, bint skips_lazy_values=False,
 ):
     """Turn changes of the store into watch events, and append each event to the ``events`` of the selections that it matches.
 
@@ -349,7 +349,7 @@ def distribute(
     - ``on_missing_version(change)``: called for an object whose resourceVersion is still empty.
     - ``callbacks_by_kind``: for some resources, a function that is called with each change.
     - ``woken_selections``: an output, to which each selection with new events is added as a key.
-    - ``skips_drafts``: whether to skip values that are not built yet (``LazyValue``).
+    - ``skips_lazy_values``: whether to skip values that are not built yet (``LazyValue``).
     """
     cdef KeyValue change, previous
     cdef str first_field = type_fields[0], second_field = type_fields[1]
@@ -362,7 +362,7 @@ def distribute(
         # A delete has no value, so its type is read from the previous record.
         typed_value = change.stored_value if change.stored_value is not None or previous is None else previous.stored_value
         if isinstance(typed_value, LazyValue):
-            if skips_drafts:
+            if skips_lazy_values:
                 continue
             kind = by_type.get(
                 ((<LazyValue> typed_value).constant_field(first_field), (<LazyValue> typed_value).constant_field(second_field))

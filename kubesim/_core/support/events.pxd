@@ -2,7 +2,7 @@
 # A "sink" takes such Events from a recorder, in place of a create request for each.
 from libc.stdint cimport int64_t, uint64_t
 
-from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.kernel.fingerprint cimport Fingerprint
 from kubesim._core.store.records cimport LazyValue
 
@@ -38,6 +38,6 @@ cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_valid_nam
 
 
 cdef class EventSink:
-    cdef Agenda clock
+    cdef EventQueue clock
 
     cdef bint put(self, LazyEvent event) except -1

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kubesim._core.kernel.agenda import Agenda
+from kubesim._core.kernel.event_queue import EventQueue
 from kubesim._core.kernel.random import Stream
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim._core.support.commit import CommitLog
@@ -19,20 +19,26 @@ class LazyEvent:
     def request(self) -> Request: ...
 
 class SharedLease:
-    def __init__(self, clock: Agenda) -> None: ...
+    def __init__(self, clock: EventQueue) -> None: ...
     def current(self) -> int: ...
-    def serve(self, lease_id: int, use_count: int, until_ns: int) -> None: ...
+    def switch_lease(self, lease_id: int, use_count: int, until_ns: int) -> None: ...
 
 class EventSink: ...
 
 class BatchingSink(EventSink):
     batch: list[LazyEvent]
-    def __init__(self, clock: Agenda, on_first: Callable[[], object]) -> None: ...
+    def __init__(self, clock: EventQueue, on_first: Callable[[], object]) -> None: ...
     def close(self) -> None: ...
 
 class ServerSink(EventSink):
     def __init__(
-        self, prefix: str, log: CommitLog, store: RevisionStore, uids: Stream, lease: SharedLease, leases: Any,
+        self,
+        prefix: str,
+        log: CommitLog,
+        store: RevisionStore,
+        uids: Stream,
+        lease: SharedLease,
+        leases: Any,
         admit: Callable[[Object], Mapping[str, int] | None],
     ) -> None: ...
     def invalidate(self) -> None: ...

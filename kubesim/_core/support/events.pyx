@@ -105,10 +105,10 @@ cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_valid_nam
 cdef class SharedLease:
     """An etcd lease that many Events share for their expiry. It is reused for a limited number of Events and a limited time."""
 
-    cdef Agenda clock
+    cdef EventQueue clock
     cdef int64_t lease_id, uses_left, until_ns
 
-    def __init__(self, Agenda clock not None):
+    def __init__(self, EventQueue clock not None):
         self.clock = clock
 
     cpdef int64_t current(self) except -1:
@@ -118,7 +118,7 @@ cdef class SharedLease:
         self.uses_left -= 1
         return self.lease_id
 
-    def serve(self, int64_t lease_id, int64_t use_count, int64_t until_ns):
+    def switch_lease(self, int64_t lease_id, int64_t use_count, int64_t until_ns):
         """Switch to the lease ``lease_id``, for at most ``use_count`` more objects and until ``until_ns``."""
         self.lease_id, self.uses_left, self.until_ns = lease_id, use_count, until_ns
 
@@ -137,7 +137,7 @@ cdef class BatchingSink(EventSink):
     cdef object on_first
     cdef readonly list batch
 
-    def __init__(self, Agenda clock not None, on_first not None):
+    def __init__(self, EventQueue clock not None, on_first not None):
         self.clock = clock
         self.on_first = on_first
         self.batch = []

@@ -33,7 +33,7 @@ cdef class Request:
 cdef class RequestSender:
     """The base class of the in-process API client. It passes the requests of ``user`` to ``call``, the apiserver's synchronous handler.
 
-    A subclass implements ``halted`` and ``unanswered``. It sets ``is_halted`` while the client is paused or disconnected.
+    A subclass implements ``send_while_halted`` and ``on_call_error``. It sets ``is_halted`` while the client is paused or disconnected.
     """
 
     def __init__(self, user not None, call not None):
@@ -49,22 +49,22 @@ cdef class RequestSender:
         if not request.user:
             request.user = self.user
         if self.is_halted:
-            self.halted(request, done)
+            self.send_while_halted(request, done)
             return
         try:
             outcome = self.call(request)
         except Exception as raised:
             error = raised
         if error is not None:  # outside the except block, so that it is not chained to what ``done`` raises
-            self.unanswered(error, done)
+            self.on_call_error(error, done)
         elif done is not None:
             done(outcome)
 
-    def halted(self, request, done):
+    def send_while_halted(self, request, done):
         """Handle a request that is sent while ``is_halted``."""
         raise NotImplementedError
 
-    def unanswered(self, error, done):
+    def on_call_error(self, error, done):
         """Handle the exception that ``call`` has raised."""
         raise NotImplementedError
 

@@ -11,7 +11,7 @@ from kubesim._core.support.mappings cimport value_in
 from kubesim._core.support.texts cimport is_plain_ipv4
 
 
-def others(after not None, before not None, tuple names not None):
+def fields_to_validate(after not None, before not None, tuple names not None):
     """Return those of the field ``names`` whose values differ, by identity, between the dicts ``after`` and ``before``.
 
     A field that holds a single valid address, such as ``[{"ip": "10.0.0.1"}]``, is left out because it needs no further validation.

@@ -20,9 +20,9 @@ cdef class WriteObserver:
     """
 
     def __call__(self, int64_t time_ns, Request request not None, obj, int64_t revision):
-        self.wrote(time_ns, request, obj, revision)
+        self.on_write(time_ns, request, obj, revision)
 
-    cpdef object wrote(self, int64_t time_ns, Request request, object obj, int64_t revision):
+    cpdef object on_write(self, int64_t time_ns, Request request, object obj, int64_t revision):
         """Observe a write."""
         raise NotImplementedError
 
@@ -45,7 +45,7 @@ cdef class RecentWrites(WriteObserver):
     def __init__(self, size_max):
         self.fields = deque(maxlen=size_max * ROW_SIZE)
 
-    cpdef object wrote(self, int64_t time_ns, Request request, object obj, int64_t revision):
+    cpdef object on_write(self, int64_t time_ns, Request request, object obj, int64_t revision):
         name = request.name or value_in(obj["metadata"], "name") or ""
         self.fields.extend((time_ns, revision, request.user, request.verb, request.resource, request.subresource, request.namespace, name))
 
@@ -92,7 +92,7 @@ cdef class Tally(WriteObserver):
         """The latencies for a subresource of ``milestones``, in the order of the writes."""
         return self.milestones[subresource][1]
 
-    cpdef object wrote(self, int64_t time_ns, Request request, object obj, int64_t revision):
+    cpdef object on_write(self, int64_t time_ns, Request request, object obj, int64_t revision):
         self.count_write((request.user, request.verb, request.resource, request.subresource))
         if request.resource == self.resource:
             self.track_latency(time_ns, request, obj)

@@ -3,13 +3,13 @@
 from collections import deque
 from collections.abc import Callable
 
-from kubesim._core.kernel.agenda import Agenda
+from kubesim._core.kernel.event_queue import EventQueue
 
 RETRY_NS_MIN: int
 RETRY_NS_MAX: int
 
 class WorkQueue:
-    def __init__(self, kernel: Agenda, on_ready: Callable[[], None] | None = None) -> None: ...
+    def __init__(self, kernel: EventQueue, on_ready: Callable[[], None] | None = None) -> None: ...
     def __len__(self) -> int: ...
     @property
     def keys(self) -> deque[str]: ...

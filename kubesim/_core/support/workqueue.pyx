@@ -6,7 +6,7 @@ It is compiled because every watch event adds a key, most often one that is queu
 
 from collections import deque
 
-from kubesim._core.kernel.agenda import PRIORITY_STANDING
+from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 
 RETRY_NS_MIN = 5_000_000
 RETRY_NS_MAX = 1_000_000_000_000
@@ -79,7 +79,7 @@ cdef class WorkQueue:
             if pending[0] <= ready_ns:
                 return
             self.kernel.cancel(pending[1])
-        handle = self.kernel.at(ready_ns, self.on_delay_elapsed, key, priority=PRIORITY_STANDING if is_background else 0)
+        handle = self.kernel.at(ready_ns, self.on_delay_elapsed, key, priority=PRIORITY_BACKGROUND if is_background else 0)
         self.delays[key] = (ready_ns, handle)
 
     def set_after(self, key, delay_ns, bint is_background=False):

@@ -40,7 +40,7 @@ def _define_object(openapi: Object, name: str, is_resource: bool, is_below_open:
     if is_resource:
         fields = {**fields, **TYPE_FIELDS}
     map_type = openapi.get("x-kubernetes-map-type", "")
-    schema.learn(Definition(name, fields, tuple(openapi.get("required") or ()), "@", map_type, True, is_open, is_below_open))
+    schema.register_definition(Definition(name, fields, tuple(openapi.get("required") or ()), "@", map_type, True, is_open, is_below_open))
 
 
 def _field(openapi: Object, name: str, is_below_open: bool) -> Field:

@@ -13,7 +13,7 @@ _TOKEN = re.compile(r"'(?:[^'\\]|\\.)*'|[.\[\]]|[^.\[\]]+", re.DOTALL)
 _NO_SUCH_FIELD = "does not refer to a valid field"
 
 
-def follow(schema: Object, path: str, brackets: bool = True) -> tuple[tuple[str, ...], Any]:
+def resolve_path(schema: Object, path: str, brackets: bool = True) -> tuple[tuple[str, ...], Any]:
     """Resolve a path in a schema. Return the path's field names and the schema at its end. Raises ValueError with upstream's message.
 
     ``brackets`` allows the notation ``['name']``.

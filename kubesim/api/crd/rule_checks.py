@@ -14,7 +14,7 @@ from kubesim.api.cel.checker import Checked, check
 from kubesim.api.cel.cost import LIMIT, Range, estimate
 from kubesim.api.cel.types import BOOL, STRING, Declared, Type, optional_of
 from kubesim.api.crd.declared import cardinality_max, declared, objects_of
-from kubesim.api.crd.field_paths import follow
+from kubesim.api.crd.field_paths import resolve_path
 from kubesim.api.crd.go_schema import rules_as_go_structs
 from kubesim.api.errors import FieldError
 from kubesim.types import Object
@@ -79,7 +79,7 @@ def _has_line_break(text: str) -> bool:
 def _is_valid_path(schema: Any, path: str) -> bool:
     """Whether a path names properties of a schema, or keys of a map."""
     try:
-        follow(schema, path)
+        resolve_path(schema, path)
     except ValueError:
         return False
     return True

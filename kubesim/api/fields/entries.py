@@ -80,7 +80,7 @@ def _sort_key(entry: Mapping[str, Any]) -> tuple[str, ...]:
     return entry["operation"], entry.get("time", ""), entry["manager"], entry["apiVersion"], entry.get("subresource", "")
 
 
-def capped(managed: Managed) -> Managed:
+def cap_updaters(managed: Managed) -> Managed:
     """Limit Update managers to UPDATERS_MAX by merging the oldest into one entry per version."""
     updaters = [name for name, claim in managed.claims.items() if not claim.applied]
     if len(updaters) <= UPDATERS_MAX:

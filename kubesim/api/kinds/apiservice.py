@@ -13,23 +13,26 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.types import Object
 
 GROUP_PRIORITY_MAX, VERSION_PRIORITY_MAX = 20000, 1000
 CONDITION_STATES = ("True", "False", "Unknown")
-LOCAL = {"type": "Available", "status": "True", "reason": "Local", "message": "Local APIServices are always available"}
+LOCAL_AVAILABLE_CONDITION = {"type": "Available", "status": "True", "reason": "Local", "message": "Local APIServices are always available"}
 
 
 def _default(service: Object) -> Object:
-    return map_spec(service, lambda spec: change(spec, "service", lambda reference: fill(reference, {"port": 443})))
+    return map_spec(service, lambda spec: map_field(spec, "service", lambda reference: with_defaults(reference, {"port": 443})))
 
 
 def _prepare_create(service: Object) -> Object:
     if get_in(service, "spec", "service") is not None:
         return {**service, "status": {}}
-    return {**service, "status": {"conditions": [{**LOCAL, "lastTransitionTime": service["metadata"].get("creationTimestamp")}]}}
+    return {
+        **service,
+        "status": {"conditions": [{**LOCAL_AVAILABLE_CONDITION, "lastTransitionTime": service["metadata"].get("creationTimestamp")}]},
+    }
 
 
 def _validate(service: Object) -> Sequence[FieldError]:

@@ -15,8 +15,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, without_status
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, without_status
 from kubesim.api.kinds.parts.table import human_duration
 from kubesim.types import Object
 
@@ -115,7 +115,7 @@ def prepare_approval(new: Object, old: Object) -> Object:
     return {**old, "metadata": new["metadata"], "status": {**status, "conditions": conditions} if conditions else status}
 
 
-def with_times(request: Object, old: Object, now: str) -> Object:
+def with_condition_timestamps(request: Object, old: Object, now: str) -> Object:
     """Fill in missing condition timestamps. A condition whose status is unchanged keeps its transition time."""
     conditions = get_in(request, "status", "conditions")
     if not conditions:

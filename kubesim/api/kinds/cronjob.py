@@ -13,9 +13,9 @@ from kubesim.api.kinds.parts import cron
 from kubesim.api.kinds.parts.cells import field_cell, length_cell, selector_cell, time_since_cell
 from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import empty_status, get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
 from kubesim.api.kinds.parts.job_spec import default_job_nested_fields, job_spec_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, empty_status, fill, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.table import NONE
 from kubesim.types import Object
 
@@ -27,11 +27,11 @@ _ZONE_PART = re.compile(r"[A-Za-z.\-_0-9+]{1,14}\Z")
 
 
 def _default_job_template(template: Object) -> Object:
-    return change(fill(template, {"metadata": {}}), "spec", default_job_nested_fields)
+    return map_field(with_defaults(template, {"metadata": {}}), "spec", default_job_nested_fields)
 
 
 def _default_spec(spec: Object) -> Object:
-    return change(fill(spec, _SPEC_DEFAULTS), "jobTemplate", _default_job_template)
+    return map_field(with_defaults(spec, _SPEC_DEFAULTS), "jobTemplate", _default_job_template)
 
 
 def _default(cron_job: Object) -> Object:

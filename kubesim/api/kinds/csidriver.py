@@ -11,8 +11,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import DRIVER_NAME_SIZE_MAX, enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import fill, get_in, map_spec
 from kubesim.types import Object
 
 PERIOD_SECONDS_MIN = 10
@@ -31,7 +31,7 @@ def _default(driver: Object) -> Object:
 
 
 def _default_spec(spec: Object) -> Object:
-    defaulted = fill(spec, _DEFAULTS)
+    defaulted = with_defaults(spec, _DEFAULTS)
     return defaulted if defaulted.get("volumeLifecycleModes") else {**defaulted, "volumeLifecycleModes": ["Persistent"]}
 
 

@@ -12,8 +12,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.checks import driver_name_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in
 from kubesim.types import Object
 
 NODE_ID_BYTES_MAX = 192

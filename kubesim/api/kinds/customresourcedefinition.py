@@ -11,13 +11,13 @@ import orjson
 
 from kubesim.api import conditions, field, names
 from kubesim.api.crd.definitions import FINALIZER
-from kubesim.api.crd.field_paths import follow
+from kubesim.api.crd.field_paths import resolve_path
 from kubesim.api.crd.structure import schema_errors
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
+from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import keep_all_but_status
 from kubesim.api.kinds.parts.webhook_clients import client_config_errors
 from kubesim.types import Object
 
@@ -297,7 +297,7 @@ def _selectable_fields_errors(fields: list[Object], schema: Object, path: str) -
             yield field.required(error_path)
             continue
         try:
-            keys, field_schema = follow(schema, text, brackets=False)
+            keys, field_schema = resolve_path(schema, text, brackets=False)
         except ValueError as error:
             yield field.invalid(error_path, text, f"is an invalid path: {error}")
             continue

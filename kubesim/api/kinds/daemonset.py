@@ -12,10 +12,10 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, over_100_percent_errors
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import collision_count_errors, selector_errors, status_count_errors, template_errors
 from kubesim.types import Object
@@ -26,16 +26,16 @@ _INITIAL_STATUS = {"currentNumberScheduled": 0, "numberMisscheduled": 0, "desire
 
 
 def _default_strategy(strategy: Object) -> Object:
-    defaulted = fill(strategy, {"type": ROLLING_UPDATE})
+    defaulted = with_defaults(strategy, {"type": ROLLING_UPDATE})
     if defaulted["type"] != ROLLING_UPDATE:
         return defaulted
     defaults = {"maxUnavailable": 1, "maxSurge": 0}
-    return change(fill(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: fill(rolling, defaults))
+    return map_field(with_defaults(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: with_defaults(rolling, defaults))
 
 
 def _default_spec(spec: Object) -> Object:
-    defaulted = change(fill(spec, {"updateStrategy": {}, "revisionHistoryLimit": 10}), "updateStrategy", _default_strategy)
-    return change(defaulted, "template", default_template)
+    defaulted = map_field(with_defaults(spec, {"updateStrategy": {}, "revisionHistoryLimit": 10}), "updateStrategy", _default_strategy)
+    return map_field(defaulted, "template", default_template)
 
 
 def _default(daemon_set: Object) -> Object:

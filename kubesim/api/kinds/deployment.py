@@ -10,10 +10,20 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import (
+    empty_status,
+    get_in,
+    keep_all_but_status,
+    keep_status,
+    map_field,
+    map_spec,
+    with_defaults,
+    with_key,
+    without_key,
+)
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, over_100_percent_errors
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, empty_status, fill, get_in, keep_all_but_status, keep_status, map_spec, put, without
 from kubesim.api.kinds.parts.workload import (
     available_replicas_errors,
     collision_count_errors,
@@ -32,15 +42,17 @@ _ROLLING_UPDATE_DEFAULTS = {"maxUnavailable": "25%", "maxSurge": "25%"}
 # ``IdentityMemo`` caches a function's result by the identity of its argument, so an unchanged spec is processed only once.
 @IdentityMemo
 def _default_strategy(strategy: Object) -> Object:
-    defaulted = fill(strategy, {"type": ROLLING_UPDATE})
+    defaulted = with_defaults(strategy, {"type": ROLLING_UPDATE})
     if defaulted["type"] != ROLLING_UPDATE:
         return defaulted
-    return change(fill(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: fill(rolling, _ROLLING_UPDATE_DEFAULTS))
+    return map_field(
+        with_defaults(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: with_defaults(rolling, _ROLLING_UPDATE_DEFAULTS)
+    )
 
 
 @IdentityMemo
 def _default_spec(spec: Object) -> Object:
-    return change(change(fill(spec, _SPEC_DEFAULTS), "strategy", _default_strategy), "template", default_template)
+    return map_field(map_field(with_defaults(spec, _SPEC_DEFAULTS), "strategy", _default_strategy), "template", default_template)
 
 
 def _default(deployment: Object) -> Object:
@@ -53,8 +65,8 @@ def _prepare_status(new: Object, old: Object) -> Object:
     labels = old["metadata"].get("labels")
     if new["metadata"].get("labels") is labels:
         return prepared
-    metadata = without(new["metadata"], "labels")
-    return {**prepared, "metadata": put(metadata, "labels", labels) if labels else metadata}
+    metadata = without_key(new["metadata"], "labels")
+    return {**prepared, "metadata": with_key(metadata, "labels", labels) if labels else metadata}
 
 
 @IdentityMemo

@@ -12,8 +12,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import map_field_items, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change_each, fill
 from kubesim.api.kinds.parts.table import NONE
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
@@ -23,7 +23,9 @@ VALIDATION_CACHE_SIZE = 32_768
 
 
 def _default(endpoints: Object) -> Object:
-    return change_each(endpoints, "subsets", lambda subset: change_each(subset, "ports", lambda port: fill(port, {"protocol": "TCP"})))
+    return map_field_items(
+        endpoints, "subsets", lambda subset: map_field_items(subset, "ports", lambda port: with_defaults(port, {"protocol": "TCP"}))
+    )
 
 
 def _validate(endpoints: Object) -> Sequence[FieldError]:

@@ -12,8 +12,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, map_items, with_defaults, without_key
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, change_each, fill, map_items, without
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
@@ -28,15 +28,17 @@ _ENDPOINT_DEFAULTS: Object = {"conditions": {}}
 
 
 def _default(endpoint_slice: Object) -> Object:
-    defaulted = change(endpoint_slice, "ports", lambda ports: map_items(ports, lambda port: fill(port, _PORT_DEFAULTS)))
-    defaulted = change(defaulted, "endpoints", lambda endpoints: map_items(endpoints, lambda endpoint: fill(endpoint, _ENDPOINT_DEFAULTS)))
+    defaulted = map_field(endpoint_slice, "ports", lambda ports: map_items(ports, lambda port: with_defaults(port, _PORT_DEFAULTS)))
+    defaulted = map_field(
+        defaulted, "endpoints", lambda endpoints: map_items(endpoints, lambda endpoint: with_defaults(endpoint, _ENDPOINT_DEFAULTS))
+    )
     missing = {name: value for name, value in (("endpoints", None), ("ports", None)) if name not in defaulted}
     return {**defaulted, **missing} if missing else defaulted
 
 
 def _drop_deprecated_topology(endpoint_slice: Object) -> Object:
     """Drop the deprecated v1beta1 topology from v1 writes (upstream's dropTopologyOnV1)."""
-    return change_each(endpoint_slice, "endpoints", lambda endpoint: without(endpoint, "deprecatedTopology"))
+    return map_field_items(endpoint_slice, "endpoints", lambda endpoint: without_key(endpoint, "deprecatedTopology"))
 
 
 def _endpoint_errors(endpoint: Object, address_type: str, path: str, old_addresses: Sequence[Any]) -> list[FieldError]:

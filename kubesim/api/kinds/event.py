@@ -12,8 +12,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import fill, get_in
 from kubesim.api.kinds.parts.table import UNKNOWN, human_duration
 from kubesim.kernel.time import parse_time
 from kubesim.types import Object
@@ -45,7 +45,7 @@ def _default(event: Object) -> Object:
     missing = {name: value for name, value in _DEFAULTS.items() if name not in event}
     if not missing:
         return event
-    return {**fill(event, {"source": {}}), **{name: value for name, value in missing.items() if name != "source"}}
+    return {**with_defaults(event, {"source": {}}), **{name: value for name, value in missing.items() if name != "source"}}
 
 
 _namespace_check = lru_cache(1024)(names.check_dns_subdomain)

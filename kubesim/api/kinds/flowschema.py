@@ -12,9 +12,9 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import count_cell, field_cell
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.api.kinds.parts.flow_rules import condition_type_errors, flow_rule_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.types import Object
 
 PRECEDENCE_MAX = 10000

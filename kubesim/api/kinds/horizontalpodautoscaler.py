@@ -12,9 +12,9 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import count_cell, field_cell
 from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import container_resource_name_errors
-from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.types import Object
 
 _DEFAULT_METRIC = {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 80}}}
@@ -37,16 +37,16 @@ WINDOW_SECONDS_MAX, PERIOD_SECONDS_MAX = 3600, 1800
 
 
 def _default_behavior(behavior: Object) -> Object:
-    defaulted = fill(behavior, {"scaleUp": {}, "scaleDown": {}})
-    defaulted = change(defaulted, "scaleUp", lambda rules: fill(rules, _SCALE_UP_DEFAULTS))
-    return change(defaulted, "scaleDown", lambda rules: fill(rules, _SCALE_DOWN_DEFAULTS))
+    defaulted = with_defaults(behavior, {"scaleUp": {}, "scaleDown": {}})
+    defaulted = map_field(defaulted, "scaleUp", lambda rules: with_defaults(rules, _SCALE_UP_DEFAULTS))
+    return map_field(defaulted, "scaleDown", lambda rules: with_defaults(rules, _SCALE_DOWN_DEFAULTS))
 
 
 def _default_spec(spec: Object) -> Object:
-    defaulted = fill(spec, {"minReplicas": 1})
+    defaulted = with_defaults(spec, {"minReplicas": 1})
     if not defaulted.get("metrics"):
         defaulted = {**defaulted, "metrics": [_DEFAULT_METRIC]}
-    return change(defaulted, "behavior", _default_behavior)
+    return map_field(defaulted, "behavior", _default_behavior)
 
 
 def _default(autoscaler: Object) -> Object:

@@ -11,8 +11,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell, load_balancer_addresses
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, without_status
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status, without_status
 from kubesim.types import Object
 
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"

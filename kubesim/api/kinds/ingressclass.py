@@ -11,8 +11,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, required_syntax_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, fill, get_in
 from kubesim.api.meta import annotations_of
 from kubesim.types import Object
 
@@ -21,7 +21,11 @@ DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 
 
 def _default(ingress_class: Object) -> Object:
-    return change(ingress_class, "spec", lambda spec: change(spec, "parameters", lambda parameters: fill(parameters, {"scope": "Cluster"})))
+    return map_field(
+        ingress_class,
+        "spec",
+        lambda spec: map_field(spec, "parameters", lambda parameters: with_defaults(parameters, {"scope": "Cluster"})),
+    )
 
 
 def _validate(ingress_class: Object) -> Sequence[FieldError]:

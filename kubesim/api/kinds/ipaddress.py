@@ -11,8 +11,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in
 from kubesim.api.kinds.parts.table import age_cell
 from kubesim.types import Object
 

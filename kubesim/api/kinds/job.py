@@ -14,10 +14,10 @@ from kubesim.api.go_dump import POD_SPEC, as_struct
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import SECOND_NS, TEMPLATE_COLUMNS, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import empty_status, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.job_spec import INDEXED, SUCCESS_POLICY, default_job_spec, job_selector_errors, job_spec_errors
 from kubesim.api.kinds.parts.job_status import job_status_errors
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import empty_status, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.table import human_duration
 from kubesim.api.kinds.parts.workload import selector_matches_template_errors
 from kubesim.kernel.time import parse_time

@@ -11,9 +11,9 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.containers import canonical_amounts
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, map_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import container_resource_name_errors, may_overcommit, resource_name_errors
-from kubesim.api.kinds.parts.shape import change, change_each, fill, map_spec
 from kubesim.types import Object
 
 CONTAINER = "Container"
@@ -25,17 +25,17 @@ _AMOUNT_FIELDS = ("max", "min", "default", "defaultRequest", "maxLimitRequestRat
 def _default_item(item: Object) -> Object:
     """Default a container's limits to the maximum, and its requests to the limits or else to the minimum."""
     for name in _AMOUNT_FIELDS:
-        item = change(item, name, canonical_amounts)
+        item = map_field(item, name, canonical_amounts)
     if item.get("type") != CONTAINER:
         return item
-    limits = fill(item.get("default") or {}, item.get("max") or {})
-    requests = fill(fill(item.get("defaultRequest") or {}, limits), item.get("min") or {})
+    limits = with_defaults(item.get("default") or {}, item.get("max") or {})
+    requests = with_defaults(with_defaults(item.get("defaultRequest") or {}, limits), item.get("min") or {})
     changes = {name: value for name, value in (("default", limits), ("defaultRequest", requests)) if value and value != item.get(name)}
     return {**item, **changes} if changes else item
 
 
 def _default(limit_range: Object) -> Object:
-    return map_spec(limit_range, lambda spec: change_each(spec, "limits", _default_item))
+    return map_spec(limit_range, lambda spec: map_field_items(spec, "limits", _default_item))
 
 
 def _ordering_errors(name: str, item: Object, path: str) -> list[FieldError]:

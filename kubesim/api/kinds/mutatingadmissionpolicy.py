@@ -13,9 +13,9 @@ from kubesim.api.kinds.parts.admission_rules import REINVOCATION_POLICIES, defau
 from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import map_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.policy_expressions import APPLY_CONFIGURATION_TYPE, JSON_PATCH_LIST_TYPE, Environment, mutation_errors
-from kubesim.api.kinds.parts.shape import fill, map_spec
 from kubesim.types import Object
 
 # patchType -> (the field that holds the expression, the CEL type that the expression must have)
@@ -23,7 +23,7 @@ _PATCH_TYPES = {"ApplyConfiguration": ("applyConfiguration", APPLY_CONFIGURATION
 
 
 def _default(policy: Object) -> Object:
-    return map_spec(policy, lambda spec: default_policy_spec(fill(spec, {"reinvocationPolicy": "Never"})))
+    return map_spec(policy, lambda spec: default_policy_spec(with_defaults(spec, {"reinvocationPolicy": "Never"})))
 
 
 def _validate(policy: Object) -> Sequence[FieldError]:

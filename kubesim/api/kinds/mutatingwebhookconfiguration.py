@@ -4,18 +4,18 @@ Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaul
 """
 
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.parts.copy_on_write import map_field_items, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
-from kubesim.api.kinds.parts.shape import change_each, fill
 from kubesim.api.kinds.parts.webhooks import COLUMNS, configuration_errors, default_webhook
 from kubesim.types import Object
 
 
 def _default(configuration: Object) -> Object:
-    return change_each(configuration, "webhooks", _default_webhook)
+    return map_field_items(configuration, "webhooks", _default_webhook)
 
 
 def _default_webhook(webhook: Object) -> Object:
-    return fill(default_webhook(webhook), {"reinvocationPolicy": "Never"})
+    return with_defaults(default_webhook(webhook), {"reinvocationPolicy": "Never"})
 
 
 KIND = Kind(

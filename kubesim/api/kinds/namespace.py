@@ -11,8 +11,8 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, status_update_with_default_phase, with_key
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, put, status_update_with_default_phase
 from kubesim.types import Object
 
 FINALIZER = "kubernetes"
@@ -38,7 +38,7 @@ def _prepare_create(namespace: Object) -> Object:
 
 def _prepare_update(new: Object, old: Object) -> Object:
     """Keep the old spec and status. ``spec.finalizers`` can be changed only through the ``finalize`` subresource."""
-    return put(put(new, "spec", old.get("spec", {})), "status", old.get("status", {}))
+    return with_key(with_key(new, "spec", old.get("spec", {})), "status", old.get("status", {}))
 
 
 def finalizer_errors(namespace: Object, path: str) -> list[FieldError]:

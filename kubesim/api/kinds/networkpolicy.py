@@ -12,9 +12,9 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import selector_cell
 from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import map_field_items, map_spec, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change_each, fill, map_spec
 from kubesim.types import Object
 
 PROTOCOLS = ("TCP", "UDP", "SCTP")
@@ -27,10 +27,12 @@ def _default(policy: Object) -> Object:
 def _default_spec(spec: Object) -> Object:
     defaulted = spec
     for name in ("ingress", "egress"):
-        defaulted = change_each(defaulted, name, lambda rule: change_each(rule, "ports", lambda port: fill(port, {"protocol": "TCP"})))
+        defaulted = map_field_items(
+            defaulted, name, lambda rule: map_field_items(rule, "ports", lambda port: with_defaults(port, {"protocol": "TCP"}))
+        )
     if not defaulted.get("policyTypes"):
         defaulted = {**defaulted, "policyTypes": ["Ingress", "Egress"] if defaulted.get("egress") else ["Ingress"]}
-    return fill(defaulted, {"podSelector": {}})
+    return with_defaults(defaulted, {"podSelector": {}})
 
 
 def _validate(policy: Object) -> Sequence[FieldError]:

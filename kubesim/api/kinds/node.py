@@ -11,9 +11,9 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, with_defaults, without_key
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import NOT_INTEGER, amount_errors
-from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status, without
 from kubesim.api.kinds.parts.table import NONE, UNKNOWN
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
@@ -37,7 +37,7 @@ _ROLE_LABEL_PREFIX = "node-role.kubernetes.io/"
 
 
 def _default(node: Object) -> Object:
-    defaulted = fill(node, _EMPTY_SPEC_AND_STATUS)
+    defaulted = with_defaults(node, _EMPTY_SPEC_AND_STATUS)
     spec, status = _default_spec(defaulted["spec"]), _default_status(defaulted["status"])
     return defaulted if spec is defaulted["spec"] and status is defaulted["status"] else {**defaulted, "spec": spec, "status": status}
 
@@ -52,8 +52,8 @@ def _default_spec(spec: Object) -> Object:
 
 
 def _default_status(status: Object) -> Object:
-    defaulted = fill(status, _STATUS_DEFAULTS)
-    defaulted = change(change(defaulted, "capacity", _cached_canonical_amounts), "allocatable", _cached_canonical_amounts)
+    defaulted = with_defaults(status, _STATUS_DEFAULTS)
+    defaulted = map_field(map_field(defaulted, "capacity", _cached_canonical_amounts), "allocatable", _cached_canonical_amounts)
     if defaulted.get("capacity") and defaulted.get("allocatable") is None:
         defaulted = {**defaulted, "allocatable": defaulted["capacity"]}
     return defaulted
@@ -62,7 +62,7 @@ def _default_status(status: Object) -> Object:
 def _prepare_status(new: Object, old: Object) -> Object:
     """Prepare a status update: default ``allocatable`` to the capacity, and drop ``config``, which belongs to a removed feature."""
     status = new.get("status")
-    return keep_all_but_status({**new, "status": without(_default_status(status), "config")} if status else new, old)
+    return keep_all_but_status({**new, "status": without_key(_default_status(status), "config")} if status else new, old)
 
 
 def _validate(node: Object) -> Sequence[FieldError]:

@@ -15,9 +15,9 @@ from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.claim import NOT_POSITIVE, access_mode_errors, access_modes_text, storage_class_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_status, map_field, map_spec, status_update_with_default_phase, with_defaults
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
-from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_status, map_spec, status_update_with_default_phase
 from kubesim.api.kinds.parts.volume_sources import sources_errors
 from kubesim.types import Object
 
@@ -31,8 +31,8 @@ SOURCES = (  # in upstream's order
 
 
 def _default_spec(spec: Object) -> Object:
-    defaulted = change(fill(spec, _SPEC_DEFAULTS), "capacity", canonical_amounts)
-    return change(defaulted, "hostPath", lambda source: fill(source, {"type": ""}))
+    defaulted = map_field(with_defaults(spec, _SPEC_DEFAULTS), "capacity", canonical_amounts)
+    return map_field(defaulted, "hostPath", lambda source: with_defaults(source, {"type": ""}))
 
 
 def _default(volume: Object) -> Object:

@@ -14,8 +14,8 @@ from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.claim import access_modes_text, claim_spec_errors, default_claim, storage_class_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_status, map_field, status_update_with_default_phase, without_key
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, get_in, keep_status, status_update_with_default_phase, without
 from kubesim.types import Object
 
 _SUPPORTED_DATA_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
@@ -34,11 +34,11 @@ def _prepare_update(new: Object, old: Object) -> Object:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    return change(status_update_with_default_phase("Pending")(new, old), "status", _with_canonical_amounts)
+    return map_field(status_update_with_default_phase("Pending")(new, old), "status", _with_canonical_amounts)
 
 
 def _with_canonical_amounts(status: Object) -> Object:
-    return change(change(status, "capacity", canonical_amounts), "allocatedResources", canonical_amounts)
+    return map_field(map_field(status, "capacity", canonical_amounts), "allocatedResources", canonical_amounts)
 
 
 def _sync_data_sources(claim: Object, before: Object) -> Object:
@@ -56,7 +56,7 @@ def _sync_data_sources(claim: Object, before: Object) -> Object:
         reference = source
     elif source is None and reference is not None and not reference.get("namespace"):
         source = reference
-    other_fields = without(without(spec, "dataSource"), "dataSourceRef")
+    other_fields = without_key(without_key(spec, "dataSource"), "dataSourceRef")
     data_sources = {name: value for name, value in (("dataSource", source), ("dataSourceRef", reference)) if value is not None}
     return {**claim, "spec": {**other_fields, **data_sources}}
 

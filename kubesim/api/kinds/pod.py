@@ -11,21 +11,21 @@ Upstream: pkg/registry/core/pod/strategy.go, ValidatePod and ValidatePodUpdate i
 from collections.abc import Sequence
 from typing import Any
 
-from kubesim._core.support.revised import others
+from kubesim._core.support.revised import fields_to_validate
 from kubesim.api import field, names, resources
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
-from kubesim.api.kinds.parts.label_keys import SPREAD_CONSTRAINTS, with_own_labels
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field
+from kubesim.api.kinds.parts.label_keys import SPREAD_CONSTRAINTS, merge_label_keys
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.own_fields import joined, shared_part
+from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
 from kubesim.api.kinds.parts.pod_annotations import mirror_annotation_errors, pod_annotation_errors
 from kubesim.api.kinds.parts.pod_columns import COLUMNS
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.api.kinds.parts.pod_status import client_status_errors, default_status
 from kubesim.api.kinds.parts.pod_update import spec_update_errors
 from kubesim.api.kinds.parts.pod_validation import per_pod_field_errors, pod_only_errors, pod_spec_errors
-from kubesim.api.kinds.parts.shape import change, get_in, keep_all_but_status, keep_status
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
@@ -40,7 +40,7 @@ _SCHEDULING_GATED_CONDITION = {
 
 def _default(pod: Object) -> Object:
     if "status" in pod:
-        pod = change(pod, "status", default_status)
+        pod = map_field(pod, "status", default_status)
     spec = pod.get("spec")
     if spec is None:
         spec = {}
@@ -48,7 +48,7 @@ def _default(pod: Object) -> Object:
     defaulted = default_pod_spec(shared_spec)
     if defaulted is shared_spec:
         return pod
-    return {**pod, "spec": defaulted if shared_spec is spec else joined(defaulted, spec)}
+    return {**pod, "spec": defaulted if shared_spec is spec else with_per_pod_fields(defaulted, spec)}
 
 
 _cached_qos_class: IdentityMemo[str] = IdentityMemo(resources.qos_class)
@@ -61,7 +61,7 @@ def _prepare_create(pod: Object) -> Object:
         condition = {**_SCHEDULING_GATED_CONDITION, "lastTransitionTime": pod["metadata"].get("creationTimestamp")}
         status = {"phase": "Pending", "conditions": [condition]} | status
     if "affinity" in spec or SPREAD_CONSTRAINTS in spec:
-        merged_spec = with_own_labels(spec, pod["metadata"].get("labels") or {})
+        merged_spec = merge_label_keys(spec, pod["metadata"].get("labels") or {})
         pod = pod if merged_spec is spec else {**pod, "spec": merged_spec}
     return {**pod, "status": status}
 
@@ -91,7 +91,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     after, before = new.get("status") or {}, old.get("status") or {}
     # Visit only the fields that changed. An address list with one valid IPv4 address is skipped too.
-    for name in others(after, before, _VALIDATED_STATUS_FIELDS):
+    for name in fields_to_validate(after, before, _VALIDATED_STATUS_FIELDS):
         value = after.get(name)
         if name == "qosClass":
             errs += immutable_errors(value, before.get(name), "status.qosClass")

@@ -13,10 +13,10 @@ from kubesim.api.kinds.parts.cells import count_cell
 from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, with_defaults
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, over_100_percent_errors
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import fill, get_in, keep_all_but_status, keep_status
 from kubesim.types import Object
 
 _STATUS_COUNT_FIELDS = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods")
@@ -71,7 +71,7 @@ KIND = Kind(
     short_names=("pdb",),
     schema="io.k8s.api.policy.v1.PodDisruptionBudget",
     subresources=("status",),
-    default=lambda budget: fill(budget, {"spec": {}}),
+    default=lambda budget: with_defaults(budget, {"spec": {}}),
     prepare_create=_prepare_create,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,

@@ -12,8 +12,8 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
+from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status, keep_status, without_status
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import keep_all_but_status, keep_status, without_status
 from kubesim.types import Object
 
 GATE = "GenericWorkload"  # the kind is served only with this feature gate

@@ -5,16 +5,16 @@ from collections.abc import Sequence
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, get_in
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import pod_template_errors
 from kubesim.types import Object
 
 
 def _default(template: Object) -> Object:
-    return change(template, "template", default_template)
+    return map_field(template, "template", default_template)
 
 
 def _validate(template: Object) -> Sequence[FieldError]:

@@ -11,8 +11,8 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import fill
 from kubesim.types import Object
 
 USER_PRIORITY_MAX = 1_000_000_000
@@ -22,7 +22,7 @@ _POLICIES = ("Never", "PreemptLowerPriority")
 
 
 def _default(priority_class: Object) -> Object:
-    return fill(priority_class, {"preemptionPolicy": "PreemptLowerPriority"})
+    return with_defaults(priority_class, {"preemptionPolicy": "PreemptLowerPriority"})
 
 
 def _validate(priority_class: Object) -> Sequence[FieldError]:

@@ -12,9 +12,16 @@ from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import (
+    keep_all_but_status_and_reset_metadata,
+    keep_status,
+    map_field,
+    map_spec,
+    with_defaults,
+    without_status,
+)
 from kubesim.api.kinds.parts.flow_rules import condition_type_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, fill, keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.types import Object
 
 EXEMPT = "exempt"
@@ -23,12 +30,12 @@ _QUEUING_DEFAULTS = {"queues": 64, "handSize": 8, "queueLengthLimit": 50}
 
 
 def _default(level: Object) -> Object:
-    return map_spec(level, lambda spec: change(change(spec, "limited", _default_limited), "exempt", _default_exempt))
+    return map_spec(level, lambda spec: map_field(map_field(spec, "limited", _default_limited), "exempt", _default_exempt))
 
 
 def _default_limited(limited: Object) -> Object:
-    defaulted = fill(limited, {"nominalConcurrencyShares": 30, "lendablePercent": 0})
-    return change(defaulted, "limitResponse", lambda response: change(response, "queuing", _default_queuing))
+    defaulted = with_defaults(limited, {"nominalConcurrencyShares": 30, "lendablePercent": 0})
+    return map_field(defaulted, "limitResponse", lambda response: map_field(response, "queuing", _default_queuing))
 
 
 def _default_queuing(queuing: Object) -> Object:
@@ -37,7 +44,7 @@ def _default_queuing(queuing: Object) -> Object:
 
 
 def _default_exempt(exempt: Object) -> Object:
-    return fill(exempt, {"nominalConcurrencyShares": 0, "lendablePercent": 0})
+    return with_defaults(exempt, {"nominalConcurrencyShares": 0, "lendablePercent": 0})
 
 
 def _validate(level: Object) -> Sequence[FieldError]:

@@ -16,8 +16,8 @@ import orjson
 from kubesim.api import names
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
+from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status, keep_status, without_status
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import keep_all_but_status, keep_status, without_status
 
 DISCOVERY_FILE = "resources-v1.36.json.gz"
 _HELPER_MODULES = ("contract", "registry")

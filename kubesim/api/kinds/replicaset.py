@@ -9,15 +9,15 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status, keep_status, map_field, map_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, fill, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.workload import replica_status_errors, selector_errors, template_errors
 from kubesim.types import Object
 
 
 def _default_spec(spec: Object) -> Object:
-    return change(fill(spec, {"replicas": 1}), "template", default_template)
+    return map_field(with_defaults(spec, {"replicas": 1}), "template", default_template)
 
 
 def _default(replica_set: Object) -> Object:

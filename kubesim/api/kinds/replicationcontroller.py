@@ -12,9 +12,9 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import pod_template_errors, replica_status_errors, restart_policy_errors
 from kubesim.types import Object
@@ -22,7 +22,7 @@ from kubesim.types import Object
 
 def _default(controller: Object) -> Object:
     """Apply the defaults. A missing selector and missing labels default to the template's labels."""
-    defaulted = map_spec(controller, lambda spec: change(fill(spec, {"replicas": 1}), "template", default_template))
+    defaulted = map_spec(controller, lambda spec: map_field(with_defaults(spec, {"replicas": 1}), "template", default_template))
     labels = get_in(defaulted, "spec", "template", "metadata", "labels")
     if not labels:
         return defaulted

@@ -9,11 +9,11 @@ from kubesim.api import errors
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, map_field, without_status
 from kubesim.api.kinds.parts.device_status import claim_status_errors
 from kubesim.api.kinds.parts.devices import CLAIM_SPEC_LAYOUT, default_spec, spec_errors
 from kubesim.api.kinds.parts.go_struct import go_text
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, get_in, keep_all_but_status_and_reset_metadata, keep_status, without_status
 from kubesim.types import Object
 
 
@@ -47,7 +47,7 @@ KIND = Kind(
     plural="resourceclaims",
     schema="io.k8s.api.resource.v1.ResourceClaim",
     subresources=("status",),
-    default=lambda claim: change(claim, "spec", default_spec),
+    default=lambda claim: map_field(claim, "spec", default_spec),
     prepare_create=without_status,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status_and_reset_metadata,

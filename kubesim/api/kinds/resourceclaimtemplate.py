@@ -9,10 +9,10 @@ from kubesim.api import errors, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.devices import CLAIM_SPEC_LAYOUT, default_spec, spec_errors
 from kubesim.api.kinds.parts.go_struct import go_values
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, get_in
 from kubesim.types import Object
 
 
@@ -40,7 +40,7 @@ KIND = Kind(
     kind="ResourceClaimTemplate",
     plural="resourceclaimtemplates",
     schema="io.k8s.api.resource.v1.ResourceClaimTemplate",
-    default=lambda template: change(template, "spec", lambda spec: change(spec, "spec", default_spec)),
+    default=lambda template: map_field(template, "spec", lambda spec: map_field(spec, "spec", default_spec)),
     validate=_validate,
     validate_update=_validate_update,
     columns=(NAME, AGE),

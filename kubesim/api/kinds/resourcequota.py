@@ -12,9 +12,9 @@ from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
+from kubesim.api.kinds.parts.copy_on_write import empty_status, get_in, keep_all_but_status, keep_status, map_field, map_spec
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import amount_errors, is_quota_resource, resource_name_errors
-from kubesim.api.kinds.parts.shape import change, empty_status, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.types import Object
 
 SCOPES = (
@@ -35,8 +35,8 @@ _ONLY_EXISTS = (
 
 
 def _default(quota: Object) -> Object:
-    defaulted = map_spec(quota, lambda spec: change(spec, "hard", canonical_amounts))
-    return change(defaulted, "status", lambda status: change(change(status, "hard", canonical_amounts), "used", canonical_amounts))
+    defaulted = map_spec(quota, lambda spec: map_field(spec, "hard", canonical_amounts))
+    return map_field(defaulted, "status", lambda status: map_field(map_field(status, "hard", canonical_amounts), "used", canonical_amounts))
 
 
 def _resource_list_errors(amounts: Object, path: str) -> list[FieldError]:

@@ -13,10 +13,10 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import driver_name_errors, enum_errors, required_syntax_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.device_rules import EFFECTS, duplicate_key_errors, list_item_errors, qualified_name_errors
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
-from kubesim.api.kinds.parts.shape import get_in
 from kubesim.types import Object
 
 DEVICES_MAX = 128

@@ -11,10 +11,10 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.placement_validation import toleration_errors
 from kubesim.api.kinds.parts.resource_validation import amount_errors
-from kubesim.api.kinds.parts.shape import get_in
 from kubesim.types import Object
 
 

@@ -12,8 +12,8 @@ from kubesim.api import field, json_text, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import fill
 from kubesim.types import Object
 
 SIZE_MAX = 1024 * 1024
@@ -27,7 +27,7 @@ _DOCKER_CONFIG_TYPES = ("kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjs
 
 
 def _default(secret: Object) -> Object:
-    defaulted = fill(secret, {"type": "Opaque"})
+    defaulted = with_defaults(secret, {"type": "Opaque"})
     if "stringData" not in defaulted:
         return defaulted
     encoded = {key: base64.b64encode(text.encode()).decode() for key, text in (defaulted["stringData"] or {}).items()}

@@ -12,6 +12,17 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import load_balancer_addresses
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import (
+    get_in,
+    keep_all_but_status,
+    keep_status,
+    map_field,
+    map_field_items,
+    map_items,
+    map_spec,
+    with_defaults,
+    without_key,
+)
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.service_validation import (
     cluster_address_errors,
@@ -19,7 +30,6 @@ from kubesim.api.kinds.parts.service_validation import (
     service_status_errors,
     service_update_errors,
 )
-from kubesim.api.kinds.parts.shape import change, change_each, fill, get_in, keep_all_but_status, keep_status, map_items, map_spec, without
 from kubesim.api.kinds.parts.table import NONE, labels_text
 from kubesim.types import Object
 
@@ -31,23 +41,23 @@ _DEFAULT_AFFINITY_SECONDS = 10800
 
 
 def _default_port(port: Object) -> Object:
-    defaulted = fill(port, {"protocol": "TCP"})
+    defaulted = with_defaults(port, {"protocol": "TCP"})
     return defaulted if defaulted.get("targetPort") not in (None, "", 0) else {**defaulted, "targetPort": defaulted.get("port", 0)}
 
 
 def _default_spec(spec: Object) -> Object:
-    defaulted = fill(spec, {"type": CLUSTER_IP, "sessionAffinity": "None"})
-    defaulted = change(defaulted, "ports", lambda ports: map_items(ports, _default_port))
+    defaulted = with_defaults(spec, {"type": CLUSTER_IP, "sessionAffinity": "None"})
+    defaulted = map_field(defaulted, "ports", lambda ports: map_items(ports, _default_port))
     if defaulted["sessionAffinity"] == "None":
-        defaulted = without(defaulted, "sessionAffinityConfig")
+        defaulted = without_key(defaulted, "sessionAffinityConfig")
     elif defaulted["sessionAffinity"] == "ClientIP" and get_in(defaulted, "sessionAffinityConfig", "clientIP", "timeoutSeconds") is None:
         defaulted = {**defaulted, "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": _DEFAULT_AFFINITY_SECONDS}}}
     if defaulted["type"] in (NODE_PORT, LOAD_BALANCER) or (defaulted["type"] == CLUSTER_IP and defaulted.get("externalIPs")):
-        defaulted = fill(defaulted, {"externalTrafficPolicy": "Cluster"})
+        defaulted = with_defaults(defaulted, {"externalTrafficPolicy": "Cluster"})
     if defaulted["type"] in (NODE_PORT, LOAD_BALANCER, CLUSTER_IP):
-        defaulted = fill(defaulted, {"internalTrafficPolicy": "Cluster"})
+        defaulted = with_defaults(defaulted, {"internalTrafficPolicy": "Cluster"})
     if defaulted["type"] == LOAD_BALANCER:
-        defaulted = fill(defaulted, {"allocateLoadBalancerNodePorts": True})
+        defaulted = with_defaults(defaulted, {"allocateLoadBalancerNodePorts": True})
     return defaulted
 
 
@@ -55,15 +65,15 @@ def _default(service: Object) -> Object:
     defaulted = map_spec(service, _default_spec)
     if get_in(defaulted, "spec", "type") != LOAD_BALANCER or not get_in(defaulted, "status", "loadBalancer", "ingress"):
         return defaulted
-    return change(defaulted, "status", lambda status: change(status, "loadBalancer", _default_load_balancer))
+    return map_field(defaulted, "status", lambda status: map_field(status, "loadBalancer", _default_load_balancer))
 
 
 def _default_load_balancer(balancer: Object) -> Object:
-    return change_each(balancer, "ingress", _default_ingress)
+    return map_field_items(balancer, "ingress", _default_ingress)
 
 
 def _default_ingress(ingress: Object) -> Object:
-    return fill(ingress, {"ipMode": "VIP"}) if ingress.get("ip") else ingress
+    return with_defaults(ingress, {"ipMode": "VIP"}) if ingress.get("ip") else ingress
 
 
 def _prepare_create(service: Object) -> Object:

@@ -2,14 +2,14 @@
 
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import map_field_items
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change_each
 from kubesim.types import Object
 
 
 def _clean_secret_references(account: Object) -> Object:
     """Keep only the name of each Secret reference (upstream's cleanSecretReferences)."""
-    return change_each(account, "secrets", lambda secret: {"name": secret["name"]} if secret.get("name") else {})
+    return map_field_items(account, "secrets", lambda secret: {"name": secret["name"]} if secret.get("name") else {})
 
 
 KIND = Kind(

@@ -11,8 +11,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, without_status
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status_and_reset_metadata, keep_status, without_status
 from kubesim.types import Object
 
 CIDRS_MAX = 2

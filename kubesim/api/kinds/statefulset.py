@@ -13,10 +13,19 @@ from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.claim import claim_spec_errors, default_claim
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import (
+    get_in,
+    keep_all_but_status,
+    keep_status,
+    map_field,
+    map_field_items,
+    map_spec,
+    with_defaults,
+    without_key,
+)
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, over_100_percent_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, change_each, fill, get_in, keep_all_but_status, keep_status, map_spec, without
 from kubesim.api.kinds.parts.workload import (
     available_replicas_errors,
     collision_count_errors,
@@ -46,29 +55,31 @@ _IMMUTABLE_MESSAGE = (
 
 
 def _default_strategy(strategy: Object) -> Object:
-    defaulted = fill(strategy, {"type": ROLLING_UPDATE})
+    defaulted = with_defaults(strategy, {"type": ROLLING_UPDATE})
     if defaulted["type"] != ROLLING_UPDATE:
         return defaulted
-    return change(fill(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: fill(rolling, {"partition": 0}))
+    return map_field(
+        with_defaults(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: with_defaults(rolling, {"partition": 0})
+    )
 
 
 def _default_spec(spec: Object) -> Object:
-    defaulted = change(fill(spec, _SPEC_DEFAULTS), "updateStrategy", _default_strategy)
-    defaulted = change(
-        fill(defaulted, {"persistentVolumeClaimRetentionPolicy": _RETENTION_DEFAULTS}),
+    defaulted = map_field(with_defaults(spec, _SPEC_DEFAULTS), "updateStrategy", _default_strategy)
+    defaulted = map_field(
+        with_defaults(defaulted, {"persistentVolumeClaimRetentionPolicy": _RETENTION_DEFAULTS}),
         "persistentVolumeClaimRetentionPolicy",
         _default_retention,
     )
-    defaulted = change_each(defaulted, "volumeClaimTemplates", _default_claim_template)
-    return change(defaulted, "template", default_template)
+    defaulted = map_field_items(defaulted, "volumeClaimTemplates", _default_claim_template)
+    return map_field(defaulted, "template", default_template)
 
 
 def _default_retention(policy: Object) -> Object:
-    return fill(policy, _RETENTION_DEFAULTS)
+    return with_defaults(policy, _RETENTION_DEFAULTS)
 
 
 def _default_claim_template(template: Object) -> Object:
-    return fill(default_claim(template), {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "status": {"phase": "Pending"}})
+    return with_defaults(default_claim(template), {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "status": {"phase": "Pending"}})
 
 
 def _default(stateful_set: Object) -> Object:
@@ -91,16 +102,16 @@ def _without_gated_fields(stateful_set: Object, old: Object | None) -> Object:
     path = ("spec", "updateStrategy", "rollingUpdate")
     if "maxUnavailable" not in (get_in(stateful_set, *path) or ()) or get_in(old or {}, *path, "maxUnavailable") is not None:
         return stateful_set
-    return map_spec(stateful_set, lambda spec: change(spec, "updateStrategy", _without_max_unavailable))
+    return map_spec(stateful_set, lambda spec: map_field(spec, "updateStrategy", _without_max_unavailable))
 
 
 def _without_max_unavailable(strategy: Object) -> Object:
-    return change(strategy, "rollingUpdate", lambda rolling: without(rolling, "maxUnavailable"))
+    return map_field(strategy, "rollingUpdate", lambda rolling: without_key(rolling, "maxUnavailable"))
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
     prepared = keep_all_but_status(new, old)
-    return change(prepared, "status", lambda status: fill(status, {"replicas": 0, "availableReplicas": 0}))
+    return map_field(prepared, "status", lambda status: with_defaults(status, {"replicas": 0, "availableReplicas": 0}))
 
 
 def _strategy_errors(strategy: Object, path: str) -> list[FieldError]:

@@ -11,8 +11,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import fill
 from kubesim.api.meta import annotations_of
 from kubesim.types import Object
 
@@ -22,7 +22,7 @@ _FORBIDDEN = "updates to {} are forbidden."
 
 
 def _default(storage_class: Object) -> Object:
-    return fill(storage_class, {"reclaimPolicy": "Delete", "volumeBindingMode": "Immediate"})
+    return with_defaults(storage_class, {"reclaimPolicy": "Delete", "volumeBindingMode": "Immediate"})
 
 
 def _validate(storage_class: Object) -> Sequence[FieldError]:
@@ -89,7 +89,7 @@ def is_default(storage_class: Object) -> bool:
     return any(annotations_of(storage_class).get(annotation) == "true" for annotation in DEFAULT_CLASS_ANNOTATIONS)
 
 
-def default_of(classes: Iterable[Object]) -> Object | None:
+def default_storage_class(classes: Iterable[Object]) -> Object | None:
     """Return the default StorageClass: the newest one marked as default, with ties broken by name."""
     defaults = sorted(filter(is_default, classes), key=lambda candidate: str(candidate["metadata"]["name"]))
     return max(defaults, key=lambda candidate: str(candidate["metadata"]["creationTimestamp"]), default=None)

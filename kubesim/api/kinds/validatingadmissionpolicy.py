@@ -13,9 +13,9 @@ from kubesim.api.kinds.parts.admission_rules import default_policy_spec
 from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
+from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.policy_expressions import annotation_errors, validation_errors
-from kubesim.api.kinds.parts.shape import keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.types import Object
 
 ANNOTATIONS_MAX = 20

@@ -11,8 +11,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding
 from kubesim.api.kinds.parts.checks import enum_errors
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in
 from kubesim.types import Object
 
 

@@ -5,14 +5,14 @@ Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaul
 """
 
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.parts.copy_on_write import map_field_items
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
-from kubesim.api.kinds.parts.shape import change_each
 from kubesim.api.kinds.parts.webhooks import COLUMNS, configuration_errors, default_webhook
 from kubesim.types import Object
 
 
 def _default(configuration: Object) -> Object:
-    return change_each(configuration, "webhooks", default_webhook)
+    return map_field_items(configuration, "webhooks", default_webhook)
 
 
 KIND = Kind(

@@ -11,9 +11,9 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import ID_RANGE_MESSAGE, driver_name_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status
 from kubesim.api.kinds.parts.go_struct import GoField, go_text
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status_and_reset_metadata, keep_status
 from kubesim.types import Object
 
 MESSAGE_SIZE_MAX = 1024

@@ -1,10 +1,10 @@
 """AlwaysPullImages: every container of a new Pod gets the pull policy Always. Upstream: plugin/pkg/admission/alwayspullimages."""
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Set the pull policy of containers and image volumes."""
     spec = dict(attributes.obj["spec"])
     for field in ("initContainers", "containers"):
@@ -19,4 +19,4 @@ def _with_pull_always(volume: Object) -> Object:
     return {**volume, "image": {**volume["image"], "pullPolicy": "Always"}} if "image" in volume else volume
 
 
-PLUGIN = Plugin("AlwaysPullImages", (CREATE,), ("pods",), mutate=mutate, of_template=True)
+PLUGIN = Plugin("AlwaysPullImages", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

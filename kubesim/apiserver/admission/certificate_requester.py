@@ -3,13 +3,13 @@
 Upstream does this in the strategy (pkg/registry/certificates/certificates/strategy.go). Here only plugins see the request's user.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 FIELDS = ("username", "uid", "groups", "extra")
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Write the user into the spec."""
     obj: Object = attributes.obj
     user = attributes.request.options.get("userInfo") or {"username": attributes.request.user}

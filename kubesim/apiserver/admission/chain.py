@@ -1,7 +1,7 @@
 """Runs the enabled admission plugins in order for the write pipeline, and caches the results of the mutating ones.
 
 The Pods of a ReplicaSet share one ``spec`` object, called their template here. Plugins whose result depends only on that spec
-(``Plugin.of_template``) run for the first Pod, and the other Pods get the same admitted ``spec``. If the plugins read only the namespace,
+(``Plugin.cache_by_spec``) run for the first Pod, and the other Pods get the same admitted ``spec``. If the plugins read only the namespace,
 as for a Lease, they run once per namespace. A cached result is valid until an object that plugins read, such as a LimitRange, changes.
 """
 
@@ -9,10 +9,10 @@ from collections.abc import Iterable, Sequence
 from itertools import groupby
 from typing import Any
 
-from kubesim.api.kinds.parts.own_fields import joined, shared_part
+from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
 from kubesim.api.kinds.parts.pod_annotations import MIRROR
 from kubesim.api.memo import IdentityMemo, make_room
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 TEMPLATES_MAX, PROFILES_MAX = 4096, 16
@@ -26,7 +26,7 @@ class _Tables:
         # (operation, resource, names of the skipped plugins) -> (groups of mutating plugins, validating plugins)
         self.selections: dict[tuple[str, str, tuple[str, ...]], tuple[PluginGroups, tuple[Plugin, ...]]] = {}
         # The resources of which a cacheable plugin reads more than the namespace; "" stands for all.
-        readers = (plugin for plugin in plugins if plugin.of_template and not plugin.cache_by_namespace)
+        readers = (plugin for plugin in plugins if plugin.cache_by_spec and not plugin.cache_by_namespace)
         self.spec_resources = {resource for plugin in readers for resource in plugin.resources or ("",)}
         # The resources of plugins that have an ``applies`` test; "" stands for all.
         self.conditional = {resource for plugin in plugins if plugin.applies is not None for resource in plugin.resources or ("",)}
@@ -38,7 +38,7 @@ _tables_of = IdentityMemo(_Tables, PROFILES_MAX)
 class AdmissionChain:
     """The enabled plugins. ``policy_revision`` rises when an object that plugins read changes, which invalidates the caches."""
 
-    def __init__(self, plugins: Sequence[Plugin], cluster: Policy) -> None:
+    def __init__(self, plugins: Sequence[Plugin], cluster: ClusterReader) -> None:
         self.plugins = tuple(plugins)
         self.disabled: frozenset[str] = frozenset()  # the disabled names among ``admission.IMPLEMENTED_ELSEWHERE``
         self.policy_revision = 0
@@ -76,11 +76,11 @@ class AdmissionChain:
         if not matching:
             return (), ()
         mutating = [plugin for plugin in matching if plugin.mutate is not None]
-        groups = groupby(mutating, lambda plugin: operation == CREATE and plugin.of_template)
+        groups = groupby(mutating, lambda plugin: operation == CREATE and plugin.cache_by_spec)
         mutating_groups = tuple((is_cacheable, tuple(plugins)) for is_cacheable, plugins in groups)
         return mutating_groups, tuple(_validating_plugins(matching, operation, resource))
 
-    def known(self, resource: str, namespace: str, obj: Object) -> Object | None:
+    def cached_result(self, resource: str, namespace: str, obj: Object) -> Object | None:
         """Return a new object as admission would leave it, if the cache holds the complete result. O(1).
 
         Otherwise return None; the caller must then run ``mutate`` and ``validate``.
@@ -164,7 +164,7 @@ def _with_admitted_spec(obj: Object, template: Any, admitted: Any) -> Object:
     """Return ``obj`` with its template replaced by the ``admitted`` spec. A Pod keeps the fields that differ between replicas."""
     if admitted is template:
         return obj
-    return {**obj, "spec": admitted if template is obj.get("spec") else joined(admitted, obj["spec"])}
+    return {**obj, "spec": admitted if template is obj.get("spec") else with_per_pod_fields(admitted, obj["spec"])}
 
 
 def _validating_plugins(plugins: Iterable[Plugin], operation: str, resource: str) -> Iterable[Plugin]:

@@ -1,11 +1,11 @@
 """The interface of an admission plugin.
 
 A plugin is a module of this package that exports ``PLUGIN``. Its ``mutate`` returns the object, or a changed copy that shares the rest;
-``validate`` returns nothing. Both deny a request by raising an ApiError, and read the cluster only through ``Policy``.
+``validate`` returns nothing. Both deny a request by raising an ApiError, and read the cluster only through ``ClusterReader``.
 
 Two flags let the chain cache the result of ``mutate``:
 
-- ``of_template``: on create, the plugin changes only ``spec``, and its result depends only on the namespace, the identity of ``spec`` and
+- ``cache_by_spec``: on create, the plugin changes only ``spec``, and its result depends only on the namespace, the identity of ``spec`` and
   the objects of ``registry.READ_BY_PLUGINS``, such as LimitRanges. It then runs once for all objects in a namespace that share a spec.
 - ``cache_by_namespace``: in addition, the plugin neither reads nor changes the object, so it runs once per namespace.
 """
@@ -27,9 +27,7 @@ class Attributes:
 
     __slots__ = ("name", "namespace", "obj", "old", "operation", "request", "resource")
 
-    def __init__(
-        self, operation: str, resource: Resource, request: Request, name: str, obj: Object | None, old: Object | None
-    ) -> None:
+    def __init__(self, operation: str, resource: Resource, request: Request, name: str, obj: Object | None, old: Object | None) -> None:
         self.operation = operation
         self.resource = resource
         self.request = request
@@ -39,7 +37,7 @@ class Attributes:
         self.old: Any = old
 
 
-class Policy(Protocol):
+class ClusterReader(Protocol):
     """A plugin's read access to the cluster. Like upstream's informers, it may lag behind etcd."""
 
     def peek(self, resource: str, namespace: str, name: str) -> Object | None:
@@ -49,8 +47,8 @@ class Policy(Protocol):
         """All objects of a resource (in one namespace), in key order."""
 
 
-Mutate = Callable[[Attributes, Policy], Object]
-Validate = Callable[[Attributes, Policy], None]
+Mutate = Callable[[Attributes, ClusterReader], Object]
+Validate = Callable[[Attributes, ClusterReader], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,12 +60,12 @@ class Plugin:
     resources: tuple[str, ...] = ()
     mutate: Mutate | None = None
     validate: Validate | None = None
-    of_template: bool = False
+    cache_by_spec: bool = False
     cache_by_namespace: bool = False
     validates: tuple[tuple[str, str], ...] = ()  # restricts ``validate`` to these (operation, resource) pairs
     subresources: tuple[str, ...] = ()  # ``validate`` also runs for these subresources
     # Returns False if the plugin can be skipped in a namespace ("" for cluster-scoped objects). If this is None, it is never skipped.
-    applies: Callable[[Policy, str], bool] | None = None
+    applies: Callable[[ClusterReader, str], bool] | None = None
 
 
 def refuse(attributes: Attributes, why: str) -> ApiError:

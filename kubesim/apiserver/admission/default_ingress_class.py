@@ -4,7 +4,7 @@ Upstream: plugin/pkg/admission/network/defaultingressclass/admission.go.
 """
 
 from kubesim.api.meta import annotations_of
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 CLASSES = "ingressclasses.networking.k8s.io"
@@ -12,7 +12,7 @@ DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 LEGACY_ANNOTATION = "kubernetes.io/ingress.class"
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Set the class. Of several defaults the newest wins, and then the first by name."""
     ingress: Object = attributes.obj
     spec = ingress.get("spec") or {}

@@ -3,22 +3,22 @@
 Upstream: plugin/pkg/admission/storage/storageclass/setdefault/admission.go.
 """
 
-from kubesim.api.kinds.storageclass import default_of
+from kubesim.api.kinds.storageclass import default_storage_class
 from kubesim.api.meta import annotations_of
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 CLASSES = "storageclasses.storage.k8s.io"
 LEGACY_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Fill in the class; an empty class name means that none is wanted."""
     claim: Object = attributes.obj
     spec = claim.get("spec") or {}
     if spec.get("storageClassName") is not None or LEGACY_ANNOTATION in annotations_of(claim):
         return claim
-    chosen = default_of(cluster.peek_all(CLASSES))
+    chosen = default_storage_class(cluster.peek_all(CLASSES))
     return claim if chosen is None else {**claim, "spec": {**spec, "storageClassName": chosen["metadata"]["name"]}}
 
 

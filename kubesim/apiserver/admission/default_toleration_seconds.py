@@ -4,17 +4,15 @@ Upstream: plugin/pkg/admission/defaulttolerationseconds/admission.go.
 """
 
 from kubesim.api.memo import IdentityMemo
-from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 TOLERATION_SECONDS = 300
 KEYS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
-TOLERATIONS = {
-    key: {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": TOLERATION_SECONDS} for key in KEYS
-}
+TOLERATIONS = {key: {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": TOLERATION_SECONDS} for key in KEYS}
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Add the tolerations that are missing."""
     pod: Object = attributes.obj
     spec = pod.get("spec") or {}
@@ -32,4 +30,4 @@ def _tolerates(tolerations: list[Object], key: str) -> bool:
     return any(each.get("key") in (key, None, "") and each.get("effect") in ("NoExecute", None, "") for each in tolerations)
 
 
-PLUGIN = Plugin("DefaultTolerationSeconds", (CREATE, UPDATE), ("pods",), mutate=mutate, of_template=True)
+PLUGIN = Plugin("DefaultTolerationSeconds", (CREATE, UPDATE), ("pods",), mutate=mutate, cache_by_spec=True)

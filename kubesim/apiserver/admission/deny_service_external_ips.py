@@ -1,10 +1,10 @@
 """DenyServiceExternalIPs: no Service gains an external IP. Upstream: plugin/pkg/admission/network/denyserviceexternalips."""
 
 from kubesim.api.documents import value_at
-from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, ClusterReader, Plugin, refuse
 
 
-def validate(attributes: Attributes, cluster: Policy) -> None:
+def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Refuse an address that the Service did not have."""
     new, old = (set(value_at(service, "spec.externalIPs") or ()) for service in (attributes.obj, attributes.old))
     if new - old:

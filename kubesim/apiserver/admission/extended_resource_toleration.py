@@ -4,11 +4,11 @@ Upstream: plugin/pkg/admission/extendedresourcetoleration.
 """
 
 from kubesim.api.resources import container_requests, is_extended
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Add the missing tolerations."""
     pod: Object = attributes.obj
     spec = pod["spec"]
@@ -19,4 +19,4 @@ def mutate(attributes: Attributes, cluster: Policy) -> Object:
     return {**pod, "spec": {**spec, "tolerations": [*tolerations, *missing]}} if missing else pod
 
 
-PLUGIN = Plugin("ExtendedResourceToleration", (CREATE,), ("pods",), mutate=mutate, of_template=True)
+PLUGIN = Plugin("ExtendedResourceToleration", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

@@ -9,7 +9,7 @@ from typing import Any
 from kubesim.api import quantity
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import CPU, MEMORY, container_requests
-from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 ANNOTATION = "kubernetes.io/limit-ranger"
@@ -18,12 +18,12 @@ CACHED_MAX = 128
 Amounts = Mapping[str, str]
 
 
-def _limits(attributes: Attributes, cluster: Policy) -> Iterator[list[Object]]:
+def _limits(attributes: Attributes, cluster: ClusterReader) -> Iterator[list[Object]]:
     for range_ in cluster.peek_all("limitranges", attributes.namespace):
         yield range_["spec"].get("limits") or []
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Add default requests and limits to the containers of a new Pod."""
     pod: Object = attributes.obj
     for range_ in cluster.peek_all("limitranges", attributes.namespace):
@@ -63,7 +63,7 @@ def _with_defaults(given: Object, requests: Amounts, limits: Amounts) -> tuple[O
     return spec, "; ".join(notes)
 
 
-def validate(attributes: Attributes, cluster: Policy) -> None:
+def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny an object that violates a LimitRange, listing all violations of the first such range."""
     if attributes.operation == UPDATE and attributes.resource.name != CLAIMS and attributes.request.subresource != RESIZE:
         return
@@ -148,11 +148,11 @@ def _pod_totals(spec: Object, section: str) -> dict[str, str]:
     return container_requests(spec, section) | {name: amount for name, amount in pod_level.items() if name in (CPU, MEMORY)}
 
 
-def _mutate_pods(attributes: Attributes, cluster: Policy) -> Any:
+def _mutate_pods(attributes: Attributes, cluster: ClusterReader) -> Any:
     return mutate(attributes, cluster) if attributes.resource.name == "pods" and attributes.operation == CREATE else attributes.obj
 
 
-def _applies(cluster: Policy, namespace: str) -> bool:
+def _applies(cluster: ClusterReader, namespace: str) -> bool:
     return any(cluster.peek_all("limitranges", namespace))
 
 

@@ -4,13 +4,13 @@ Upstream: apiserver/pkg/admission/plugin/namespace/lifecycle/admission.go.
 """
 
 from kubesim.api.errors import not_found
-from kubesim.apiserver.admission.contract import CREATE, DELETE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, DELETE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 IMMORTAL = ("default", "kube-system", "kube-public")
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Deny a create unless its namespace exists and is not terminating. The object is not changed."""
     obj: Object = attributes.obj
     name = attributes.namespace
@@ -27,13 +27,13 @@ def mutate(attributes: Attributes, cluster: Policy) -> Object:
     return obj
 
 
-def validate(attributes: Attributes, cluster: Policy) -> None:
+def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny the deletion of a system namespace."""
     if attributes.operation == DELETE and attributes.resource.name == "namespaces" and attributes.name in IMMORTAL:
         raise refuse(attributes, "this namespace may not be deleted")
 
 
 PLUGIN = Plugin(
-    "NamespaceLifecycle", (CREATE, DELETE), mutate=mutate, validate=validate, of_template=True, cache_by_namespace=True,
+    "NamespaceLifecycle", (CREATE, DELETE), mutate=mutate, validate=validate, cache_by_spec=True, cache_by_namespace=True,
     validates=((DELETE, "namespaces"),),
 )  # fmt: skip

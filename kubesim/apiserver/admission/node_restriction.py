@@ -4,13 +4,13 @@ Upstream: plugin/pkg/admission/noderestriction. Its rules about subresources, la
 """
 
 from kubesim.api.documents import value_at
-from kubesim.apiserver.admission.contract import CREATE, DELETE, UPDATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, DELETE, UPDATE, Attributes, ClusterReader, Plugin, refuse
 
 PREFIX = "system:node:"
 RESOURCES = ("nodes", "pods", "leases.coordination.k8s.io", "csinodes.storage.k8s.io")
 
 
-def validate(attributes: Attributes, cluster: Policy) -> None:
+def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny a node's write to another node's objects. Of Pods, a node may only create its own mirror Pods and delete its own Pods."""
     user = attributes.request.options.get("userInfo") or {}
     if "system:nodes" not in (user.get("groups") or ()) or not user["username"].startswith(PREFIX):

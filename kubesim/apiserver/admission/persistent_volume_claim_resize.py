@@ -4,7 +4,7 @@ Upstream: plugin/pkg/admission/storage/persistentvolume/resize/admission.go.
 """
 
 from kubesim.api import quantity
-from kubesim.apiserver.admission.contract import UPDATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import UPDATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
@@ -21,7 +21,7 @@ def _class_name(claim: Object) -> str:
     return name
 
 
-def validate(attributes: Attributes, cluster: Policy) -> None:
+def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny the growth of a claim that is unbound or cannot be expanded. Raises ApiError 403."""
     new, old = attributes.obj, attributes.old
     if new["spec"] is old["spec"] or _size(new) <= _size(old):

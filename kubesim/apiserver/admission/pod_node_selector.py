@@ -1,13 +1,13 @@
 """PodNodeSelector: a namespace's annotation adds to the node selector of its Pods. Upstream: plugin/pkg/admission/podnodeselector."""
 
 from kubesim.api.documents import value_at
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 ANNOTATION = "scheduler.alpha.kubernetes.io/node-selector"
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Merge the namespace's selector into the Pod's. Deny the Pod if the two give a label different values."""
     pod: Object = attributes.obj
     text = value_at(cluster.peek("namespaces", "", attributes.namespace), f"metadata.annotations[{ANNOTATION}]")
@@ -23,4 +23,4 @@ def mutate(attributes: Attributes, cluster: Policy) -> Object:
     return {**pod, "spec": {**pod["spec"], "nodeSelector": selector}}
 
 
-PLUGIN = Plugin("PodNodeSelector", (CREATE,), ("pods",), mutate=mutate, of_template=True)
+PLUGIN = Plugin("PodNodeSelector", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

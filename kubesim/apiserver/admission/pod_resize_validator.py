@@ -5,11 +5,11 @@ Upstream: plugin/pkg/admission/podresize/admission.go.
 
 from kubesim.api.errors import ApiError
 from kubesim.api.resources import node_amounts, pod_requests
-from kubesim.apiserver.admission.contract import Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 
-def validate(attributes: Attributes, cluster: Policy) -> None:
+def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny a resize if the node is too small or does not run Linux. Raises ApiError 403."""
     spec = attributes.obj["spec"]
     name = spec.get("nodeName")

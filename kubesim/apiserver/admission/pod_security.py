@@ -8,7 +8,7 @@ Upstream: k8s.io/pod-security-admission (admission/admission.go).
 from kubesim.api import field
 from kubesim.api.errors import FieldError, forbidden, invalid
 from kubesim.api.pod_security import LEVELS, PRIVILEGED, violations
-from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 PREFIX = "pod-security.kubernetes.io/"
@@ -31,7 +31,7 @@ def level_of(namespace: Object | None, mode: str) -> tuple[str, str]:
     return labels.get(f"{PREFIX}{mode}", PRIVILEGED), labels.get(f"{PREFIX}{mode}-version", "latest")
 
 
-def validate(attributes: Attributes, cluster: Policy) -> None:
+def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Refuse or warn about a Pod; warn about a template; check the labels of a namespace."""
     name, obj = attributes.resource.name, attributes.obj
     if name == "namespaces":
@@ -57,7 +57,7 @@ def validate(attributes: Attributes, cluster: Policy) -> None:
         attributes.request.warn(f'would violate PodSecurity "{level}:{version}": {", ".join(map(str, found))}')
 
 
-def _check_namespace(attributes: Attributes, cluster: Policy) -> None:
+def _check_namespace(attributes: Attributes, cluster: ClusterReader) -> None:
     obj: Object = attributes.obj
     labels = obj["metadata"].get("labels") or {}
     errors: list[FieldError] = []
@@ -75,7 +75,7 @@ def _check_namespace(attributes: Attributes, cluster: Policy) -> None:
         _warn_of_existing(attributes, cluster)
 
 
-def _warn_of_existing(attributes: Attributes, cluster: Policy) -> None:
+def _warn_of_existing(attributes: Attributes, cluster: ClusterReader) -> None:
     """When a namespace's enforce level becomes stricter, warn about the existing Pods that violate it."""
     before, after = level_of(attributes.old, "enforce"), level_of(attributes.obj, "enforce")
     if before == after or LEVELS.index(after[0]) <= LEVELS.index(before[0]):
@@ -98,7 +98,7 @@ def _warn_of_existing(attributes: Attributes, cluster: Policy) -> None:
         request.warn(line)
 
 
-def _applies(cluster: Policy, name: str) -> bool:
+def _applies(cluster: ClusterReader, name: str) -> bool:
     return not name or any(level_of(cluster.peek("namespaces", "", name), mode)[0] != PRIVILEGED for mode in ("enforce", "warn"))
 
 

@@ -6,14 +6,14 @@ Upstream: plugin/pkg/admission/priority/admission.go.
 """
 
 from kubesim.api.kinds.priorityclass import SYSTEM_CLASSES
-from kubesim.apiserver.admission.contract import CREATE, DELETE, UPDATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, DELETE, UPDATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 CLASSES = "priorityclasses.scheduling.k8s.io"
 PREEMPT = "PreemptLowerPriority"
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Resolve the PriorityClass of a new Pod. An updated Pod keeps its priority."""
     pod: Object = attributes.obj
     if attributes.resource.name != "pods":
@@ -42,7 +42,7 @@ def _with_old_priority(pod: Object, old: Object) -> Object:
     return {**pod, "spec": {**spec, **kept}} if kept else pod
 
 
-def _resolve(attributes: Attributes, name: str, cluster: Policy) -> tuple[str, int, str]:
+def _resolve(attributes: Attributes, name: str, cluster: ClusterReader) -> tuple[str, int, str]:
     """The class name, value and preemption policy for a Pod whose ``priorityClassName`` is ``name``, which may be empty."""
     if name:
         found = cluster.peek(CLASSES, "", name)
@@ -57,7 +57,7 @@ def _resolve(attributes: Attributes, name: str, cluster: Policy) -> tuple[str, i
     return chosen["metadata"]["name"], chosen["value"], chosen.get("preemptionPolicy") or PREEMPT
 
 
-def validate(attributes: Attributes, cluster: Policy) -> None:
+def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny a second default PriorityClass, and the deletion of a system class."""
     if attributes.operation == DELETE:
         if attributes.name in SYSTEM_CLASSES:
@@ -72,6 +72,6 @@ def validate(attributes: Attributes, cluster: Policy) -> None:
 
 
 PLUGIN = Plugin(
-    "Priority", (CREATE, UPDATE, DELETE), ("pods", CLASSES), mutate=mutate, validate=validate, of_template=True,
+    "Priority", (CREATE, UPDATE, DELETE), ("pods", CLASSES), mutate=mutate, validate=validate, cache_by_spec=True,
     validates=((CREATE, CLASSES), (UPDATE, CLASSES), (DELETE, CLASSES)),
 )  # fmt: skip

@@ -3,13 +3,13 @@
 Upstream: plugin/pkg/admission/runtimeclass/admission.go.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 CLASSES = "runtimeclasses.node.k8s.io"
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Add the overhead, node selector and tolerations of the Pod's RuntimeClass. Deny the Pod if they conflict with its spec."""
     pod: Object = attributes.obj
     spec = pod.get("spec") or {}
@@ -50,4 +50,4 @@ def _scheduling(attributes: Attributes, spec: Object, runtime_class: Object) -> 
     return changes
 
 
-PLUGIN = Plugin("RuntimeClass", (CREATE,), ("pods",), mutate=mutate, of_template=True)
+PLUGIN = Plugin("RuntimeClass", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

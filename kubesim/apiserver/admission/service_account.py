@@ -6,14 +6,14 @@ controller that makes it, and no token volume is mounted (see docs/reference/dev
 
 from collections.abc import Iterator
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 ENFORCE = "kubernetes.io/enforce-mountable-secrets"
 DEFAULT_NAME = "default"
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Fill in the account's name and the pull secrets of the account."""
     pod: Object = attributes.obj
     spec = pod.get("spec") or {}
@@ -59,4 +59,4 @@ def _secret_violations(spec: Object, account: Object) -> Iterator[str]:
             yield f'imagePullSecrets[{index}].name="{name}" {tail} imagePullSecret'
 
 
-PLUGIN = Plugin("ServiceAccount", (CREATE,), ("pods",), mutate=mutate, of_template=True)
+PLUGIN = Plugin("ServiceAccount", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

@@ -4,14 +4,13 @@ This is the strict part of upstream's ServiceAccount plugin (plugin/pkg/admissio
 served over HTTP enable it, because an in-process cluster may have no controller that creates ``default``.
 """
 
-
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
 MIRROR = "kubernetes.io/config.mirror"
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Deny a Pod that breaks these rules. It is a mutating step so that it runs before ``serviceAccountName`` is defaulted."""
     pod: Object = attributes.obj
     spec = pod["spec"]

@@ -10,7 +10,7 @@ from zlib import crc32
 
 import orjson
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.kernel.rng import SUFFIX_ALPHABET
 from kubesim.types import Object
 
@@ -19,7 +19,7 @@ EXPIRATION_SECONDS = 3607
 PREFIX = "kube-api-access-"
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Add the projected volume and its mounts, unless ``automountServiceAccountToken`` is false."""
     pod: Object = attributes.obj
     spec = pod["spec"]
@@ -49,7 +49,7 @@ def _suffix(attributes: Attributes, spec: Object) -> str:
     return "".join(letters)
 
 
-def _should_mount(attributes: Attributes, spec: Object, cluster: Policy) -> bool:
+def _should_mount(attributes: Attributes, spec: Object, cluster: ClusterReader) -> bool:
     """The Pod's ``automountServiceAccountToken``, or else its ServiceAccount's, or else True."""
     if spec.get("automountServiceAccountToken") is not None:
         return bool(spec["automountServiceAccountToken"])
@@ -71,4 +71,4 @@ def _token_projection() -> Object:
     return {"sources": [token, root_ca, {"downwardAPI": {"items": [namespace]}}], "defaultMode": 420}
 
 
-PLUGIN = Plugin("ServiceAccountToken", (CREATE,), ("pods",), mutate=mutate, of_template=True)
+PLUGIN = Plugin("ServiceAccountToken", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

@@ -3,7 +3,7 @@
 Upstream: plugin/pkg/admission/storage/storageobjectinuseprotection/admission.go.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 FINALIZERS = {
@@ -13,7 +13,7 @@ FINALIZERS = {
 }
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Add the protection finalizer of the object's kind, unless the object has it already."""
     obj: Object = attributes.obj
     finalizer = FINALIZERS[attributes.resource.name]

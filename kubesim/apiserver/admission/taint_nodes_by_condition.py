@@ -3,14 +3,14 @@
 Upstream: plugin/pkg/admission/nodetaint/admission.go.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
 NOT_READY = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
 ONLY_NOT_READY = [NOT_READY]  # shared by all nodes that have no other taint
 
 
-def mutate(attributes: Attributes, cluster: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Add the not-ready taint, unless the Node has it already."""
     node: Object = attributes.obj
     spec = node.get("spec") or {}

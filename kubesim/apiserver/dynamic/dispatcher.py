@@ -16,7 +16,7 @@ from kubesim.apiserver.dynamic import mutating, validating, webhooks
 from kubesim.apiserver.dynamic.expressions import bindings_of
 from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compile_policies, invocations
 from kubesim.apiserver.dynamic.operation import DELETE, Operation, user_of
-from kubesim.apiserver.outside import Question
+from kubesim.apiserver.outbound import OutboundRequest
 from kubesim.apiserver.registry import ADMISSION_CONFIG
 from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
@@ -35,12 +35,12 @@ NAMESPACE_FIELDS = ("metadata", "spec", "status")
 Versions = Callable[[str], Sequence[str]]
 
 
-class Dynamic:
+class DynamicAdmission:
     """The dynamic admission of one server. ``versions_of`` returns the served versions of a custom resource."""
 
     def __init__(self, storage: Storage, versions_of: Versions, admission: AdmissionChain) -> None:
         self._admission = admission
-        self.skips: Callable[[Question], bool] = lambda call: False  # returns True for a webhook that is not to be called
+        self.skips: Callable[[OutboundRequest], bool] = lambda call: False  # returns True for a webhook that is not to be called
         self._storage = storage
         self._versions_of = versions_of
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
@@ -53,7 +53,7 @@ class Dynamic:
         self._validating_hooks: tuple[webhooks.Hook, ...] = ()
         self._mutating_hooks: tuple[webhooks.Hook, ...] = ()
 
-    def changed(self) -> None:
+    def mark_stale(self) -> None:
         """Recompile before the next request, because a policy, binding or webhook configuration may have changed."""
         self._is_stale = True
         self.is_on = True
@@ -169,6 +169,7 @@ class Dynamic:
 
     def _version_to_call(self, hook: webhooks.Hook, operation: Operation, versions: Sequence[str]) -> str:
         """Return the API version in which a webhook gets the object, or "" if it does not match or is skipped."""
+
         def bind(version: str) -> Object:
             return bindings_of(
                 operation.external_form(operation.obj, version), operation.external_form(operation.old, version),
@@ -211,4 +212,4 @@ def _namespace_for_cel(namespace: Object) -> Object:
     return {**{key: namespace[key] for key in NAMESPACE_FIELDS if key in namespace}, "metadata": metadata}
 
 
-__all__ = ["DELETE", "Dynamic", "Operation"]
+__all__ = ["DELETE", "DynamicAdmission", "Operation"]

@@ -8,7 +8,7 @@ from typing import Any
 
 from kubesim.api.documents import value_at
 from kubesim.api.problems import Problem
-from kubesim.apiserver.admission.contract import Policy
+from kubesim.apiserver.admission.contract import ClusterReader
 from kubesim.types import Object
 
 ADDRESS = "kubesim.dev/address"
@@ -31,7 +31,7 @@ class SimulatedWebhooks:
         """Whether a real program on this machine, such as an operator, serves a call in place of the Pods."""
         return any(serves(call) for serves in self.programs)
 
-    def skips(self, cluster: Policy, namespace: str, name: str) -> bool:
+    def skips(self, cluster: ClusterReader, namespace: str, name: str) -> bool:
         """Whether a Service is backed, or will be backed, only by simulated Pods."""
         if not self.listeners:
             return False
@@ -48,7 +48,7 @@ class SimulatedWebhooks:
         return True
 
 
-def _pod_labels(cluster: Policy, namespace: str) -> Iterator[Object]:
+def _pod_labels(cluster: ClusterReader, namespace: str) -> Iterator[Object]:
     for resource in WORKLOADS:
         for workload in cluster.peek_all(resource, namespace):
             if workload["spec"].get("replicas", 1):

@@ -20,7 +20,7 @@ from kubesim.api.patch import PatchFailed, apply_operations
 from kubesim.apiserver.dynamic.expressions import Expression, expression, match_conditions
 from kubesim.apiserver.dynamic.matching import Namespaces, namespace_matches, object_matches, version_of
 from kubesim.apiserver.dynamic.operation import Operation
-from kubesim.apiserver.outside import Question, Reply
+from kubesim.apiserver.outbound import OutboundRequest, Reply
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
@@ -104,13 +104,13 @@ def matching_version(hook: Hook, operation: Operation, versions: Sequence[str], 
     return version
 
 
-def http_request_of(hook: Hook, review: Object) -> Question:
+def http_request_of(hook: Hook, review: Object) -> OutboundRequest:
     """The HTTP request that posts a review to a webhook."""
     client, timeout_seconds = hook.config["clientConfig"], hook.config.get("timeoutSeconds") or 10
-    return posted(client, review, timeout_seconds)
+    return webhook_request(client, review, timeout_seconds)
 
 
-def posted(client: Mapping[str, Any], document: Object, timeout_seconds: int) -> Question:
+def webhook_request(client: Mapping[str, Any], document: Object, timeout_seconds: int) -> OutboundRequest:
     """Build the HTTP request that posts ``document`` to the ``clientConfig`` of an admission or conversion webhook."""
     service = client.get("service")
     service_reference: tuple[str, str, int] | None = None
@@ -126,7 +126,7 @@ def posted(client: Mapping[str, Any], document: Object, timeout_seconds: int) ->
         ca_bundle = b64decode(client.get("caBundle") or "")
     except (BadBase64, ValueError):
         ca_bundle = b""
-    return Question(url, document, service_reference, ca_bundle, timeout_seconds * SECOND)
+    return OutboundRequest(url, document, service_reference, ca_bundle, timeout_seconds * SECOND)
 
 
 def review_of(hook: Hook, operation: Operation, version: str, uid: str) -> Object:
@@ -136,7 +136,7 @@ def review_of(hook: Hook, operation: Operation, version: str, uid: str) -> Objec
     return {"kind": REVIEW, "apiVersion": f"{GROUP}/{review_version}", "request": request}
 
 
-def document_of(http_request: Question, reply: Reply) -> Object:
+def document_of(http_request: OutboundRequest, reply: Reply) -> Object:
     """Parse a reply as a JSON object. Raises CallFailed with client-go's message."""
     if reply.failure:
         raise CallFailed(f'Post "{http_request.url}": {reply.failure}')
@@ -150,7 +150,7 @@ def document_of(http_request: Question, reply: Reply) -> Object:
         raise CallFailed(f"couldn't get version/kind; json parse error: {_go_syntax_error(reply.body, error)}") from None
     if not isinstance(found, dict):
         kind = {list: "array", str: "string", bool: "bool"}.get(type(found), "number")
-        what = "struct { APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }"
+        what = 'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
         raise CallFailed(f"couldn't get version/kind; json parse error: json: cannot unmarshal {kind} into Go value of type {what}")
     return found
 
@@ -261,7 +261,7 @@ class PreparedCall(NamedTuple):
 
     hook: Hook
     review: Object
-    http_request: Question
+    http_request: OutboundRequest
 
 
 def prepare_call(hook: Hook, operation: Operation, version: str, uid: str) -> PreparedCall:

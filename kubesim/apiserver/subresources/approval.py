@@ -3,8 +3,7 @@
 Upstream: pkg/registry/certificates/certificates/strategy.go (csrApprovalStrategy).
 """
 
-
-from kubesim.api.kinds.certificatesigningrequest import approval_errors, prepare_approval, with_times
+from kubesim.api.kinds.certificatesigningrequest import approval_errors, prepare_approval, with_condition_timestamps
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
@@ -14,6 +13,6 @@ from kubesim.types import Object
 
 def approval_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The stored CertificateSigningRequest with the new conditions, whose timestamps are filled in."""
-    obj = with_times(prepare_approval(new, old), old, api.storage.now_text())
+    obj = with_condition_timestamps(prepare_approval(new, old), old, api.storage.now_text())
     raise_if_invalid(resource, obj, approval_errors(obj, old))
     return obj

@@ -16,7 +16,7 @@ from kubesim.api.errors import ApiError, bad_request, conflict, not_found
 from kubesim.api.memo import make_room
 from kubesim.apiserver.admission.contract import CREATE
 from kubesim.apiserver.dynamic.operation import Operation
-from kubesim.apiserver.metadata import check_namespace, stamped
+from kubesim.apiserver.metadata import check_namespace, stored_object
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
@@ -46,7 +46,7 @@ def bind(binder: "Binder", api: Pipeline, resource: Resource, request: Request) 
         record = yield ("get", key)
         if record is None:
             raise not_found(resource.name, request.name)
-        pod = binder.bound_pod(stamped(record), binding, key)
+        pod = binder.bound_pod(stored_object(record), binding, key)
         if request.options.get("dryRun") or (yield from api.storage.put(request, resource, key, pod, record.mod_revision)):
             return SUCCESS
     raise conflict(resource.name, request.name, MODIFIED)

@@ -18,7 +18,7 @@ from kubesim.api.meta import labels_of
 from kubesim.apiserver.admission.contract import CREATE
 from kubesim.apiserver.deletion import check_preconditions
 from kubesim.apiserver.dynamic.operation import Operation
-from kubesim.apiserver.metadata import check_namespace, stamped
+from kubesim.apiserver.metadata import check_namespace, stored_object
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
@@ -51,7 +51,7 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
         if operation is not None:
             yield from api.dynamic.validate(operation)
             operation = None
-        pod = stamped(record)
+        pod = stored_object(record)
         if _ignores_budget(pod):
             return (yield from _delete_pod(api, resource, request, options))
         is_pending = (pod.get("status") or {}).get("phase") == "Pending"
@@ -91,7 +91,7 @@ def _add_disruption_target(
         record = yield ("get", key)
         if record is None:
             raise not_found(resource.name, request.name)
-        pod = stamped(record)
+        pod = stored_object(record)
         check_preconditions(resource, pod, options)
         status = pod.get("status") or {}
         condition = {"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting"}

@@ -50,12 +50,11 @@ def patch_of(api: Pipeline, resource: Resource, request: Request) -> Callable[[O
     return lambda scale: patched(SCALE, request, scale)
 
 
-def _write_scale(
-    api: Pipeline, resource: Resource, request: Request, change: Callable[[Object], Object]
-) -> Generator[Any, Any, Object]:
+def _write_scale(api: Pipeline, resource: Resource, request: Request, change: Callable[[Object], Object]) -> Generator[Any, Any, Object]:
     """Apply ``change`` to the object's Scale, write the resulting replica count to the object, and return the new Scale."""
+
     def apply_change(old: Object) -> Object:
-        scale, managers = api.fields.scaled(request, old, _scale_to_change(old, resource.kind.scale), change)
+        scale, managers = api.fields.track_scale(request, old, _scale_to_change(old, resource.kind.scale), change)
         _check_preconditions(resource, request, scale, old)
         metadata = {**old["metadata"], "resourceVersion": scale["metadata"].get("resourceVersion", "")}
         if managers:

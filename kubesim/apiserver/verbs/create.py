@@ -9,12 +9,12 @@ from typing import Any
 
 from kubesim._core.support.events import LazyEvent, ServerSink
 from kubesim.api.errors import ApiError, bad_request, forbidden, invalid
-from kubesim.api.kinds.parts.judgement import create_errors, reworded
+from kubesim.api.kinds.parts.validation import create_errors, rerender_with_empty_values
 from kubesim.apiserver import metadata as meta
 from kubesim.apiserver.pipeline import Pipeline, Strategy
 from kubesim.apiserver.registry import EVENTS, Resource, no_such_method
 from kubesim.apiserver.requests import Request
-from kubesim.etcd.gathering import GATHERED_MAX
+from kubesim.etcd.write_batcher import BATCH_WRITES_MAX
 from kubesim.types import Object
 
 
@@ -56,7 +56,7 @@ def _before_create(api: Pipeline, resource: Resource, request: Request, new: Obj
     metadata = meta.for_create(resource, sent_metadata, name, request.namespace, api.storage.uid_stream.uuid(), api.storage.now_text())
     obj = kind.prepare_create({**new, "metadata": metadata})
     if errors := create_errors(kind, obj):
-        errors = reworded(errors, partial(create_errors, kind), obj, request.options.get("decoded"))
+        errors = rerender_with_empty_values(errors, partial(create_errors, kind), obj, request.options.get("decoded"))
         raise invalid(kind.kind, name, errors, kind.group)
     return obj
 
@@ -73,7 +73,7 @@ def create_batch(sink: ServerSink, api: Pipeline, resource: Resource, request: R
         raise no_such_method()
     events, start = request.obj, 0
     while start < len(events):
-        batch = events[start : start + GATHERED_MAX]
+        batch = events[start : start + BATCH_WRITES_MAX]
         writes = sink.writes(batch)
         if not writes:
             yield from _create_event(api, resource, batch[0])

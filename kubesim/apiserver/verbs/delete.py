@@ -13,7 +13,7 @@ from kubesim.api.errors import ApiError, conflict, not_found
 from kubesim.apiserver import deletion
 from kubesim.apiserver.admission.contract import DELETE, Attributes
 from kubesim.apiserver.dynamic.operation import Operation
-from kubesim.apiserver.metadata import stamped
+from kubesim.apiserver.metadata import stored_object
 from kubesim.apiserver.pipeline import Pipeline, with_version_of
 from kubesim.apiserver.registry import NO_DELETECOLLECTION, Resource, no_such_method
 from kubesim.apiserver.requests import Request
@@ -50,9 +50,9 @@ def delete(api: Pipeline, resource: Resource, request: Request, just_written: Wr
         just_written = None
         if record is None:
             raise not_found(resource.name, request.name)
-        deletion.check_preconditions(resource, stamped(record), options)
+        deletion.check_preconditions(resource, stored_object(record), options)
         if api.dynamic.is_on:
-            yield from api.dynamic.admit(Operation(DELETE, resource, request, None, stamped(record)))
+            yield from api.dynamic.admit(Operation(DELETE, resource, request, None, stored_object(record)))
         response = yield from _try_delete(api, resource, request, options, key, record)
         if response is not None:
             return response

@@ -27,7 +27,7 @@ from kubesim.api.patch import apply_json_patch, apply_merge_patch, apply_strateg
 from kubesim.api.patch.go_text import go_text
 from kubesim.api.patch.restoring import restore_message
 from kubesim.api.schema import Field
-from kubesim.api.verbatim import packed
+from kubesim.api.verbatim import without_raw_json
 from kubesim.apiserver import metadata as meta
 from kubesim.apiserver.decoding import IGNORE, STRICT, WARN, strict_error_message
 from kubesim.apiserver.pipeline import Pipeline, Strategy
@@ -99,7 +99,7 @@ def patched(resource: Resource, request: Request, old: Object) -> Object:
     cleaned = changed if only_removes else _cleaned(changed, touched, kind.schema)
     if cleaned is not changed and isinstance(request.options, dict):
         request.options["decoded"] = changed
-    return unchanged_from({**packed(kept, kind.verbatim_fields), **cleaned}, old, kind.schema)
+    return unchanged_from({**without_raw_json(kept, kind.verbatim_fields), **cleaned}, old, kind.schema)
 
 
 def _difference(new: Any, old: Any) -> Any:

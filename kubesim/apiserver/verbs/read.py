@@ -18,12 +18,12 @@ import orjson
 from kubesim.api import field
 from kubesim.api.errors import ApiError, FieldError, bad_request, gone, invalid, not_found
 from kubesim.api.json_text import loads
+from kubesim.apiserver.lazy_leases import LAZILY_RENEWED, renew
 from kubesim.apiserver.metadata import all_as_read, as_read
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.selection import compile_selection
-from kubesim.apiserver.standing import STANDING, renew
 from kubesim.types import Object
 
 TOKEN_VERSION = "meta.k8s.io/v1"
@@ -46,7 +46,7 @@ def get(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, A
     record = yield ("get", resource.key(request.namespace, request.name))
     if record is None:
         raise not_found(resource.name, request.name)
-    if resource.name in STANDING:  # a Lease may be renewed lazily, when it is read
+    if resource.name in LAZILY_RENEWED:  # a Lease may be renewed lazily, when it is read
         return (yield from renew(api.storage, resource, record))
     return as_read(resource, record)
 
@@ -59,7 +59,7 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
     start, end = resource.range(request.namespace)
     # Upstream serves resourceVersion=0 from its watch cache, which ignores the limit.
     limit = 0 if options.get("resourceVersion") == "0" else max(0, int(options.get("limit") or 0))
-    if not revision and resource.name in STANDING:
+    if not revision and resource.name in LAZILY_RENEWED:
         for record in (yield ("range", start, end, 0, 0)).kvs:
             yield from renew(api.storage, resource, record)
     items: list[Object] = []

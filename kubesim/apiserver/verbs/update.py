@@ -10,7 +10,7 @@ from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError, bad_request, conflict, invalid, not_found
-from kubesim.api.kinds.parts.judgement import reworded, update_errors
+from kubesim.api.kinds.parts.validation import rerender_with_empty_values, update_errors
 from kubesim.apiserver import metadata as meta
 from kubesim.apiserver.pipeline import Pipeline, Strategy
 from kubesim.apiserver.registry import Resource
@@ -65,7 +65,11 @@ def main_resource_update(api: Pipeline, resource: Resource, request: Request, ne
     if kind.has_generation and meta.is_next_generation(resource, obj, old):
         obj = with_next_generation(obj, old)
     if errors := update_errors(kind, obj, old):
-        raise_if_invalid(resource, obj, reworded(errors, lambda each: update_errors(kind, each, old), obj, request.options.get("decoded")))
+        raise_if_invalid(
+            resource,
+            obj,
+            rerender_with_empty_values(errors, lambda each: update_errors(kind, each, old), obj, request.options.get("decoded")),
+        )
     return obj
 
 

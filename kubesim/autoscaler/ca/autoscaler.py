@@ -16,7 +16,7 @@ from kubesim.api.problems import Problem
 from kubesim.autoscaler.base import Autoscaler, describe_pods
 from kubesim.autoscaler.ca.expanders import Option, choose
 from kubesim.autoscaler.ca.groups import Group, make_groups
-from kubesim.autoscaler.ca.scale_up import ScaleUp, filter_out_schedulable, is_healthy
+from kubesim.autoscaler.ca.scale_up import ScaleUpPlanner, filter_out_schedulable, is_healthy
 from kubesim.autoscaler.ca.shrinking import ScaleDownController
 from kubesim.autoscaler.cloud import Cloud
 from kubesim.autoscaler.drain_rules import KeepReason
@@ -82,7 +82,7 @@ class ClusterAutoscaler(Autoscaler):
         self.check_pools(())
         may_add = self.adds_nodes and self.may_act()
         with Trial(self.view) as trial:
-            unplaced, placed = filter_out_schedulable(trial, self.draws)
+            unplaced, placed = filter_out_schedulable(trial, self.decision_stream)
             pods = self._pods_past_delay(unplaced) if unplaced and may_add else []
             awaits_more_pods = bool(pods) and self._are_all_new(pods)
             chosen = self._choose_or_report(trial, pods) if pods and not awaits_more_pods else None
@@ -96,8 +96,8 @@ class ClusterAutoscaler(Autoscaler):
 
     # ---- scale-up ------------------------------------------------------------------------------------------------------------
 
-    def _scale_up_planner(self) -> ScaleUp:
-        return ScaleUp(self.view, self.groups, self.options, self.fleet.sizes, self.kernel.now_ns)
+    def _scale_up_planner(self) -> ScaleUpPlanner:
+        return ScaleUpPlanner(self.view, self.groups, self.options, self.fleet.sizes, self.kernel.now_ns)
 
     def _scale_up_due_ns(self, pod: Pod) -> int:
         """Return the time from which a Pod may trigger a scale-up. The Pod's annotation can only lengthen the delay."""
@@ -123,9 +123,9 @@ class ClusterAutoscaler(Autoscaler):
         awaits_gpu_pods = bool(gpu_pods_created_ns) and now_ns < min(gpu_pods_created_ns) + GPU_POD_AGE_NS_MIN
         return awaits_gpu_pods or all(now_ns < pod.created_ns + POD_AGE_NS_MIN for pod in pods)
 
-    def _best_option(self, planner: ScaleUp, trial: Trial, pods: list[Pod]) -> tuple[Option, str] | None:
+    def _best_option(self, planner: ScaleUpPlanner, trial: Trial, pods: list[Pod]) -> tuple[Option, str] | None:
         """Return the scale-up option that the expanders choose and an explanation, or None if no group can help."""
-        stream = self.draws("estimate")
+        stream = self.decision_stream("estimate")
         if not (options := planner.options(trial, pods, stream)):
             return None
         best, steps = choose(options, self.options.expander, len(self.view.nodes), self.priorities, stream)
@@ -139,7 +139,9 @@ class ClusterAutoscaler(Autoscaler):
                 self.warn("the priority expander has no effect without its ConfigMap or the option priorities")
             return chosen
         self.check_pools(pods)
-        unreported = [pod for pod in pods if self.environment.records_events and pod.uid not in self.told and pod.node is None]
+        unreported = [
+            pod for pod in pods if self.environment.records_events and pod.uid not in self.last_event_messages and pod.node is None
+        ]
         for pod, reasons in zip(unreported, planner.reasons(trial, unreported) if unreported else ()):
             summary = format_reason_counts(Counter(reason for each in reasons.values() for reason in each))
             self.record_event(pod.uid, pod, "Normal", "NotTriggerScaleUp", f"pod didn't trigger scale-up: {summary}")
@@ -221,7 +223,7 @@ class ClusterAutoscaler(Autoscaler):
         if not self._is_healthy():
             return UNHEALTHY
         with self._explanation_trial() as trial:
-            unplaced, placed = filter_out_schedulable(trial, self.draws)
+            unplaced, placed = filter_out_schedulable(trial, self.decision_stream)
             if pod in placed:
                 return self.planned_on(self.view.at[placed[pod]])
             planner = self._scale_up_planner()

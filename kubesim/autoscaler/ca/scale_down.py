@@ -55,7 +55,7 @@ def eligible_rows(view: View, options: CaOptions, takes_ready: bool = True) -> l
     return utilization(view, options).low_rows(view.columns, takes_ready, options.scale_down_unready_enabled)
 
 
-class Removals:
+class RemovalSimulator:
     """Simulates the removal of nodes, one after the other. A successful removal remains in the trial and uses up PodDisruptionBudgets.
 
     ``risky`` contains the unneeded nodes whose evictions exceed what a PodDisruptionBudget allows at once, so that their drain must wait.

@@ -39,7 +39,7 @@ def filter_out_schedulable(trial: Trial, make_stream: Callable[[], Stream]) -> t
     pods = list(view.pending.values())
     for row in view.rows(DELETING):
         pods += view.at[row].movable.values()
-        trial.lift(view.at[row].movable.values(), row)
+        trial.remove_pods(view.at[row].movable.values(), row)
     if not pods:
         return [], {}
     stream, rows, phase_of = make_stream(), view.rows(READY, UPCOMING), view.columns.phase_N.item
@@ -76,7 +76,7 @@ def total_capacity(nodes: Iterable[Node], resource: str) -> int:
     return sum(capacity_of(node.obj).get(resource, 0) for node in nodes)
 
 
-class ScaleUp:
+class ScaleUpPlanner:
     """Computes the limits and the scale-up options at one moment. ``sizes`` has the number of nodes in each pool.
 
     A pool is a configured type of machine. It has one group per zone, and its ``max`` limits the sum of those groups.

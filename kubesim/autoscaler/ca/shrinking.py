@@ -11,7 +11,7 @@ from itertools import takewhile
 
 from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.ca.groups import Group
-from kubesim.autoscaler.ca.scale_down import GPU_RESOURCES, TO_BE_DELETED, Removals, eligible_rows, utilization
+from kubesim.autoscaler.ca.scale_down import GPU_RESOURCES, TO_BE_DELETED, RemovalSimulator, eligible_rows, utilization
 from kubesim.autoscaler.ca.scale_up import filter_out_schedulable, resource_limits, total_capacity
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
@@ -101,7 +101,7 @@ class ScaleDownController:
         parallelism = options.max_scale_down_parallelism
         loops_until_due = max(options.scale_down_unneeded_time_ns // options.scan_interval_ns, 1)
         count_max = min(len(previous) + 2 * parallelism, parallelism * (loops_until_due + 1))
-        removals = Removals(trial, options, now_ns) if due else None
+        removals = RemovalSimulator(trial, options, now_ns) if due else None
         unneeded, needed = removals.attempt_all(due, count_max) if removals else ([], {})
         self._risky = removals.risky if removals else set()
         if len(previous) < len(unneeded) == count_max:  # the search stopped at its limit, so the next loop may find more
@@ -233,7 +233,7 @@ class ScaleDownController:
         if blocker := self._drain_retry_blocker(node):
             return blocker
         with Trial(self._view) as trial:
-            filter_out_schedulable(trial, self._autoscaler.draws)
+            filter_out_schedulable(trial, self._autoscaler.decision_stream)
             share, threshold = utilization(self._view, options).of(node.row)
             if share > threshold:
                 has_gpus = any(map(capacity_of(node.obj).get, GPU_RESOURCES))
@@ -243,7 +243,7 @@ class ScaleDownController:
                 )
             earlier = takewhile(lambda each: each is not node, self._unneeded_since_ns)
             earlier_rows = [each.row for each in earlier if self._view.at.get(each.row) is each]
-            removals = Removals(trial, options, self._kernel.now_ns)
+            removals = RemovalSimulator(trial, options, self._kernel.now_ns)
             removals.attempt_all(earlier_rows, len(earlier_rows))
             return removals.attempt(node, explains=True) or self._why_not_removed_yet(node)
 

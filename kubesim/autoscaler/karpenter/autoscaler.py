@@ -40,7 +40,7 @@ class Karpenter(Autoscaler):
     def __init__(self, view: View, cloud: Cloud, environment: Environment, warnings: list[Problem], options: KarpenterOptions) -> None:
         super().__init__(view, cloud, environment, warnings)
         self.options = options
-        self.state = State(self.fleet, options, self.warn, self.draws)
+        self.state = State(self.fleet, options, self.warn, self.decision_stream)
         self.disruption = Disruption(self, self.state)
         self._alarm = Alarm(self.kernel, self._close_batch)
         self._last_batch_ns = self.kernel.now_ns
@@ -147,7 +147,7 @@ class Karpenter(Autoscaler):
         elif not self._has_warned_stall and not self.fleet.starting and (message := stall_warning(batch)):
             self._has_warned_stall = True
             self.warn(message)
-        for offering, until_ns in self.state.hidden_ns.items() if batch.failed else ():
+        for offering, until_ns in self.state.unavailable_until_ns.items() if batch.failed else ():
             self._alarm.set(until_ns, offering.stock_outs > 0 or offering.provision_time_ns > REGISTRATION_NS_MAX)
 
     def _report_failures(self, batch: Batch) -> None:
@@ -201,7 +201,7 @@ class Karpenter(Autoscaler):
         return None
 
     def _mark_unavailable(self, offering: Offering) -> None:
-        self.state.hidden_ns[offering] = self.kernel.now_ns + UNAVAILABLE_NS
+        self.state.unavailable_until_ns[offering] = self.kernel.now_ns + UNAVAILABLE_NS
         self.changed()
 
     def interrupt(self, node: Node, notice_ns: int) -> None:

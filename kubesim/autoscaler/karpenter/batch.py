@@ -119,7 +119,7 @@ class Batch:
     def _add_to_node(self, attempt: Attempt, search: Search) -> bool:
         pod = attempt.filtered
         mask: Mask | None = attempt.mask
-        if mask is None and self._filters.amounts_must_fit and not search.has_room(pod):
+        if mask is None and self._filters.amounts_must_fit and not search.has_resources_for(pod):
             return False
         closed_rows = [row for row, taints in self.supply.soft_taints.items() if not attempt.variant.tolerates(taints)]
         if mask is None or closed_rows or attempt.constraints:

@@ -16,7 +16,7 @@ import numpy as np
 
 from kubesim.api.gpus import GPU
 from kubesim.api.meta import annotations_of, labels_of
-from kubesim.api.node_labels import INSTANCE_TYPE, is_place, registered_labels
+from kubesim.api.node_labels import INSTANCE_TYPE, is_zone_or_region_label, registered_labels
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import amount_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
@@ -100,7 +100,7 @@ class Catalogue:
         capacities = [{**capacity_of(each.template.node), NODE_COUNT: 1} for each in self.choices]
         self.capacity = {name: np.array([each.get(name, 0) for each in capacities], np.int64) for name in pool.limits}
         self.free_pod_slots_C = view.table.pod_count_max_N[self.rows_C] - view.table.pod_count_N[self.rows_C]
-        self.shared_gpus = None if view.filters.gpu_room is None else view.table.gpus
+        self.shared_gpus = None if view.filters.gpu_checker is None else view.table.gpus
         self.gpu_column = -1 if self.shared_gpus is None else view.table.column(GPU)
         self._free_by_column: dict[int, Any] = {}
         self._largest_templates: dict[int, NodeTemplate] = {}
@@ -298,6 +298,6 @@ def _without_node_group_settings(node: Object, machine_pool: Pool) -> Object:
     labels = {
         key: value
         for key, value in labels_of(node).items()
-        if key in machine_pool.labels or is_place(key) or key.startswith(MACHINE_LABELS)
+        if key in machine_pool.labels or is_zone_or_region_label(key) or key.startswith(MACHINE_LABELS)
     }
     return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": list(machine_pool.taints or ())}}

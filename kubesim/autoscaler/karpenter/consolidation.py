@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.autoscaler.removal_precheck import RemovalPrecheck
 from kubesim._core.autoscaler.search import Search
-from kubesim._core.autoscaler.vacancy import Vacancy
 from kubesim.autoscaler.drain_rules import KeepReason, disruption_blocker, node_blocker
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
@@ -63,7 +63,7 @@ class Consolidation:
         self._columns = state.view.columns
         self.survey = state.survey(takes_ready, now_ns)  # the candidate rows, split into empty and occupied ones
         self._budgets: dict[str, list[int]] = {}
-        self._precheck_cache: list[Vacancy | None] = []  # empty until the first use, then one element
+        self._precheck_cache: list[RemovalPrecheck | None] = []  # empty until the first use, then one element
 
     def _searches(self) -> tuple[Search, Search]:
         """Return two searches for a destination node: one for the candidates' Pods, and one for all other Pods.
@@ -73,7 +73,7 @@ class Consolidation:
         everywhere = self._state.destinations()
         return self.survey.settled(everywhere), everywhere
 
-    def _screen(self) -> Vacancy | None:
+    def _precheck(self) -> RemovalPrecheck | None:
         if not self._precheck_cache:
             self._precheck_cache.append(make_screen(self._state, *self._searches()))
         return self._precheck_cache[0]
@@ -155,7 +155,7 @@ class Consolidation:
         low, high, best = 1, len(nodes) - 1, None
         while low <= high:
             middle = (low + high) // 2
-            precheck, prefix = self._screen(), nodes[: middle + 1]
+            precheck, prefix = self._precheck(), nodes[: middle + 1]
             outcome = self.consolidate(prefix, fails_fast=True) if precheck is None or precheck.is_possible(prefix) else None
             if isinstance(outcome, Command):
                 low, best = middle + 1, outcome
@@ -185,7 +185,7 @@ class Consolidation:
 
     def _prechecked_rows(self, rows: list[int]) -> Iterator[int]:
         """Yield the rows that the precheck cannot rule out, and those whose reason must still be computed for an Event."""
-        precheck, index = self._screen(), 0
+        precheck, index = self._precheck(), 0
         while True:
             if precheck is not None:
                 index = precheck.first_possible(rows, index, self._explained)

@@ -19,7 +19,7 @@ from kubesim.autoscaler.karpenter.consolidation import Command, Consolidation
 from kubesim.autoscaler.karpenter.node_pools import EMPTY, NODE_POOL_LABEL, UNDERUTILIZED, WHEN_EMPTY, NodePool
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.records import READY, UNREADY, UPCOMING, Node, Pod
-from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import MINUTE, SECOND, format_duration
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ class Disruption:
 
     def _consolidation(self) -> Consolidation:
         self._state.refresh(self._kernel.now_ns)
-        explained = self._autoscaler.told if self._autoscaler.environment.records_events else None
+        explained = self._autoscaler.last_event_messages if self._autoscaler.environment.records_events else None
         return Consolidation(self._state, self._kernel.now_ns, self._report_blocked, explained, self._autoscaler.removes_healthy_nodes)
 
     def _pool(self, node: Node) -> NodePool:
@@ -209,7 +209,7 @@ class Disruption:
                 is_from_given_pool = self._state.has_given_pools and NODE_POOL_LABEL in labels_of(node.obj)
                 age_origin_ns = node.created_ns if is_from_given_pool else max(node.created_ns, self._autoscaler.start_ns)
                 due_ns = whole_tick(max(age_origin_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
-                self._expiry_timers[node] = self._kernel.at(due_ns, partial(self._expire, node), priority=PRIORITY_STANDING)
+                self._expiry_timers[node] = self._kernel.at(due_ns, partial(self._expire, node), priority=PRIORITY_BACKGROUND)
 
     def _expire(self, node: Node) -> None:
         is_managed = self._view.at.get(node.row) is node and self._view.columns.group_N[node.row] >= 0

@@ -84,7 +84,7 @@ class Relaxations:
         if key not in self._variants:
             make_room(self._variants, FACTS_MAX)
             if is_relaxable:
-                variants = list(_relaxed_variants(pod.elsewhere().obj["spec"], rules, self._respects_preferences))
+                variants = list(_relaxed_variants(pod.unbound_info().obj["spec"], rules, self._respects_preferences))
             else:
                 variants = [_variant(rules)]
             if self._has_soft_taints:

@@ -6,13 +6,13 @@ detects many failures for other Pods.
 
 from operator import attrgetter
 
+from kubesim._core.autoscaler.removal_precheck import RemovalPrecheck
 from kubesim._core.autoscaler.search import Search
-from kubesim._core.autoscaler.vacancy import Vacancy
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.records import Node
 
 
-def make_screen(state: State, settled: Search, everywhere: Search) -> Vacancy | None:
+def make_screen(state: State, settled: Search, everywhere: Search) -> RemovalPrecheck | None:
     """Return the precheck for the current state, or None if the scheduler's configuration does not enforce all resource requests.
 
     ``settled`` searches the nodes that may take the candidates' Pods, and ``everywhere`` those that may take other Pods.
@@ -29,4 +29,6 @@ def make_screen(state: State, settled: Search, everywhere: Search) -> Vacancy | 
         return all(map(view.filters.plain_mask, node.movable.values()))
 
     in_order = sorted(others, key=attrgetter("order")) if are_plain else None
-    return Vacancy(view, settled, everywhere, in_order, state.choices(), state.keeps_spot_nodes, is_plain if has_pod_affinity else None)
+    return RemovalPrecheck(
+        view, settled, everywhere, in_order, state.choices(), state.keeps_spot_nodes, is_plain if has_pod_affinity else None
+    )

@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterable, Sequence
 
 import numpy as np
 
+from kubesim._core.autoscaler.removal_precheck import ReplacementNodes
 from kubesim._core.autoscaler.search import Search
-from kubesim._core.autoscaler.survey import Ranking, Survey
-from kubesim._core.autoscaler.vacancy import Choices
+from kubesim._core.autoscaler.survey import NodeRanking, Survey
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
 from kubesim.autoscaler.drain import NEVER_NS
@@ -67,7 +67,7 @@ class State:
         self.catalogues: list[Catalogue] = []
         self.planned: dict[str, Node] = {}
         self.unplaceable_uids: set[str] = set()
-        self.hidden_ns: dict[Offering, int] = {}
+        self.unavailable_until_ns: dict[Offering, int] = {}
         self.soft_taints: dict[int, list[Taint]] = {}
         self._relaxations = Relaxations(self.view, False, False)  # until the first ``refresh``
         self._requested_values: dict[str, dict[str, None]] = {}  # by custom label: the values that Pods have required
@@ -78,8 +78,8 @@ class State:
         self._name_stream = fleet.kernel.rng("karpenter/names")
         fleet.on_change.append(self._on_fleet_change)
         self._fleet_version = -1
-        self._choices: Choices | None = None
-        self._ranking, self._consolidate_after_ns_G = Ranking(), np.zeros(0, np.int64)
+        self._choices: ReplacementNodes | None = None
+        self._ranking, self._consolidate_after_ns_G = NodeRanking(), np.zeros(0, np.int64)
         self._open_keys: set[str] = set()
         self._available: object = None
         self.keeps_spot_nodes = False  # True if no spot node can be replaced by a cheaper node
@@ -112,9 +112,11 @@ class State:
             self._fleet_version, self._choices, self._available = -1, None, None  # invalidate what is derived from the catalogues
             pools = list(self.node_pools.values()) if self.has_given_pools else [DEFAULT_NODE_POOL]
             self._build_catalogues(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
-        if self._fleet_version != self._fleet.version or self.hidden_ns:
+        if self._fleet_version != self._fleet.version or self.unavailable_until_ns:
             self._fleet_version = self._fleet.version
-            self.hidden_ns = {offering: until_ns for offering, until_ns in self.hidden_ns.items() if until_ns > now_ns}
+            self.unavailable_until_ns = {
+                offering: until_ns for offering, until_ns in self.unavailable_until_ns.items() if until_ns > now_ns
+            }
             self._limits = {each.pool.name: self.remaining_limits(each) for each in self.catalogues if each.pool.limits}
             self._update_available()
 
@@ -135,7 +137,7 @@ class State:
         planned = {node.row for uid, node in self.planned.items() if uid in pending and at.get(node.row) is node}
         return Survey(self.view.columns, self._ranking, self._consolidate_after_ns_G, NEVER_NS, planned, takes_ready, now_ns)
 
-    def choices(self) -> Choices:
+    def choices(self) -> ReplacementNodes:
         """Return the free resources and prices of all NodePools' choices, cheapest first, for the consolidation precheck."""
         table, width = self.view.table, self.view.table.rows.column_count
         if self._choices is None or self._choices.width != width:
@@ -144,12 +146,12 @@ class State:
             rows = np.array([row for _, row in offered], np.int64)
             price_C = np.array([offering.price for offering, _ in offered], float)
             type_C = np.array([self._fleet.types[offering.pool.name] for offering, _ in offered], np.int64)
-            self._choices = Choices(table.allocatable_NR[rows, :width] - table.used_NR[rows, :width], price_C, type_C)
+            self._choices = ReplacementNodes(table.allocatable_NR[rows, :width] - table.used_NR[rows, :width], price_C, type_C)
         return self._choices
 
     def is_available(self, offering: Offering) -> bool:
         """Return whether Karpenter would try to launch an offering: it has not failed recently, and its pool is below its ``max``."""
-        return offering not in self.hidden_ns and self._fleet.sizes[offering.pool.name] < offering.pool.max
+        return offering not in self.unavailable_until_ns and self._fleet.sizes[offering.pool.name] < offering.pool.max
 
     def _record_requested_values(self, keys: set[str]) -> None:
         for pod in self.view.pending.values():
@@ -213,7 +215,7 @@ class State:
         topology = self._topology(pods, leaving)
         for pod in displaced:
             if pod.node is not None and not pod.is_simple:  # free the Pod's volumes and devices, which would block its replacement
-                trial.lift([pod], pod.node.row)
+                trial.remove_pods([pod], pod.node.row)
         limits = {name: dict(left) for name, left in self._limits.items()}
         for node in leaving if limits else ():
             _add_capacity(limits.get(self.catalogues[self.view.columns.group_N[node.row]].pool.name, {}), node, 1)

@@ -22,7 +22,18 @@ from kubesim.autoscaler.karpenter.topology_groups import Counts, DomainGroup, Fl
 from kubesim.autoscaler.records import READY, UNREADY, Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.state import HARD, REQUIRED_ANTI, AffinityTerm, GroupKey, PodQuery, PodSelector, as_own, compiled, only, own_required
+from kubesim.scheduler.state import (
+    HARD,
+    REQUIRED_ANTI,
+    AffinityTerm,
+    GroupKey,
+    PodQuery,
+    PodSelector,
+    as_incoming_term,
+    compile_constraints,
+    namespace_set,
+    required_incoming_terms,
+)
 
 
 class Constraint(NamedTuple):
@@ -143,12 +154,12 @@ class Topology:
         if variant.topology is None:
             return
         namespace = pod.info.namespace
-        for each in compiled(variant.topology[SPREADS], HARD, pod.info.labels):
-            selector = PodSelector(only(namespace), each.requirements)
+        for each in compile_constraints(variant.topology[SPREADS], HARD, pod.info.labels):
+            selector = PodSelector(namespace_set(namespace), each.requirements)
             filters = (variant.node_filter if each.honors_affinity else None, variant.tolerations if each.honors_taints else None)
             yield Rule(Kind.SPREAD, current_key(each.key), selector, each.max_skew, each.domain_count_min, *filters)
         for kind, field in ((Kind.AFFINITY, "podAffinity"), (Kind.ANTI_AFFINITY, "podAntiAffinity")):
-            for term in own_required(variant.topology, namespace, field, self._view.engine.objects):
+            for term in required_incoming_terms(variant.topology, namespace, field, self._view.engine.objects):
                 yield Rule(kind, current_key(term.topology_key), term.selector)
 
     def _group(self, rule: Rule, tolerations: Tolerations) -> Group:
@@ -208,7 +219,7 @@ class Topology:
         index, objects = self._view.table.index_of_pods, self._view.engine.objects
         terms: dict[AffinityTerm, list[Pod]] = {}
         for namespace, labels, _ in self._pods_by_key if index.carriers else ():
-            carriers = index.meaning(namespace, dict(labels), objects.namespace_labels(namespace))
+            carriers = index.terms_selecting(namespace, dict(labels), objects.namespace_labels(namespace))
             terms |= {each.term: [] for each in carriers if each.size and each.term.kind == REQUIRED_ANTI}
         for pod in pods:
             for term in _required_anti_terms(pod):
@@ -216,7 +227,7 @@ class Topology:
         return terms
 
     def _inverse_group(self, term: AffinityTerm, owners: list[Pod]) -> Group:
-        rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), as_own(term, self._view.engine.objects).selector)
+        rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), as_incoming_term(term, self._view.engine.objects).selector)
         carrier = self._view.table.index_of_pods.carriers.get(term)
         count_N = self._subtract_pods(np.zeros(self._row_count, np.int64) if carrier is None else carrier.dense(self._row_count), owners)
         tolerations = owners[0].facts.node_rules.tolerations if owners else None

@@ -10,7 +10,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.client.informer import Informer
 from kubesim.cluster.custom.cache import Cache
 from kubesim.cluster.custom.supervisor import Supervisor
-from kubesim.faults.interceptor import Attempt
+from kubesim.faults.interceptor import RequestInfo
 from kubesim.types import Object
 
 
@@ -48,7 +48,7 @@ class Connection:
         return self._caches[resource].informer
 
     def _subscribe(self, resource: str) -> Cache:
-        faults = self._faults.on_watch(Attempt("watch", resource, "", "", self.user))
+        faults = self._faults.on_watch(RequestInfo("watch", resource, "", "", self.user))
         cache = Cache(self.plane.kernel, resource, faults, self._progress.note)
         listing = self.call(Request("list", resource), version="0")
         cache.on_list(listing["items"], int(listing["metadata"]["resourceVersion"]))
@@ -76,7 +76,7 @@ class Connection:
         if self.is_closed:
             raise Crashed
         request.user = self.user
-        attempt = Attempt(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource, "", version)
+        attempt = RequestInfo(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource, "", version)
         hit = self._faults.hit(attempt)  # the effects of the active faults on this request
         if hit.read_at and request.verb == "list":  # a stale read at an older revision
             request.options = {"resourceVersion": str(hit.read_at), "resourceVersionMatch": "Exact"}
@@ -100,7 +100,7 @@ class Connection:
         """Send a request and return its response or error. Return None if the connection is paused or closed before one arrives."""
         responses: list[Any] = []
         if self.is_remote:
-            self._link.ask(request, responses.append)
+            self._link.send_once(request, responses.append)
             self.plane.wait(lambda: bool(responses) or self.is_closed)
         elif not self._link.is_halted:
             self._link.send(request, responses.append)

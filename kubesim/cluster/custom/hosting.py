@@ -15,7 +15,7 @@ from kubesim.kubelet.exec_rules import ExecResult, ExecRule, Respond, command_pr
 from kubesim.process.process import TIMEOUT_SECONDS, Process, bind, default_name
 
 
-class Hosting:
+class UserCodeMixin:
     """Adds ``spawn``, ``add_controller``, ``add_operator`` and ``on_exec`` to ``Cluster``."""
 
     supervisor: Supervisor

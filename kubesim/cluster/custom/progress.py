@@ -12,8 +12,8 @@ from kubesim.apiserver.requests import Request
 from kubesim.types import Object
 
 NOISE = frozenset(("events", "events.events.k8s.io", "leases.coordination.k8s.io"))
-BOOKKEEPING = ("resourceVersion", "generation", "managedFields")
-TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
+IGNORED_METADATA = ("resourceVersion", "generation", "managedFields")
+TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 OBJECTS_MAX = 100_000  # the cache of content hashes is cleared at this size
 
 
@@ -60,6 +60,6 @@ class Progress:
         self.time_ns = time_ns
 
     def _content_hash(self, obj: Object) -> int:
-        metadata = {key: value for key, value in obj["metadata"].items() if key not in BOOKKEEPING}
+        metadata = {key: value for key, value in obj["metadata"].items() if key not in IGNORED_METADATA}
         text = orjson.dumps(self.relevant({**obj, "metadata": metadata}), option=orjson.OPT_SORT_KEYS).decode()
-        return hash(TIME.sub("", text))
+        return hash(TIMESTAMP.sub("", text))

@@ -16,7 +16,7 @@ from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.loop import Kernel
 from kubesim.process import Killed, Process, in_process, sleep, wait_until
-from kubesim.process.current import current, outside
+from kubesim.process.current import current, outside_process
 
 RunUntil = Callable[[Callable[[Any], bool], int], object]
 
@@ -62,11 +62,11 @@ class ClusterProcess(Process):
     def _environment(self) -> AbstractContextManager[object]:
         return self._api.turn()
 
-    def _turn(self) -> None:
+    def _run_round(self) -> None:
         if delay_ns := self._supervisor.throttle_ns():
             self.kernel.after(delay_ns, self.wake)
         else:
-            super()._turn()
+            super()._run_round()
 
     def _on_exit(self, error: BaseException | None) -> None:
         if error is None or not self._is_restarted_after(error):
@@ -117,7 +117,7 @@ class ClusterProcess(Process):
         connection = self._connection = self._connection or Connection(self._supervisor, self.name, self._start_count)
         try:
             # A local request calls webhooks and invariant checks synchronously, and they must not run as part of this process.
-            with nullcontext() if connection.is_remote else outside():
+            with nullcontext() if connection.is_remote else outside_process():
                 return connection.call(request)
         except Crashed:
             raise Killed from None
@@ -165,10 +165,10 @@ class SpawnedFunction(Controller):
         self.process.kill()
 
 
-def wait_for_cluster(kernel: Kernel, until_ns: int, predicate: Callable[[], bool] | None = None, until_quiet: bool = False) -> str:
+def wait_for_cluster(kernel: Kernel, until_ns: int, predicate: Callable[[], bool] | None = None, until_idle: bool = False) -> str:
     """Implement the ``run_*`` methods inside a spawned function. The kernel is already running there, so this only waits."""
-    if until_quiet:
-        wait_until(kernel, lambda: kernel.quiet, until_ns - kernel.now_ns)
+    if until_idle:
+        wait_until(kernel, lambda: kernel.is_idle, until_ns - kernel.now_ns)
     elif predicate is not None:
         wait_until(kernel, predicate, until_ns - kernel.now_ns)
     else:

@@ -9,8 +9,8 @@ from kubesim.apiserver.requests import Request
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.custom.contract import Controller
 from kubesim.cluster.custom.progress import Progress
-from kubesim.faults.contract import CONTROL_PLANE, End
-from kubesim.faults.interceptor import Attempt, Faults
+from kubesim.faults.contract import CONTROL_PLANE, Undo
+from kubesim.faults.interceptor import Faults, RequestInfo
 
 CONCURRENT_WRITE_LABEL = "kubesim.dev/concurrent-write"
 COLLECTED_MAX = 20  # controllers are throttled once the garbage collector deletes more objects than this while a watch lags
@@ -33,7 +33,7 @@ class Supervisor:
         self.controllers: dict[str, Controller] = {}
         self.progress = Progress(self.controllers, kernel.now_ns)
         self.blocking: deque[Callable[[], object]] = deque()
-        self.response_observers: list[Callable[[Attempt, ApiError | None], object]] = []
+        self.response_observers: list[Callable[[RequestInfo, ApiError | None], object]] = []
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
         self.restarts_functions = False  # a spawned function that raises after a fault is started again, as an operator is
         self._crash_counts: Counter[Controller] = Counter()  # the number of active crash faults of each controller
@@ -76,16 +76,16 @@ class Supervisor:
         self.progress.note(self.kernel.now_ns)
         controller.start()
 
-    def _on_attempt(self, attempt: Attempt, fault: str) -> None:
+    def _on_attempt(self, attempt: RequestInfo, fault: str) -> None:
         if fault:
             self.progress.note(self.kernel.now_ns)
 
-    def on_response(self, attempt: Attempt, error: ApiError | None) -> None:
+    def on_response(self, attempt: RequestInfo, error: ApiError | None) -> None:
         """Notify the observers of a response that came from the apiserver rather than from a fault."""
         for observer in self.response_observers:
             observer(attempt, error)
 
-    def crash(self, name: str) -> End:
+    def crash(self, name: str) -> Undo:
         """Kill a controller; return the function that starts it again."""
         controller = self.controllers[name]
         self._crash_counts[controller] += 1
@@ -102,7 +102,7 @@ class Supervisor:
         if user in self.controllers:
             self.kernel.after(down_ns, self.crash(user))
 
-    def touch(self, attempt: Attempt) -> None:
+    def touch(self, attempt: RequestInfo) -> None:
         """Simulate a concurrent writer: add a label to the object of a request and remove it again, which changes its resourceVersion.
 
         Webhooks are skipped, because both writes must complete before the intercepted request.

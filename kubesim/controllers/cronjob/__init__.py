@@ -15,7 +15,7 @@ from kubesim.api.meta import controller_of, controller_reference
 from kubesim.api.zones import Zone, rfc1123, rfc3339, zone
 from kubesim.apiserver.requests import Request, create, delete, get, update
 from kubesim.client.informer import IndexFunction, looks_at
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
 from kubesim.controllers.cronjob.schedule import MISSED_MANY, Due, first_due, most_recent, next_time
 from kubesim.controllers.job.sync import finished_type
 from kubesim.controllers.replicaset import by_controller
@@ -44,8 +44,8 @@ class CronJobController(ControllerBase):
 
     name = "cronjob-controller"
     resource = RESOURCE
-    dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {RESOURCE: own_key, JOBS: job_to_cronjobs}
+    activated_by = (resource,)
+    watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, JOBS: job_to_cronjobs}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {JOBS: {"controller": by_controller}}
 
     def __init__(self) -> None:
@@ -80,7 +80,7 @@ class _Sync:
         self.now = now_ns // SECOND  # schedules are computed in seconds
         self.status: Object = {**(cronjob.get("status") or {})}
         self.active: list[Object] = [each for each in self.status.get("active") or () if each.keys() >= {"namespace", "name", "uid"}]
-        self.intents: list[Intent] = []
+        self.actions: list[Action] = []
         self.wait_ns: int | None = None
 
     def result(self) -> Result:
@@ -90,8 +90,8 @@ class _Sync:
             return Result(job_lookups)
         start_actions = None if self.cronjob["metadata"].get("deletionTimestamp") else self.schedule_next_job()
         self.trim_history()
-        intents, self.intents = self.intents, []  # callbacks in the list refer to this sync, so keeping it would form a reference cycle
-        return Result([*intents, *(self.status_update() if start_actions is None else start_actions)], self.wait_ns)
+        actions, self.actions = self.actions, []  # callbacks in the list refer to this sync, so keeping it would form a reference cycle
+        return Result([*actions, *(self.status_update() if start_actions is None else start_actions)], self.wait_ns)
 
     def result_after_schedule_change(self) -> Result:
         """Handle a changed schedule: skip missed runs and requeue for the next scheduled time."""
@@ -101,9 +101,9 @@ class _Sync:
 
     def record_event(self, type_: str, reason: str, message: str) -> None:
         """Record an Event about the CronJob."""
-        self.intents.append(EventIntent(self.cronjob, type_, reason, message))
+        self.actions.append(RecordEvent(self.cronjob, type_, reason, message))
 
-    def status_update(self) -> list[Intent]:
+    def status_update(self) -> list[Action]:
         """Return the status update, if the status changed. Fields are in upstream's order."""
         fields = {"active": self.active, **{name: self.status.get(name) for name in ("lastScheduleTime", "lastSuccessfulTime")}}
         status = {name: value for name, value in fields.items() if value}
@@ -111,7 +111,7 @@ class _Sync:
 
     # -- active Jobs --
 
-    def sync_active_jobs(self) -> list[Intent]:
+    def sync_active_jobs(self) -> list[Action]:
         """Remove finished Jobs from the active list. Return an uncached GET for each active Job that is missing from the cache."""
         unmatched = {reference["uid"]: reference for reference in self.active}
         for job, finished_as in self.jobs:
@@ -129,22 +129,22 @@ class _Sync:
                 self.status["lastSuccessfulTime"] = completed
         return [self.check_missing_job(reference) for reference in unmatched.values()]
 
-    def check_missing_job(self, reference: Object) -> Intent:
+    def check_missing_job(self, reference: Object) -> Action:
         """GET an active Job that is not in the cache, and drop it from the active list if it is NotFound."""
 
-        def on_error(error: ApiError) -> Sequence[Intent]:
+        def on_error(error: ApiError) -> Sequence[Action]:
             if error.reason != "NotFound":
                 return ()
             remaining = [other for other in self.active if other["uid"] != reference["uid"]]
             status = {**self.status, "active": remaining} if remaining else {k: v for k, v in self.status.items() if k != "active"}
-            event = EventIntent(self.cronjob, "Normal", "MissingJob", f"Active job went missing: {reference['name']}")
+            event = RecordEvent(self.cronjob, "Normal", "MissingJob", f"Active job went missing: {reference['name']}")
             return [event, update(RESOURCE, {**self.cronjob, "status": status}, "status")]
 
-        return Burst([get(JOBS, reference["namespace"], reference["name"])], on_failure=on_error, expected=("NotFound",))
+        return RequestBatch([get(JOBS, reference["namespace"], reference["name"])], on_failure=on_error, expected=("NotFound",))
 
     # -- scheduling --
 
-    def schedule_next_job(self) -> list[Intent] | None:
+    def schedule_next_job(self) -> list[Action] | None:
         """Return the actions that start the due Job, or None if there is none. Also sets the requeue delay."""
         name = self.spec.get("timeZone") or ""
         time = 0 if self.spec.get("suspend") else first_due(self.spec["schedule"], name, self.last_schedule_time())
@@ -201,7 +201,7 @@ class _Sync:
         """Requeue for just after ``time``, in seconds."""
         self.wait_ns = max(time * SECOND + SCHEDULE_DELTA_NS - self.now_ns, 0) or 1
 
-    def start_job(self, due: Due, time_zone: Zone) -> list[Intent] | None:
+    def start_job(self, due: Due, time_zone: Zone) -> list[Action] | None:
         """Create the Job for the due time, unless it already ran or the deadline or concurrency policy prevents it."""
         assert due.time is not None
         deadline = self.spec.get("startingDeadlineSeconds")
@@ -222,35 +222,35 @@ class _Sync:
             self.active = []
         return [self.create_job(job, scheduled)]
 
-    def create_job(self, job: Object, scheduled: str) -> Intent:
+    def create_job(self, job: Object, scheduled: str) -> Action:
         """Return the action that creates the Job and adds it to the active list, even if an earlier attempt already created it."""
         namespace = job["metadata"]["namespace"]
 
-        def mark_active(stored: Object) -> Sequence[Intent]:
+        def mark_active(stored: Object) -> Sequence[Action]:
             metadata = stored["metadata"]
             reference = {"kind": "Job", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
             self.active.append({**reference, "apiVersion": "batch/v1", "resourceVersion": metadata["resourceVersion"]})
             self.status["lastScheduleTime"] = scheduled
             return self.status_update()
 
-        def on_created(stored: Object) -> Sequence[Intent]:
+        def on_created(stored: Object) -> Sequence[Action]:
             return [
-                EventIntent(self.cronjob, "Normal", "SuccessfulCreate", f"Created job {stored['metadata']['name']}"),
+                RecordEvent(self.cronjob, "Normal", "SuccessfulCreate", f"Created job {stored['metadata']['name']}"),
                 *mark_active(stored),
             ]
 
-        def on_existing_job(stored: Object) -> Sequence[Intent]:
+        def on_existing_job(stored: Object) -> Sequence[Action]:
             owner = controller_of(stored)
             if owner is None or owner["uid"] != self.cronjob["metadata"]["uid"] or finished_type(stored):
                 return ()
             return mark_active(stored)
 
-        def on_error(error: ApiError) -> Sequence[Intent]:
+        def on_error(error: ApiError) -> Sequence[Action]:
             if error.reason == "AlreadyExists":
-                return [Burst([get(JOBS, namespace, job["metadata"]["name"])], on_success=on_existing_job, expected=("NotFound",))]
-            return [EventIntent(self.cronjob, "Warning", "FailedCreate", f"Error creating job: {error.message}")]
+                return [RequestBatch([get(JOBS, namespace, job["metadata"]["name"])], on_success=on_existing_job, expected=("NotFound",))]
+            return [RecordEvent(self.cronjob, "Warning", "FailedCreate", f"Error creating job: {error.message}")]
 
-        return Burst([create(JOBS, namespace, job)], on_created, on_error, expected=("AlreadyExists",))
+        return RequestBatch([create(JOBS, namespace, job)], on_created, on_error, expected=("AlreadyExists",))
 
     def new_job(self, time: int, time_zone: Zone) -> Object:
         """Build the Job for a scheduled time."""
@@ -285,17 +285,17 @@ class _Sync:
         requests: list[Request] = [delete(JOBS, namespace, name, propagationPolicy="Background") for namespace, name in jobs]
         names = iter([name for _, name in jobs])
 
-        def on_deleted(_: Object) -> Sequence[Intent]:
-            return [EventIntent(self.cronjob, "Normal", "SuccessfulDelete", f"Deleted job {next(names)}")]
+        def on_deleted(_: Object) -> Sequence[Action]:
+            return [RecordEvent(self.cronjob, "Normal", "SuccessfulDelete", f"Deleted job {next(names)}")]
 
-        def on_error(error: ApiError) -> Sequence[Intent]:
+        def on_error(error: ApiError) -> Sequence[Action]:
             if error.reason == "NotFound":
                 next(names)
                 return ()
-            return [EventIntent(self.cronjob, "Warning", "FailedDelete", f"Deleted job: {error.message}")]
+            return [RecordEvent(self.cronjob, "Warning", "FailedDelete", f"Deleted job: {error.message}")]
 
         if requests:
-            self.intents.append(Burst(requests, on_deleted, on_error, expected=("NotFound",)))
+            self.actions.append(RequestBatch(requests, on_deleted, on_error, expected=("NotFound",)))
 
 
 CONTROLLER = CronJobController

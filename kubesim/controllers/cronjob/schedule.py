@@ -74,7 +74,7 @@ def first_due(text: str, zone_name: str, since: str) -> int:
 
 def _matches_day(schedule: Schedule, day: int, weekday: int) -> bool:
     of_month, of_week = day in schedule.days, weekday in schedule.weekdays
-    return (of_month and of_week) if schedule.days_are_and else (of_month or of_week)
+    return (of_month and of_week) if schedule.both_day_fields_must_match else (of_month or of_week)
 
 
 def _next_midnight(midnight: int, time_zone: Zone) -> int:

@@ -25,7 +25,19 @@ from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, get, update
 from kubesim.client.informer import IndexFunction, only_while_any, told_by
 from kubesim.client.owners import adopt_request, claim, release_request
-from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody, own_key
+from kubesim.controllers.contract import (
+    DONE,
+    Action,
+    ControllerBase,
+    Mapper,
+    RecordEvent,
+    RequestBatch,
+    Requeue,
+    Result,
+    View,
+    enqueue_nothing,
+    enqueue_own_key,
+)
 from kubesim.controllers.daemonset.state import (
     CANDIDATE,
     FORCED,
@@ -46,7 +58,7 @@ from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_since_ns
 from kubesim.controllers.replicaset import by_controller, pod_mapper
 from kubesim.controllers.revision_history import (
     POD_LABEL,
-    PatchMemo,
+    CurrentRevisionCache,
     by_revision,
     next_number,
     orphans_by_namespace,
@@ -81,19 +93,19 @@ class DaemonSetController(ControllerBase):
 
     name = "daemonset-controller"
     resource = RESOURCE
-    dormant_without = (resource,)
+    activated_by = (resource,)
     watches: Mapping[str, Mapper] = {
-        RESOURCE: own_key,
+        RESOURCE: enqueue_own_key,
         "pods": pod_mapper("DaemonSet", RESOURCE, selector_of),
         "nodes": node_to_sets,
-        REVISIONS: nobody,
+        REVISIONS: enqueue_nothing,
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
-    derives: Sequence[Callable[[Any], Any]] = (OwnedPods, DaemonPods)
-    rationed = frozenset((RESOURCE,))
+    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods, DaemonPods)
+    rate_limited_resources = frozenset((RESOURCE,))
 
     def __init__(self) -> None:
-        self._revision_cache = PatchMemo()
+        self._revision_cache = CurrentRevisionCache()
         self._templates: dict[str, tuple[Object, Template]] = {}  # DaemonSet uid -> (spec.template, its parsed form)
         self.backoff: dict[tuple[str, str], tuple[int, int]] = {}  # (uid, node) -> (ns to wait, since when)
         self._uids: dict[str, str] = {}  # DaemonSet key -> uid, to drop its state after it is deleted
@@ -108,7 +120,7 @@ class DaemonSetController(ControllerBase):
         self._uids[key] = metadata["uid"]
         if not daemon_set["spec"]["selector"]:
             message = "This daemon set is selecting all pods. A non-empty selector is required."
-            return Result([EventIntent(daemon_set, "Warning", "SelectingAll", message)])
+            return Result([RecordEvent(daemon_set, "Warning", "SelectingAll", message)])
         if metadata.get("deletionTimestamp"):
             return DONE
         ownership_changes = _adopt_and_release(daemon_set, view)
@@ -117,7 +129,7 @@ class DaemonSetController(ControllerBase):
         revisions = by_revision(view.indexed(REVISIONS, "controller", metadata["uid"]).values())
         current = self._revision_cache.current(daemon_set, revisions, lambda: _newest_matching_revision(daemon_set, revisions))
         if current is None or current is not revisions[-1]:
-            return Result([_revision_action(daemon_set, revisions, current, view), Again(0)])
+            return Result([_revision_action(daemon_set, revisions, current, view), Requeue(0)])
         return _Sync(self, daemon_set, revisions, view, now_ns).result()
 
     def template(self, daemon_set: Object, hash_: str) -> Template:
@@ -147,7 +159,7 @@ def _newest_matching_revision(daemon_set: Object, revisions: Sequence[Object]) -
     return matching[-1] if matching else None
 
 
-def _revision_action(daemon_set: Object, revisions: Sequence[Object], equal_revision: Object | None, view: View) -> Intent:
+def _revision_action(daemon_set: Object, revisions: Sequence[Object], equal_revision: Object | None, view: View) -> Action:
     """Create the current template's revision, or renumber an equal older one. A name conflict increments ``collisionCount``."""
     metadata, number = daemon_set["metadata"], next_number(revisions)
     if equal_revision is not None:
@@ -168,16 +180,16 @@ def _revision_action(daemon_set: Object, revisions: Sequence[Object], equal_revi
         "revision": number,
     }
 
-    def on_error(error: ApiError) -> Sequence[Intent]:
+    def on_error(error: ApiError) -> Sequence[Action]:
         if error.reason != "AlreadyExists" or view.get(REVISIONS, key_of(revision)) is None:
             return ()
         new_status = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
         return [update(RESOURCE, {**daemon_set, "status": new_status}, "status")]
 
-    return Burst([create(REVISIONS, metadata["namespace"], revision)], on_failure=on_error, expected=("AlreadyExists",))
+    return RequestBatch([create(REVISIONS, metadata["namespace"], revision)], on_failure=on_error, expected=("AlreadyExists",))
 
 
-def _adopt_and_release(daemon_set: Object, view: View) -> list[Intent]:
+def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
     """Adopt and release Pods and revisions. Before adopting, check with an uncached GET that the DaemonSet still exists."""
     metadata = daemon_set["metadata"]
     uid, namespace = metadata["uid"], metadata["namespace"]
@@ -188,18 +200,18 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Intent]:
     if group is not None and any(not selector.matches(dict(labels)) for labels in group.labels_all):
         candidates += [pod for key in group.states if (pod := view.get("pods", key)) is not None]
     claim_result = claim(daemon_set, candidates, selector.matches) if candidates else None
-    intents: list[Intent] = [release_request(daemon_set, "pods", pod) for pod in claim_result.release] if claim_result is not None else []
+    actions: list[Action] = [release_request(daemon_set, "pods", pod) for pod in claim_result.release] if claim_result is not None else []
     adoptions = [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt] if claim_result is not None else []
     for revision in view.indexed(REVISIONS, "orphan", namespace).values():
         if selector.matches(revision["metadata"].get("labels") or {}) and not revision["metadata"].get("deletionTimestamp"):
             adoptions.append(adopt_request(daemon_set, REVISIONS, revision))
 
-    def adopt_if_still_live(live: Object) -> Sequence[Intent]:
+    def adopt_if_still_live(live: Object) -> Sequence[Action]:
         return adoptions if live["metadata"]["uid"] == uid and not live["metadata"].get("deletionTimestamp") else ()
 
     if adoptions:
-        intents.append(Burst([get(RESOURCE, namespace, metadata["name"])], on_success=adopt_if_still_live))
-    return intents
+        actions.append(RequestBatch([get(RESOURCE, namespace, metadata["name"])], on_success=adopt_if_still_live))
+    return actions
 
 
 class _Sync:
@@ -216,7 +228,7 @@ class _Sync:
         self.hash: str = (revisions[-1]["metadata"].get("labels") or {}).get(POD_LABEL) or revisions[-1]["metadata"]["name"]
         self.template = controller.template(daemon_set, self.hash)
         self.min_ready_seconds = daemon_set["spec"].get("minReadySeconds", 0)
-        self.events: list[Intent] = []
+        self.events: list[Action] = []
         self.state: DaemonState = view.derived(DaemonPods).of(self.uid)
         strategy = daemon_set["spec"].get("updateStrategy") or {}
         is_rolling = strategy.get("type", "RollingUpdate") == "RollingUpdate"
@@ -311,11 +323,11 @@ class _Sync:
                     recheck_ns = retry_ns
                     continue
                 text = f"Found failed daemon pod {name} on node {node}, will try to kill it"
-                self.events.append(EventIntent(self.daemon_set, "Warning", "FailedDaemonPod", text))
+                self.events.append(RecordEvent(self.daemon_set, "Warning", "FailedDaemonPod", text))
                 keys_to_delete.append(key_of(pod))
             elif phase == "Succeeded":
                 text = f"Found succeeded daemon pod {name} on node {node}, will try to delete it"
-                self.events.append(EventIntent(self.daemon_set, "Normal", "SucceededDaemonPod", text))
+                self.events.append(RecordEvent(self.daemon_set, "Normal", "SucceededDaemonPod", text))
                 keys_to_delete.append(key_of(pod))
             else:
                 running.append(pod)
@@ -390,17 +402,19 @@ class _Sync:
         since_ns = ready_since_ns(pod)
         return since_ns + self.min_ready_seconds * SECOND if since_ns else -1
 
-    def create_and_delete_pods(self, nodes: Sequence[str], keys_to_delete: Sequence[str]) -> list[Intent]:
+    def create_and_delete_pods(self, nodes: Sequence[str], keys_to_delete: Sequence[str]) -> list[Action]:
         """Create and delete Pods. The status is written now on a failure, else by the reconcile that observes the changes."""
-        intents: list[Intent] = []
+        actions: list[Action] = []
 
-        def after(error: ApiError | None) -> Sequence[Intent]:
+        def after(error: ApiError | None) -> Sequence[Action]:
             return self.status_update() if error is not None else ()
 
         if nodes:
             requests = [create("pods", self.namespace, self.template.pod_for(node)) for node in nodes]
-            intents.append(
-                Burst(requests, None, self.failure_callback("Create", "creating"), after, event=self.success_event("Create", "Created"))
+            actions.append(
+                RequestBatch(
+                    requests, None, self.failure_callback("Create", "creating"), after, event=self.success_event("Create", "Created")
+                )
             )
         if keys_to_delete:
             deletes: list[Request] = []
@@ -409,20 +423,22 @@ class _Sync:
                 pod = self.view.get("pods", key)
                 options = {"preconditions": {"uid": pod["metadata"]["uid"]}} if pod is not None else {}
                 deletes.append(delete("pods", namespace, name, **options))
-            intents.append(
-                Burst(deletes, None, self.failure_callback("Delete", "deleting"), after, event=self.success_event("Delete", "Deleted"))
+            actions.append(
+                RequestBatch(
+                    deletes, None, self.failure_callback("Delete", "deleting"), after, event=self.success_event("Delete", "Deleted")
+                )
             )
-        return intents
+        return actions
 
-    def success_event(self, verb: str, done: str) -> EventIntent:
+    def success_event(self, verb: str, done: str) -> RecordEvent:
         """Return the Event for a successful request. The Pod's name is appended later."""
-        return EventIntent(self.daemon_set, "Normal", f"Successful{verb}", f"{done} pod: ")
+        return RecordEvent(self.daemon_set, "Normal", f"Successful{verb}", f"{done} pod: ")
 
-    def failure_callback(self, verb: str, doing: str) -> Callable[[ApiError], Sequence[Intent]]:
+    def failure_callback(self, verb: str, doing: str) -> Callable[[ApiError], Sequence[Action]]:
         """Return the callback that records the Event for a failed request."""
-        return lambda error: [EventIntent(self.daemon_set, "Warning", f"Failed{verb}", f"Error {doing}: {error.message}")]
+        return lambda error: [RecordEvent(self.daemon_set, "Warning", f"Failed{verb}", f"Error {doing}: {error.message}")]
 
-    def status_update(self) -> list[Intent]:
+    def status_update(self) -> list[Action]:
         """Return the status update, if the status changed. Field order and omitted zeros are as upstream."""
         desired, scheduled, misscheduled, ready, available, updated = self.state.counts
         old = self.daemon_set.get("status") or {}
@@ -435,7 +451,7 @@ class _Sync:
                 status[field] = old[field]
         return [] if status == old else [update(RESOURCE, {**self.daemon_set, "status": status}, "status")]
 
-    def trim_history(self) -> list[Intent]:
+    def trim_history(self) -> list[Action]:
         """Delete the oldest revisions beyond ``revisionHistoryLimit`` that no Pod uses."""
         old = self.revisions[:-1]
         surplus = len(old) - self.daemon_set["spec"].get("revisionHistoryLimit", 10)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any
 
-from kubesim.api.kinds.parts.own_fields import joined, shared_part
+from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
 from kubesim.api.meta import controller_reference
 from kubesim.api.selectors import Selector, node_requirement
 from kubesim.controllers.revision_history import POD_LABEL
@@ -68,7 +68,7 @@ class Template:
         affinity = pinned_to(node_name)
         if self._affinity:
             affinity = {**self._affinity, "nodeAffinity": {**(self._affinity.get("nodeAffinity") or {}), **affinity["nodeAffinity"]}}
-        spec = joined(self._shared_spec, {**self._spec, "affinity": affinity})
+        spec = with_per_pod_fields(self._shared_spec, {**self._spec, "affinity": affinity})
         return {"kind": "Pod", "apiVersion": "v1", "metadata": self._metadata, "spec": spec}
 
     def fits(self, node: Object) -> tuple[bool, bool]:

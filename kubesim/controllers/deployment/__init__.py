@@ -16,7 +16,7 @@ from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import create, get, update
 from kubesim.client.informer import IndexFunction
 from kubesim.client.owners import adopt_request, claim, release_request
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
 from kubesim.controllers.deployment import rollback, rolling
 from kubesim.controllers.deployment.revisions import (
     REVISION,
@@ -96,14 +96,14 @@ class DeploymentController(ControllerBase):
     name = "deployment-controller"
     resource = DEPLOYMENTS
     watches: Mapping[str, Mapper] = {
-        DEPLOYMENTS: own_key,
+        DEPLOYMENTS: enqueue_own_key,
         REPLICA_SETS: replica_set_to_deployments,
         "pods": deleted_pod_to_deployment,
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REPLICA_SETS: {"controller": by_controller, "orphan": orphans_by_namespace}}
-    derives: Sequence[Callable[[Any], Any]] = (OwnedPods,)
-    only_deleted = frozenset(("pods",))
-    rationed = frozenset((DEPLOYMENTS,))
+    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
+    delete_only_watches = frozenset(("pods",))
+    rate_limited_resources = frozenset((DEPLOYMENTS,))
     defers_status = True
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -130,10 +130,10 @@ class DeploymentController(ControllerBase):
         if rollback.is_requested(deployment) and not deployment["spec"].get("paused"):
             return Result(rollback.roll_back(rollout)) if rollout.new is not None else _create_new(rollout, view)
         if deployment["spec"].get("paused") or is_scaling_event(rollout):
-            intents = scale(rollout)
-            if not intents and deployment["spec"].get("paused"):
-                intents += history_to_delete(deployment, rollout.old)
-            return _result_with_status(deployment, intents, scaling_status(rollout))
+            actions = scale(rollout)
+            if not actions and deployment["spec"].get("paused"):
+                actions += history_to_delete(deployment, rollout.old)
+            return _result_with_status(deployment, actions, scaling_status(rollout))
         return _roll_out(rollout, view) if is_rolling(deployment) else _recreate(rollout, view)
 
 
@@ -143,34 +143,34 @@ def _build_rollout(deployment: Object, owned: Sequence[Object], now_ns: int) -> 
     return Rollout(deployment, new, tuple(sorted(old, key=by_age)) if old else (), now_ns)
 
 
-def _result_with_status(deployment: Object, intents: Sequence[Intent], status_change: StatusChange) -> Result:
+def _result_with_status(deployment: Object, actions: Sequence[Action], status_change: StatusChange) -> Result:
     """Append the status update, if one is needed, to the actions."""
     if status_change.status is not None:
-        intents = [*intents, update(DEPLOYMENTS, {**deployment, "status": status_change.status}, "status")]
-    return Result(intents, status_change.requeue_after_ns)
+        actions = [*actions, update(DEPLOYMENTS, {**deployment, "status": status_change.status}, "status")]
+    return Result(actions, status_change.requeue_after_ns)
 
 
 def _roll_out(rollout: Rollout, view: View) -> Result:
     """Run the RollingUpdate strategy: create the new ReplicaSet, or resize the ReplicaSets, or trim the history when complete."""
     if rollout.new is None:
         return _create_new(rollout, view)
-    intents = rolling.step(rollout)
-    if rollout.old and not intents and is_complete(rollout.deployment, rollout.deployment.get("status") or {}):
-        intents += history_to_delete(rollout.deployment, rollout.old)
-    return _result_with_status(rollout.deployment, intents, rollout_status(rollout))
+    actions = rolling.step(rollout)
+    if rollout.old and not actions and is_complete(rollout.deployment, rollout.deployment.get("status") or {}):
+        actions += history_to_delete(rollout.deployment, rollout.old)
+    return _result_with_status(rollout.deployment, actions, rollout_status(rollout))
 
 
 def _recreate(rollout: Rollout, view: View) -> Result:
     """Run the Recreate strategy: scale the old ReplicaSets to zero, and start the new one only after all old Pods are gone."""
     deployment = rollout.deployment
-    intents: list[Intent] = [intent for old in active(rollout.old) for intent in resize_if_changed(deployment, old, 0)]
-    if not intents and not _old_pods_running(rollout, view):
+    actions: list[Action] = [action for old in active(rollout.old) for action in resize_if_changed(deployment, old, 0)]
+    if not actions and not _old_pods_running(rollout, view):
         if rollout.new is None:
             return _create_new(rollout, view)
-        intents += resize_if_changed(deployment, rollout.new, replicas_of(deployment))
-        if not intents and is_complete(deployment, deployment.get("status") or {}):
-            intents += history_to_delete(deployment, rollout.old)
-    return _result_with_status(deployment, intents, rollout_status(rollout))
+        actions += resize_if_changed(deployment, rollout.new, replicas_of(deployment))
+        if not actions and is_complete(deployment, deployment.get("status") or {}):
+            actions += history_to_delete(deployment, rollout.old)
+    return _result_with_status(deployment, actions, rollout_status(rollout))
 
 
 def _old_pods_running(rollout: Rollout, view: View) -> bool:
@@ -192,30 +192,30 @@ def _create_new(rollout: Rollout, view: View) -> Result:
     replica_set["spec"]["replicas"] = size
     name = replica_set["metadata"]["name"]
 
-    def on_created(_: Object) -> Sequence[Intent]:
+    def on_created(_: Object) -> Sequence[Action]:
         message = f"Scaled up replica set {name} from 0 to {size}"
-        return [EventIntent(deployment, "Normal", "ScalingReplicaSet", message)] if size else []
+        return [RecordEvent(deployment, "Normal", "ScalingReplicaSet", message)] if size else []
 
-    def on_failure(error: ApiError) -> Sequence[Intent]:
+    def on_failure(error: ApiError) -> Sequence[Action]:
         if error.reason == "AlreadyExists":
             return _handle_name_collision(deployment, view.get(REPLICA_SETS, key_of(replica_set)))
         message = f'Failed to create new replica set "{name}": {error.message}'
-        intents: list[Intent] = [EventIntent(deployment, "Warning", "ReplicaSetCreateError", message)]
+        actions: list[Action] = [RecordEvent(deployment, "Warning", "ReplicaSetCreateError", message)]
         if progress_deadline_seconds(deployment) is not None:
             progressing = condition(PROGRESSING, "False", "ReplicaSetCreateError", message, rollout.now_ns)
-            intents.insert(0, _condition_update(deployment, progressing))
-        return intents
+            actions.insert(0, _condition_update(deployment, progressing))
+        return actions
 
-    def after(error: ApiError | None) -> Sequence[Intent]:
+    def after(error: ApiError | None) -> Sequence[Action]:
         if error is not None:
             return ()
         progressing = condition(PROGRESSING, "True", "NewReplicaSetCreated", f'Created new replica set "{name}"', rollout.now_ns)
         return [_revision_update(deployment, str(revision), progressing)]
 
-    return Result([Burst([create(REPLICA_SETS, deployment["metadata"]["namespace"], replica_set)], on_created, on_failure, after)])
+    return Result([RequestBatch([create(REPLICA_SETS, deployment["metadata"]["namespace"], replica_set)], on_created, on_failure, after)])
 
 
-def _handle_name_collision(deployment: Object, existing: Object | None) -> Sequence[Intent]:
+def _handle_name_collision(deployment: Object, existing: Object | None) -> Sequence[Action]:
     """Count a hash collision, unless the existing ReplicaSet is the intended one and the cache was stale."""
     if existing is None:
         return ()
@@ -228,7 +228,7 @@ def _handle_name_collision(deployment: Object, existing: Object | None) -> Seque
     return [update(DEPLOYMENTS, {**deployment, "status": status}, "status")]
 
 
-def _sync_revision(rollout: Rollout) -> list[Intent]:
+def _sync_revision(rollout: Rollout) -> list[Action]:
     """Bring the new ReplicaSet's annotations and minReadySeconds, then the Deployment's revision, up to date."""
     deployment, new = rollout.deployment, rollout.new
     if new is None:
@@ -252,7 +252,7 @@ def _sync_revision(rollout: Rollout) -> list[Intent]:
     return [_revision_update(deployment, revision, found_condition)]
 
 
-def _revision_update(deployment: Object, revision: str, new_condition: Object | None) -> Intent:
+def _revision_update(deployment: Object, revision: str, new_condition: Object | None) -> Action:
     """Return the request that sets the revision annotation and a condition. As upstream, it uses the status subresource."""
     annotated = with_annotations(deployment, {**annotations_of(deployment), REVISION: revision})
     if new_condition is None or progress_deadline_seconds(deployment) is None:
@@ -260,40 +260,40 @@ def _revision_update(deployment: Object, revision: str, new_condition: Object | 
     return _condition_update(annotated, new_condition)
 
 
-def _condition_update(deployment: Object, new_condition: Object) -> Intent:
+def _condition_update(deployment: Object, new_condition: Object) -> Action:
     status = deployment.get("status") or {}
     conditions = with_condition(status.get("conditions") or [], new_condition)
     return update(DEPLOYMENTS, {**deployment, "status": {**status, "conditions": conditions}}, "status")
 
 
-def _adopt_and_release(deployment: Object, owned: Sequence[Object], view: View) -> list[Intent]:
+def _adopt_and_release(deployment: Object, owned: Sequence[Object], view: View) -> list[Action]:
     """Adopt and release ReplicaSets. Before adopting, check with an uncached GET that the Deployment still exists."""
     metadata = deployment["metadata"]
     candidates = [*owned, *view.indexed(REPLICA_SETS, "orphan", metadata["namespace"]).values()]
     claim_result = claim(deployment, candidates, from_object(deployment["spec"]["selector"]).matches)
     if not claim_result.release and not claim_result.adopt:
         return []
-    intents: list[Intent] = [release_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.release]
+    actions: list[Action] = [release_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.release]
 
-    def adopt(live: Object) -> Sequence[Intent]:
+    def adopt(live: Object) -> Sequence[Action]:
         if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
             return ()
         return [adopt_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.adopt]
 
     if claim_result.adopt:
-        intents.append(Burst([get(DEPLOYMENTS, metadata["namespace"], metadata["name"])], on_success=adopt))
-    return intents
+        actions.append(RequestBatch([get(DEPLOYMENTS, metadata["namespace"], metadata["name"])], on_success=adopt))
+    return actions
 
 
 def _reject_empty_selector(deployment: Object) -> Result:
     """Reject an empty selector: record a warning Event, and mark the generation as observed."""
     message = "This deployment is selecting all pods. A non-empty selector is required."
-    intents: list[Intent] = [EventIntent(deployment, "Warning", "SelectingAll", message)]
+    actions: list[Action] = [RecordEvent(deployment, "Warning", "SelectingAll", message)]
     generation = deployment["metadata"].get("generation", 0)
     if status_of(deployment, "observedGeneration") < generation:
         status = {**(deployment.get("status") or {}), "observedGeneration": generation}
-        intents.append(update(DEPLOYMENTS, {**deployment, "status": status}, "status"))
-    return Result(intents)
+        actions.append(update(DEPLOYMENTS, {**deployment, "status": status}, "status"))
+    return Result(actions)
 
 
 CONTROLLER = DeploymentController

@@ -7,7 +7,7 @@ Upstream: pkg/controller/deployment/rollback.go.
 """
 
 from kubesim.apiserver.requests import Request, update
-from kubesim.controllers.contract import Burst, EventIntent, Intent
+from kubesim.controllers.contract import Action, RecordEvent, RequestBatch
 from kubesim.controllers.deployment.revisions import (
     ROLLBACK_TO,
     annotations_of,
@@ -26,7 +26,7 @@ def is_requested(deployment: Object) -> bool:
     return ROLLBACK_TO in annotations_of(deployment) and int_annotation(deployment, ROLLBACK_TO) is not None
 
 
-def roll_back(rollout: Rollout) -> list[Intent]:
+def roll_back(rollout: Rollout) -> list[Action]:
     """Restore the requested revision if possible, record an Event and remove the rollback annotation."""
     deployment = rollout.deployment
     name = deployment["metadata"]["name"]
@@ -34,13 +34,13 @@ def roll_back(rollout: Rollout) -> list[Intent]:
     former = former_revision(rollout.all, to_revision)
     if former is None:
         message = "Unable to find the revision to rollback to." if to_revision else "Unable to find last revision."
-        return [EventIntent(deployment, "Warning", "DeploymentRollbackRevisionNotFound", message), _update_without_annotation(deployment)]
+        return [RecordEvent(deployment, "Warning", "DeploymentRollbackRevisionNotFound", message), _update_without_annotation(deployment)]
     if equal_ignoring_hash(former["spec"]["template"], deployment["spec"]["template"]):
         message = f'The rollback revision contains the same template as current deployment "{name}"'
-        return [EventIntent(deployment, "Warning", "DeploymentRollbackTemplateUnchanged", message), _update_without_annotation(deployment)]
+        return [RecordEvent(deployment, "Warning", "DeploymentRollbackTemplateUnchanged", message), _update_without_annotation(deployment)]
     message = f'Rolled back deployment "{name}" to revision {revision_of(former)}'
-    success_event = EventIntent(deployment, "Normal", "DeploymentRollback", message)
-    return [Burst([_update_without_annotation(rolled_back(deployment, former))], lambda _: [success_event])]
+    success_event = RecordEvent(deployment, "Normal", "DeploymentRollback", message)
+    return [RequestBatch([_update_without_annotation(rolled_back(deployment, former))], lambda _: [success_event])]
 
 
 def _update_without_annotation(deployment: Object) -> Request:

@@ -7,7 +7,7 @@ old Pods.
 Upstream: pkg/controller/deployment/rolling.go, util (NewRSNewReplicas).
 """
 
-from kubesim.controllers.contract import Intent
+from kubesim.controllers.contract import Action
 from kubesim.controllers.deployment.rollout import (
     Rollout,
     active,
@@ -33,14 +33,14 @@ def new_size(deployment: Object, all_replicas: int, new_replicas: int) -> int:
     return new_replicas if headroom <= 0 else new_replicas + min(headroom, desired - new_replicas)
 
 
-def step(rollout: Rollout) -> list[Intent]:
+def step(rollout: Rollout) -> list[Action]:
     """Return the actions for the next step of a rolling update, or an empty list if no step is possible now."""
     if rollout.new is None:
         return []
     return _resize_new(rollout, rollout.new) or (_shrink_old(rollout, rollout.new) if rollout.old else [])
 
 
-def _resize_new(rollout: Rollout, new: Object) -> list[Intent]:
+def _resize_new(rollout: Rollout, new: Object) -> list[Action]:
     desired, size = replicas_of(rollout.deployment), replicas_of(new)
     if size == desired:
         return []
@@ -48,7 +48,7 @@ def _resize_new(rollout: Rollout, new: Object) -> list[Intent]:
     return resize_if_changed(rollout.deployment, new, target)
 
 
-def _shrink_old(rollout: Rollout, new: Object) -> list[Intent]:
+def _shrink_old(rollout: Rollout, new: Object) -> list[Action]:
     old = sorted(active(rollout.old), key=by_age)
     if not old:
         return []
@@ -60,21 +60,21 @@ def _shrink_old(rollout: Rollout, new: Object) -> list[Intent]:
     return _shrink_unhealthy(rollout, old, count_max) or _shrink_healthy(rollout, old, available_min)
 
 
-def _shrink_unhealthy(rollout: Rollout, old: list[Object], count_max: int) -> list[Intent]:
+def _shrink_unhealthy(rollout: Rollout, old: list[Object], count_max: int) -> list[Action]:
     """Scale down unavailable Pods, oldest ReplicaSet first. This does not reduce availability."""
-    intents: list[Intent] = []
+    actions: list[Action] = []
     for replica_set in old:
         size = replicas_of(replica_set)
         count = min(count_max, size - status_of(replica_set, "availableReplicas"))
         if count > 0:
-            intents += resize_if_changed(rollout.deployment, replica_set, size - count)
+            actions += resize_if_changed(rollout.deployment, replica_set, size - count)
             count_max -= count
-    return intents
+    return actions
 
 
-def _shrink_healthy(rollout: Rollout, old: list[Object], available_min: int) -> list[Intent]:
+def _shrink_healthy(rollout: Rollout, old: list[Object], available_min: int) -> list[Action]:
     """Scale down available Pods in excess of the minimum, oldest ReplicaSet first."""
-    intents: list[Intent] = []
+    actions: list[Action] = []
     # The status may lag behind a scale-down, so available replicas are capped at spec.replicas. Upstream trusts the status, and so counts
     # the same Pods twice if a new Pod becomes available before the old ReplicaSet has updated its status.
     replica_sets = (*old, rollout.new) if rollout.new else old
@@ -83,6 +83,6 @@ def _shrink_healthy(rollout: Rollout, old: list[Object], available_min: int) -> 
         count = min(replicas_of(replica_set), surplus)
         if count <= 0:
             break
-        intents += resize_if_changed(rollout.deployment, replica_set, replicas_of(replica_set) - count)
+        actions += resize_if_changed(rollout.deployment, replica_set, replicas_of(replica_set) - count)
         surplus -= count
-    return intents
+    return actions

@@ -13,7 +13,7 @@ Upstream: pkg/controller/deployment/sync.go (scale, scaleReplicaSet), util (GetR
 from collections.abc import Sequence
 
 from kubesim.apiserver.requests import update
-from kubesim.controllers.contract import EventIntent, Intent
+from kubesim.controllers.contract import Action, RecordEvent
 from kubesim.controllers.deployment.revisions import MAX, annotations_of, int_annotation, replicas_annotations, with_annotations
 from kubesim.controllers.deployment.rollout import (
     REPLICA_SETS,
@@ -29,7 +29,7 @@ from kubesim.controllers.deployment.rollout import (
 from kubesim.types import Object
 
 
-def scale_replica_set(deployment: Object, replica_set: Object, replicas: int) -> list[Intent]:
+def scale_replica_set(deployment: Object, replica_set: Object, replicas: int) -> list[Action]:
     """Update a ReplicaSet's size and replicas annotations if either differs. A size change records an Event on the Deployment."""
     desired_annotations = replicas_annotations(deployment)
     annotations = annotations_of(replica_set)
@@ -37,15 +37,15 @@ def scale_replica_set(deployment: Object, replica_set: Object, replicas: int) ->
     if old_size == replicas and all(annotations.get(key) == value for key, value in desired_annotations.items()):
         return []
     scaled = with_annotations(replica_set, {**annotations, **desired_annotations})
-    intents: list[Intent] = [update(REPLICA_SETS, {**scaled, "spec": {**replica_set["spec"], "replicas": replicas}})]
+    actions: list[Action] = [update(REPLICA_SETS, {**scaled, "spec": {**replica_set["spec"], "replicas": replicas}})]
     if old_size != replicas:
         direction = "up" if replicas > old_size else "down"
         message = f"Scaled {direction} replica set {replica_set['metadata']['name']} from {old_size} to {replicas}"
-        intents.append(EventIntent(deployment, "Normal", "ScalingReplicaSet", message))
-    return intents
+        actions.append(RecordEvent(deployment, "Normal", "ScalingReplicaSet", message))
+    return actions
 
 
-def resize_if_changed(deployment: Object, replica_set: Object, replicas: int) -> list[Intent]:
+def resize_if_changed(deployment: Object, replica_set: Object, replicas: int) -> list[Action]:
     """Like ``scale_replica_set``, but do nothing if the size is unchanged, even if the annotations are out of date."""
     return scale_replica_set(deployment, replica_set, replicas) if replicas_of(replica_set) != replicas else []
 
@@ -59,7 +59,7 @@ def is_scaling_event(rollout: Rollout) -> bool:
     return False
 
 
-def scale(rollout: Rollout) -> list[Intent]:
+def scale(rollout: Rollout) -> list[Action]:
     """Resize the ReplicaSets after a change of ``spec.replicas``, or while the Deployment is paused."""
     deployment = rollout.deployment
     desired = replicas_of(deployment)
@@ -67,11 +67,11 @@ def scale(rollout: Rollout) -> list[Intent]:
     if only_replica_set is not None:
         return resize_if_changed(deployment, only_replica_set, desired)
     if _is_saturated(deployment, rollout.new):
-        return [intent for old in active(rollout.old) for intent in resize_if_changed(deployment, old, 0)]
+        return [action for old in active(rollout.old) for action in resize_if_changed(deployment, old, 0)]
     if not is_rolling(deployment):
         return []
     sizes = proportional_sizes(deployment, active(rollout.all))
-    return [intent for replica_set, size in sizes for intent in scale_replica_set(deployment, replica_set, size)]
+    return [action for replica_set, size in sizes for action in scale_replica_set(deployment, replica_set, size)]
 
 
 def proportional_sizes(deployment: Object, replica_sets: Sequence[Object]) -> list[tuple[Object, int]]:

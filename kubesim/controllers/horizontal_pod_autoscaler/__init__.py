@@ -4,7 +4,7 @@
 largest count.
 
 Upstream evaluates each HPA in full every 15 s. Here a full ``Evaluation`` runs after the Pods, the target or the HPA change. In between,
-only the simulated load on the Pods can change. A ``Steady`` keeps the last evaluation's sums over the Pods, and uses them to
+only the simulated load on the Pods can change. A ``SteadyState`` keeps the last evaluation's sums over the Pods, and uses them to
 decide cheaply whether a new full evaluation is needed.
 
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go).
@@ -15,10 +15,10 @@ from collections.abc import Callable, Iterable, Mapping
 from kubesim.api.meta import key_of, labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.client.informer import IndexFunction, looks_at, only_while_any
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import PERIOD_NS, History
 from kubesim.controllers.horizontal_pod_autoscaler.evaluation import AMBIGUOUS, RESOURCE, SCALABLE_RESOURCES, Evaluation
-from kubesim.controllers.horizontal_pod_autoscaler.steady import Steady
+from kubesim.controllers.horizontal_pod_autoscaler.steady import SteadyState
 from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage
 from kubesim.types import Object
 
@@ -53,23 +53,23 @@ class HorizontalController(ControllerBase):
     name = "horizontal-pod-autoscaler-controller"
     component = "horizontal-pod-autoscaler"
     resource = RESOURCE
-    dormant_without = (resource,)
+    activated_by = (resource,)
     watches: Mapping[str, Mapper] = {}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": namespace_if_ambiguous}}
-    late_ns = PERIOD_NS
+    batch_period_ns = PERIOD_NS
 
     def __init__(self) -> None:
         self.usage = Usage()
-        self.steady: dict[str, Steady] = {}  # by HPA key; dropped when one of its Pods changes
+        self.steady: dict[str, SteadyState] = {}  # by HPA key; dropped when one of its Pods changes
         self.histories: dict[str, History] = {}
         self.targets: SelectorIndex[str] = SelectorIndex()  # HPA key -> its target's selector, once metrics were fetched
-        self.late_watches = {
+        self.batched_watches = {
             RESOURCE: self._on_autoscaler,
             **dict.fromkeys(SCALABLE_RESOURCES, target_to_autoscalers),
             "pods": self._on_pod,
         }
 
-    def read_from(self, usage: Usage, queue: Callable[[str], object]) -> None:
+    def set_metrics_source(self, usage: Usage, queue: Callable[[str], object]) -> None:
         """Set the metrics source. ``queue`` enqueues a key after one sync period."""
 
         def on_change(pod: Object | None) -> None:
@@ -99,7 +99,7 @@ class HorizontalController(ControllerBase):
         if key in self.histories:
             left_ns = self.histories[key].now_ns + PERIOD_NS - now_ns
             if left_ns > 0:
-                return Result((), left_ns, is_standing=steady_state is not None and steady_state.is_idle)
+                return Result((), left_ns, is_background=steady_state is not None and steady_state.is_idle)
         if steady_state is not None:
             result = steady_state.result(autoscaler, view, now_ns)
             if result is not None:
@@ -116,7 +116,7 @@ class HorizontalController(ControllerBase):
 
     def _on_autoscaler(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         """Enqueue an HPA. If it was deleted or its target or ambiguity changed, also enqueue HPAs that may select the same Pods."""
-        (key,) = own_key(view, old, new)
+        (key,) = enqueue_own_key(view, old, new)
         selector = self.targets.selectors.get(key)
         namespace = key.partition("/")[0]
         if selector is None or (

@@ -11,7 +11,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.selectors import Selector, as_go_prints, from_labels, from_object
 from kubesim.apiserver.requests import Request, update
-from kubesim.controllers.contract import Burst, EventIntent, Intent, Result, View
+from kubesim.controllers.contract import Action, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import MESSAGES, PERIOD_NS, History, tolerances
 from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import (
     custom_metric_error,
@@ -23,14 +23,14 @@ from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import (
 )
 from kubesim.controllers.horizontal_pod_autoscaler.replicas import (
     Estimate,
-    NoMetric,
+    MetricUnavailable,
     PodsEstimate,
     Samples,
     TotalEstimate,
     containers_and_sidecars,
     cpu_sample_counts_later,
 )
-from kubesim.controllers.horizontal_pod_autoscaler.steady import Steady
+from kubesim.controllers.horizontal_pod_autoscaler.steady import SteadyState
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -66,11 +66,11 @@ class Evaluation:
         self.now_ns = now_ns
         self.status: Object = {**(autoscaler.get("status") or {})}
         self.conditions: Sequence[Object] = self.status.get("conditions") or []
-        self.intents: list[Intent] = []
+        self.actions: list[Action] = []
         # Whether a stabilization window, a scaling policy or a Pod's usage curve can change the result as time passes.
         self.depends_on_time = False
         self.load_varies = controller.usage.varies(autoscaler["metadata"]["namespace"])  # whether the simulated load changes with time
-        self.steady: Steady | None = None  # the sums to cache if this evaluation does not rescale
+        self.steady: SteadyState | None = None  # the sums to cache if this evaluation does not rescale
 
     def result(self) -> Result:
         """Run the evaluation and return its actions: the scale update, if any, and the status update."""
@@ -103,15 +103,15 @@ class Evaluation:
         self.status["desiredReplicas"] = desired
         if desired == current:
             return self.result_without_rescale()
-        self.intents.append(self.rescale(target, current, desired, reason))
-        return Result(self.intents, PERIOD_NS)
+        self.actions.append(self.rescale(target, current, desired, reason))
+        return Result(self.actions, PERIOD_NS)
 
     def result_without_rescale(self) -> Result:
         """Return the result of an evaluation that does not rescale the target."""
         if self.steady is not None:
             self.controller.steady[self.key] = self.steady
         requeue_ns = PERIOD_NS if self.depends_on_time or self.load_varies else None
-        return Result([*self.intents, *self.status_update()], requeue_ns, is_standing=not self.depends_on_time)
+        return Result([*self.actions, *self.status_update()], requeue_ns, is_background=not self.depends_on_time)
 
     def _target(self, reference: Object) -> Object | None:
         namespace = self.autoscaler["metadata"]["namespace"]
@@ -121,21 +121,21 @@ class Evaluation:
         self.resource = kind.resource
         return self.view.get(kind.resource, f"{namespace}/{reference['name']}")
 
-    def handle_missing_target(self, reference: Object) -> Sequence[Intent]:
+    def handle_missing_target(self, reference: Object) -> Sequence[Action]:
         """Handle a target that is not in the cache: GET its scale subresource and report the error."""
         kind = KINDS.find_gvk(reference.get("apiVersion", ""), reference["kind"])
         if kind is None:
             group = reference.get("apiVersion", "").rpartition("/")[0]
             return self.report_get_scale_failure(f'no matches for kind "{reference["kind"]}" in group "{group}"')
         request = Request("get", kind.resource, self.autoscaler["metadata"]["namespace"], reference["name"], subresource="scale")
-        return [Burst([request], on_failure=lambda error: self.report_get_scale_failure(error.message), expected=("NotFound",))]
+        return [RequestBatch([request], on_failure=lambda error: self.report_get_scale_failure(error.message), expected=("NotFound",))]
 
-    def report_get_scale_failure(self, error_message: str) -> Sequence[Intent]:
+    def report_get_scale_failure(self, error_message: str) -> Sequence[Action]:
         """Report FailedGetScale in a condition and an Event."""
         self.put_condition(
             "AbleToScale", "False", "FailedGetScale", f"the HPA controller was unable to get the target's current scale: {error_message}"
         )
-        return [EventIntent(self.autoscaler, "Warning", "FailedGetScale", error_message), *self.status_update()]
+        return [RecordEvent(self.autoscaler, "Warning", "FailedGetScale", error_message), *self.status_update()]
 
     # -- metrics --
 
@@ -156,7 +156,7 @@ class Evaluation:
         valid = [(metric, proposal) for metric, proposal in proposals if not proposal.error]
         self.status["currentMetrics"] = [proposal.current for _, proposal in proposals] or None
         failed = [(metric, f"FailedGet{metric['type']}Metric", proposal.error) for metric, proposal in proposals if proposal.error]
-        self.intents += [EventIntent(self.autoscaler, "Warning", reason, error) for _, reason, error in failed]
+        self.actions += [RecordEvent(self.autoscaler, "Warning", reason, error) for _, reason, error in failed]
         best = max(valid, key=lambda each: each[1].replicas, default=None)
         if best is None or (failed and best[1].replicas < current):  # never scale down while a metric is unavailable
             metric, reason, first_error = failed[0]
@@ -164,7 +164,7 @@ class Evaluation:
             self.put_condition("ScalingActive", "False", reason, text)
             count = f"{len(failed)} invalid out of {len(proposals)}"
             text = f"invalid metrics ({count}), first error is: {error_prefix(metric)}: {first_error}"
-            self.intents.append(EventIntent(self.autoscaler, "Warning", "FailedComputeMetricsReplicas", text))
+            self.actions.append(RecordEvent(self.autoscaler, "Warning", "FailedComputeMetricsReplicas", text))
             return None
         best_metric, best_proposal = best
         metric_name = _metric_name(best_metric)
@@ -178,7 +178,7 @@ class Evaluation:
             reason = "All metrics below target"
         if self.load_varies and not failed and not self.depends_on_time:
             estimates = [proposal.estimate for _, proposal in valid if proposal.estimate is not None]
-            self.steady = Steady(self.spec, self.resource, target, self.history, estimates)
+            self.steady = SteadyState(self.spec, self.resource, target, self.history, estimates)
         return self.normalize(current, recommended), reason
 
     def is_ambiguous(self, selector: Selector, pods: Sequence[Object]) -> bool:
@@ -190,7 +190,7 @@ class Evaluation:
         text = f"pods by selector {selector} are controlled by multiple HPAs: [{' '.join(sorted(selecting_hpas))}]"
         self.put_condition("ScalingActive", "False", AMBIGUOUS, text)
         for reason in (AMBIGUOUS, "FailedComputeMetricsReplicas"):
-            self.intents.append(EventIntent(self.autoscaler, "Warning", reason, text))
+            self.actions.append(RecordEvent(self.autoscaler, "Warning", reason, text))
         return True
 
     def propose_for_metric(self, metric: Object, pods: Sequence[Object], target: Object) -> Proposal:
@@ -198,7 +198,7 @@ class Evaluation:
         source, is_resource = source_of(metric), metric["type"] in RESOURCE_METRICS
         try:
             estimate = self.estimate(metric, pods, target)
-        except NoMetric as error:
+        except MetricUnavailable as error:
             return Proposal(
                 0, UNKNOWN, f"failed to get {source['name']} {measure_of(source['target'])}: {error}" if is_resource else str(error)
             )
@@ -223,7 +223,7 @@ class Evaluation:
             samples = self.samples(name, source.get("container"), pods)
             if samples:
                 return PodsEstimate(source, pods, samples, current, tolerances(self.spec), self.now_ns)
-        raise NoMetric(resource_metric_error(name, self.view) if is_resource else custom_metric_error(metric, namespace))
+        raise MetricUnavailable(resource_metric_error(name, self.view) if is_resource else custom_metric_error(metric, namespace))
 
     def samples(self, metric: str, container: str | None, pods: Sequence[Object]) -> Samples:
         """Return each Pod's samples of a metric, for one container or for all containers and sidecars."""
@@ -248,7 +248,7 @@ class Evaluation:
 
     # -- writes --
 
-    def rescale(self, target: Object, current: int, desired: int, reason: str) -> Intent:
+    def rescale(self, target: Object, current: int, desired: int, reason: str) -> Action:
         """Update the target's scale subresource, then record an Event and the status."""
         metadata = target["metadata"]
         scale = {
@@ -260,28 +260,28 @@ class Evaluation:
             "update", self.resource, metadata["namespace"], metadata["name"], {**scale, "spec": {"replicas": desired}}, "scale"
         )
 
-        def on_scaled(_: Object) -> Sequence[Intent]:
+        def on_scaled(_: Object) -> Sequence[Action]:
             message = f"the HPA controller was able to update the target scale to {desired}"
             self.put_condition("AbleToScale", "True", "SucceededRescale", message)
             self.status["lastScaleTime"] = format_time(self.now_ns)
             self.history.record_scale_event(desired - current)
-            event = EventIntent(self.autoscaler, "Normal", "SuccessfulRescale", f"New size: {desired}; reason: {reason}")
+            event = RecordEvent(self.autoscaler, "Normal", "SuccessfulRescale", f"New size: {desired}; reason: {reason}")
             return [event, *self.status_update()]
 
-        def on_error(error: ApiError) -> Sequence[Intent]:
+        def on_error(error: ApiError) -> Sequence[Action]:
             message = f"the HPA controller was unable to update the target scale: {error.message}"
             self.put_condition("AbleToScale", "False", "FailedUpdateScale", message)
             text = f"New size: {desired}; reason: {reason}; error: {error.message}"
-            return [EventIntent(self.autoscaler, "Warning", "FailedRescale", text), *self.status_update()]
+            return [RecordEvent(self.autoscaler, "Warning", "FailedRescale", text), *self.status_update()]
 
-        return Burst([request], on_success=on_scaled, on_failure=on_error)
+        return RequestBatch([request], on_success=on_scaled, on_failure=on_error)
 
     def put_condition(self, type_: str, status: str, reason: str, message: str) -> None:
         """Set a condition."""
         condition = {"type": type_, "status": status, "reason": reason, "message": message}
         self.conditions = set_condition(self.conditions, condition, format_time(self.now_ns))
 
-    def status_update(self) -> list[Intent]:
+    def status_update(self) -> list[Action]:
         """Return the status update, if the status changed."""
         fields = ("observedGeneration", "lastScaleTime", "currentReplicas", "desiredReplicas", "currentMetrics")
         status = {field: self.status[field] for field in fields if field in self.status}

@@ -27,7 +27,7 @@ Samples = Mapping[str, Sequence[Sample]]  # Pod name -> the samples of its conta
 Tolerances = tuple[float, float]  # the lowest and highest ratio at which the replica count does not change
 
 
-class NoMetric(Exception):
+class MetricUnavailable(Exception):
     """Raised when a metric is unavailable. The message is upstream's."""
 
 
@@ -40,7 +40,7 @@ class PodsEstimate:
         self._tolerances = tolerances
         measured, unready, unsampled = _group_pods(pods, samples, self._resource == "cpu", now_ns)
         if not measured:
-            raise NoMetric("did not receive metrics for targeted pods (pods might be unready)")
+            raise MetricUnavailable("did not receive metrics for targeted pods (pods might be unready)")
         metric_target = source["target"]
         self._is_utilization = "averageValue" not in metric_target
         self._target: int = metric_target["averageUtilization"] if self._is_utilization else _milli(metric_target["averageValue"])
@@ -49,7 +49,7 @@ class PodsEstimate:
         self._count = len(measured)
         self._weight_sum = sum(weights[name] for name in measured)
         if not self._weight_sum:
-            raise NoMetric("no metrics returned matched known pods")
+            raise MetricUnavailable("no metrics returned matched known pods")
         # The Pods without a usable sample, as (count, weight, assumed usage), for each scaling direction.
         self._unmeasured_up = len(unready) + len(unsampled), sum(weights[name] for name in (*unready, *unsampled)), 0
         self._unmeasured_down = (
@@ -175,14 +175,14 @@ def _request(pod: Object, resource: str, container: str) -> int:
     if not container and any(map(resources.is_pod_level, _requests_of(pod["spec"]))):
         pod_requests = resources.pod_requests(pod["spec"])
         if resource not in pod_requests:
-            raise NoMetric(f"missing pod-level request for {resource} in Pod {name}")
+            raise MetricUnavailable(f"missing pod-level request for {resource} in Pod {name}")
         return in_thousandths(resource, pod_requests[resource])
     containers = [each for each in containers_and_sidecars(pod) if container in ("", each["name"])]
     if not containers:
-        raise NoMetric(f"container {container} not found in Pod {name}")
+        raise MetricUnavailable(f"container {container} not found in Pod {name}")
     for each in containers:
         if resource not in _requests_of(each):
-            raise NoMetric(f"missing request for {resource} in container {each['name']} of Pod {name}")
+            raise MetricUnavailable(f"missing request for {resource} in container {each['name']} of Pod {name}")
     return sum(_milli(_requests_of(each)[resource]) for each in containers)
 
 

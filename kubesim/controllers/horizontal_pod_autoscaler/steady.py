@@ -1,6 +1,6 @@
 """A cheap check that replaces the full evaluation of a HorizontalPodAutoscaler (HPA) while only the simulated load changes.
 
-The HPA controller keeps a ``Steady`` after a full evaluation that did not rescale. Each sync period, it recomputes the
+The HPA controller keeps a ``SteadyState`` after a full evaluation that did not rescale. Each sync period, it recomputes the
 recommendation from that evaluation's sums, without visiting Pods or writing anything, and reports whether a full evaluation is needed.
 """
 
@@ -17,11 +17,11 @@ from kubesim.types import Object
 STATUS_TOLERANCE = 0.25
 STATUS_PERIOD_NS = 5 * MINUTE
 # Both results requeue the HPA after one sync period. With the first, the simulated cluster counts as idle in the meantime.
-IDLE = Result((), PERIOD_NS, is_standing=True)
+IDLE = Result((), PERIOD_NS, is_background=True)
 CHANGE_PENDING = Result((), PERIOD_NS)
 
 
-class Steady:
+class SteadyState:
     """The sums of a full evaluation that did not rescale. They are valid while the Pods, the target and the HPA's spec stay the same."""
 
     def __init__(self, spec: Object, resource: str, target: Object, history: History, estimates: Sequence[Estimate]) -> None:

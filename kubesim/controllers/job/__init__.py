@@ -9,15 +9,15 @@ Upstream: pkg/controller/job/job_controller.go; the sync itself is in ``sync.py`
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from kubesim._core.support.members import state_of
+from kubesim._core.support.pod_counts import state_of
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import get, patch
 from kubesim.client.informer import looks_at, told_by
 from kubesim.client.owners import adopt_request, release_request
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, Intent, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
+from kubesim.controllers.job.pod_index import PodIndex
 from kubesim.controllers.job.pods import FINALIZER, PodBuilder, is_tracked
-from kubesim.controllers.job.roster import Roster
 from kubesim.controllers.job.sync import RESOURCE, BackoffState, Sync, finished_type
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.view import OWNED_PODS
@@ -110,9 +110,9 @@ class JobController(ControllerBase):
     name = "job-controller"
     resource = RESOURCE
     watches: Mapping[str, Mapper] = {RESOURCE: job_to_keys}
-    late_watches: Mapping[str, Mapper] = {RESOURCE: status_change_to_keys, "pods": pod_to_jobs}
-    late_ns = SECOND  # upstream's SyncJobBatchPeriod
-    derives: Sequence[Callable[[Any], Any]] = (OwnedPods,)
+    batched_watches: Mapping[str, Mapper] = {RESOURCE: status_change_to_keys, "pods": pod_to_jobs}
+    batch_period_ns = SECOND  # upstream's SyncJobBatchPeriod
+    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
 
     def __init__(self) -> None:
         self._backoff_states: dict[str, tuple[str, BackoffState]] = {}  # Job key -> (uid, back-off state)
@@ -128,8 +128,8 @@ class JobController(ControllerBase):
             if job is None:
                 self._pod_builders.pop(key, None)
             return DONE
-        roster = _pod_index_of(job, view)
-        ownership_changes = _adopt_and_release(job, roster, view)
+        pod_index = _pod_index_of(job, view)
+        ownership_changes = _adopt_and_release(job, pod_index, view)
         if ownership_changes:
             return Result(ownership_changes)
         uid = job["metadata"]["uid"]
@@ -139,7 +139,7 @@ class JobController(ControllerBase):
         def save_backoff(new_backoff: BackoffState) -> None:
             self._backoff_states[key] = (uid, new_backoff)
 
-        return Sync(job, roster, backoff, save_backoff, self._pod_builder(key, job), now_ns).result()
+        return Sync(job, pod_index, backoff, save_backoff, self._pod_builder(key, job), now_ns).result()
 
     def _pod_builder(self, key: str, job: Object) -> PodBuilder:
         cached = self._pod_builders.get(key)
@@ -155,44 +155,44 @@ def _release_orphan(key: str, view: View) -> Result:
         return DONE
     metadata = pod["metadata"]
     body = {"metadata": {"uid": metadata["uid"], "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
-    return Result([Burst([patch("pods", metadata["namespace"], metadata["name"], body, "strategic")], expected=("NotFound",))])
+    return Result([RequestBatch([patch("pods", metadata["namespace"], metadata["name"], body, "strategic")], expected=("NotFound",))])
 
 
-def _pod_index_of(job: Object, view: View) -> Roster:
+def _pod_index_of(job: Object, view: View) -> PodIndex:
     """Return the index of a Job's Pods, updated with the Pod changes since the last sync."""
     group = view.derived(OwnedPods).group(job["metadata"]["uid"])
     if group is None:
-        return Roster(job)
-    roster: Roster = group.roster or Roster(job)
-    group.roster = roster
-    roster.update(group.take_changes(), view)
-    return roster
+        return PodIndex(job)
+    pod_index: PodIndex = group.pod_index or PodIndex(job)
+    group.pod_index = pod_index
+    pod_index.update(group.take_changes(), view)
+    return pod_index
 
 
-def _adopt_and_release(job: Object, roster: Roster, view: View) -> list[Intent]:
+def _adopt_and_release(job: Object, pod_index: PodIndex, view: View) -> list[Action]:
     """Adopt and release Pods. Before adopting, check with an uncached GET that the Job still exists."""
     metadata = job["metadata"]
     selector = from_object(job["spec"]["selector"])
     owned = view.derived(OwnedPods)
-    intents: list[Intent] = []
+    actions: list[Action] = []
     if metadata.get("deletionTimestamp"):
-        return intents
+        return actions
     orphans = [
         pod for pod in owned.orphans_matching(metadata["namespace"], selector.matches) if not pod["metadata"].get("deletionTimestamp")
     ]
     if orphans:
 
-        def adopt(live: Object) -> Sequence[Intent]:
+        def adopt(live: Object) -> Sequence[Action]:
             if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
                 return ()
             return [_with_finalizer(adopt_request(job, "pods", pod)) for pod in orphans]
 
-        intents.append(Burst([get(RESOURCE, metadata["namespace"], metadata["name"])], on_success=adopt))
-    for pod in roster.mismatched.values():
+        actions.append(RequestBatch([get(RESOURCE, metadata["namespace"], metadata["name"])], on_success=adopt))
+    for pod in pod_index.mismatched.values():
         request = release_request(job, "pods", pod)
         request.obj["metadata"]["$deleteFromPrimitiveList/finalizers"] = [FINALIZER]
-        intents.append(request)
-    return intents
+        actions.append(request)
+    return actions
 
 
 def _with_finalizer(request: Any) -> Any:

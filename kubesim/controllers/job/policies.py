@@ -10,7 +10,7 @@ from kubesim.controllers.job.indexes import parse
 from kubesim.types import Object
 
 
-class Verdict(NamedTuple):
+class FailurePolicyResult(NamedTuple):
     """The failure policy's result for a Pod: a message if the Job must fail, whether the failure counts, and the action or ""."""
 
     message: str
@@ -18,10 +18,10 @@ class Verdict(NamedTuple):
     action: str
 
 
-NO_MATCH = Verdict("", True, "")
+NO_MATCH = FailurePolicyResult("", True, "")
 
 
-def verdict(policy: Object | None, pod: Object) -> Verdict:
+def match_failure_policy(policy: Object | None, pod: Object) -> FailurePolicyResult:
     """Apply the first rule of a Pod failure policy that matches a failed Pod. Without a match, the failure simply counts."""
     for index, rule in enumerate((policy or {}).get("rules") or ()):
         action = rule["action"]
@@ -41,8 +41,8 @@ def verdict(policy: Object | None, pod: Object) -> Verdict:
         else:
             continue
         if action == "Ignore":
-            return Verdict("", False, action)
-        return Verdict(message if action == "FailJob" else "", True, action)
+            return FailurePolicyResult("", False, action)
+        return FailurePolicyResult(message if action == "FailJob" else "", True, action)
     return NO_MATCH
 
 

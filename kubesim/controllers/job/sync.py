@@ -12,10 +12,11 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, create, delete, patch, update
-from kubesim.controllers.contract import Burst, EventIntent, Intent, Result
+from kubesim.controllers.contract import Action, RecordEvent, RequestBatch, Result
 from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.job import indexes as index_sets
 from kubesim.controllers.job.indexes import UNKNOWN, index_of
+from kubesim.controllers.job.pod_index import PodIndex
 from kubesim.controllers.job.pods import (
     FAILURE_COUNT,
     FINALIZER,
@@ -31,8 +32,7 @@ from kubesim.controllers.job.pods import (
     phase_of,
     replaces_only_failed,
 )
-from kubesim.controllers.job.policies import success_message, verdict
-from kubesim.controllers.job.roster import Roster
+from kubesim.controllers.job.policies import match_failure_policy, success_message
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
@@ -67,13 +67,13 @@ def finished_type(job: Object) -> str:
 class Sync:
     """One sync of a Job.
 
-    ``roster`` has the Job's Pods. ``backoff`` is the Job's back-off state, and ``save_backoff`` stores the updated state.
+    ``pod_index`` has the Job's Pods. ``backoff`` is the Job's back-off state, and ``save_backoff`` stores the updated state.
     """
 
     def __init__(
         self,
         job: Object,
-        roster: Roster,
+        pod_index: PodIndex,
         backoff: BackoffState,
         save_backoff: Callable[[BackoffState], None],
         pod_builder: PodBuilder,
@@ -81,7 +81,7 @@ class Sync:
     ) -> None:
         self.job = job
         self.spec: Object = job["spec"]
-        self.roster = roster
+        self.pod_index = pod_index
         self.backoff = backoff
         self.save_backoff = save_backoff
         self.pod_builder = pod_builder
@@ -95,15 +95,17 @@ class Sync:
         self.suspended = bool(self.spec.get("suspend"))
         uncounted = self.status.get("uncountedTerminatedPods") or {}
         self.uncounted = {field: list(uncounted.get(field) or ()) for field in ("succeeded", "failed")}
-        self.ended: list[Object] = list(roster.ended.values())  # the terminating Pods, and the terminal ones that still have the finalizer
-        self.active_count = len(roster.active)
-        self.ready = roster.ready
+        self.ended: list[Object] = list(
+            pod_index.ended.values()
+        )  # the terminating Pods, and the terminal ones that still have the finalizer
+        self.active_count = len(pod_index.active)
+        self.ready = pod_index.ready
         self.terminating = sum(1 for pod in self.ended if is_terminating(pod))
         self.requeue_ns: int | None = None
         self.interim_condition: Object | None = None  # SuccessCriteriaMet or FailureTarget, once the Job's outcome is decided
         self.needs_flush = False  # whether the status has changed and must be written
-        self.pod_actions: list[Intent] = []  # the requests that create or delete Pods
-        self.pending_events: list[Intent] = []  # Events recorded after those requests
+        self.pod_actions: list[Action] = []  # the requests that create or delete Pods
+        self.pending_events: list[Action] = []  # Events recorded after those requests
         self.pending_creations = 0  # Pod creations that have not succeeded yet
         self.pods_to_release: list[Object] = []  # the Pods whose finalizer is to be removed
         self.succeeded_before: set[int] = set()  # the indexes that were in ``status.completedIndexes`` before this sync
@@ -159,7 +161,7 @@ class Sync:
     def count_failures(self, failed: Sequence[Object]) -> int:
         """Return how many of these failed Pods count as failures under the Pod failure policy."""
         policy = self.spec.get("podFailurePolicy")
-        return sum(1 for pod in failed if verdict(policy, pod).counts) if policy else len(failed)
+        return sum(1 for pod in failed if match_failure_policy(policy, pod).counts) if policy else len(failed)
 
     def update_backoff(self, succeeded: Sequence[Object], failed: Sequence[Object]) -> None:
         """Update the back-off state, which counts the failures since the last success."""
@@ -188,7 +190,7 @@ class Sync:
         policy = self.spec.get("podFailurePolicy")
         if policy:
             for pod in self.ended:
-                message = verdict(policy, pod).message if is_failed(pod, self.job) else ""
+                message = match_failure_policy(policy, pod).message if is_failed(pod, self.job) else ""
                 if message:
                     self.interim_condition = self.new_condition("FailureTarget", "PodFailurePolicy", message)
                     return
@@ -211,7 +213,7 @@ class Sync:
         """Whether container restarts under ``restartPolicy: OnFailure`` have reached the backoff limit."""
         if self.spec["template"]["spec"].get("restartPolicy") != "OnFailure":
             return False
-        restarts = sum(self.roster.restarts.values())
+        restarts = sum(self.pod_index.restarts.values())
         return restarts > 0 if limit == 0 else restarts >= limit
 
     def sync_indexes(self) -> None:
@@ -242,12 +244,12 @@ class Sync:
         """Whether this Pod's failure fails its index, by a FailIndex rule or ``backoffLimitPerIndex``."""
         if not is_failed(pod, self.job):
             return False
-        policy_result = verdict(self.spec.get("podFailurePolicy"), pod)
+        policy_result = match_failure_policy(self.spec.get("podFailurePolicy"), pod)
         return policy_result.action == "FailIndex" or (policy_result.counts and failure_count(pod) >= self.spec["backoffLimitPerIndex"])
 
     def failed_pods_awaiting_retry(self, tracked: Sequence[Object]) -> dict[int, Object]:
         """Return the last failed Pod of each index that awaits a retry. It is kept because it carries the index's failure count."""
-        active = self.roster.active_of_index
+        active = self.pod_index.active_of_index
         kept: dict[int, Object] = {}
         for pod in tracked:
             index = index_of(pod)
@@ -263,7 +265,7 @@ class Sync:
 
     def delete_active_pods(self) -> None:
         """Delete the active Pods of a Job whose outcome is decided."""
-        self.delete_pods(list(self.roster.active.values()), remove_finalizers=False)
+        self.delete_pods(list(self.pod_index.active.values()), remove_finalizers=False)
 
     def manage_pods(self, succeeded: int) -> None:
         """Create or delete Pods. Then check whether the Job is complete, or has been suspended or resumed."""
@@ -286,18 +288,18 @@ class Sync:
         if self.suspended and (existing is None or existing["status"] != "True"):
             self.set_condition(self.new_condition("Suspended", "JobSuspended", "Job suspended"))
             self.status.pop("startTime", None)
-            self.pending_events.append(EventIntent(self.job, "Normal", "Suspended", "Job suspended"))
+            self.pending_events.append(RecordEvent(self.job, "Normal", "Suspended", "Job suspended"))
             self.needs_flush = True
         elif not self.suspended and existing is not None and existing["status"] == "True":
             self.set_condition({**self.new_condition("Suspended", "JobResumed", "Job resumed"), "status": "False"})
             self.status["startTime"] = self.now
-            self.pending_events.append(EventIntent(self.job, "Normal", "Resumed", "Job resumed"))
+            self.pending_events.append(RecordEvent(self.job, "Normal", "Resumed", "Job resumed"))
             self.needs_flush = True
 
     def scale(self, succeeded: int) -> None:
         """Move the number of active Pods towards the desired number. One sync either deletes or creates Pods, and deletion goes first."""
         if self.suspended:
-            self.delete_pods(list(self.roster.active.values()), remove_finalizers=True)
+            self.delete_pods(list(self.pod_index.active.values()), remove_finalizers=True)
             return
         parallelism = self.spec.get("parallelism", 1)
         if self.completions is None:
@@ -315,7 +317,7 @@ class Sync:
     def excess_pods(self, at_least: int) -> list[Object]:
         """Choose at least ``at_least`` Pods to delete: those with a duplicate or invalid index, then others in deletion order."""
         excess: list[Object] = []
-        candidates: Sequence[Object] = list(self.roster.active.values()) if at_least or self.has_duplicate_or_invalid_index() else ()
+        candidates: Sequence[Object] = list(self.pod_index.active.values()) if at_least or self.has_duplicate_or_invalid_index() else ()
         if self.indexed and candidates:
             by_index: dict[int, list[Object]] = {}
             for pod in candidates:
@@ -334,7 +336,7 @@ class Sync:
 
     def has_duplicate_or_invalid_index(self) -> bool:
         """Whether an indexed Job has an active Pod with a duplicate or invalid index."""
-        indexes = self.roster.active_of_index
+        indexes = self.pod_index.active_of_index
         return self.indexed and (len(indexes) < self.active_count or not all(0 <= index < (self.completions or 0) for index in indexes))
 
     def create_pods(self, count: int) -> None:
@@ -346,7 +348,7 @@ class Sync:
                 self.requeue_after(wait_ns)
                 return
         if self.indexed:
-            taken = self.succeeded_indexes | self.roster.active_of_index.keys() | self.failed_indexes
+            taken = self.succeeded_indexes | self.pod_index.active_of_index.keys() | self.failed_indexes
             if replaces_only_failed(self.job):
                 taken |= {index_of(pod) for pod in self.ended if is_terminating(pod)}
             chosen = self.indexes_past_backoff(index_sets.first_missing(taken, count, self.completions or 0))
@@ -356,11 +358,13 @@ class Sync:
         self.active_count += len(requests)
         self.pending_creations = len(requests)
 
-        def created(outcome: Object) -> Sequence[Intent]:
+        def created(outcome: Object) -> Sequence[Action]:
             self.pending_creations -= 1
-            return [EventIntent(self.job, "Normal", "SuccessfulCreate", f"Created pod: {outcome['metadata']['name']}")]
+            return [RecordEvent(self.job, "Normal", "SuccessfulCreate", f"Created pod: {outcome['metadata']['name']}")]
 
-        self.pod_actions.append(Burst(requests, created, self.failure_callback("FailedCreate", "Error creating"), self.after_creating))
+        self.pod_actions.append(
+            RequestBatch(requests, created, self.failure_callback("FailedCreate", "Error creating"), self.after_creating)
+        )
 
     def indexes_past_backoff(self, indexes: Sequence[int]) -> list[int]:
         """Return the indexes whose per-index back-off has expired. If there are none, requeue for the earliest."""
@@ -385,7 +389,7 @@ class Sync:
         if last is None:
             return self.pod_builder.build(index, 0)
         failures, ignored = failure_count(last, FAILURE_COUNT), failure_count(last, IGNORED_COUNT)
-        if verdict(self.spec.get("podFailurePolicy"), last).action == "Ignore":
+        if match_failure_policy(self.spec.get("podFailurePolicy"), last).action == "Ignore":
             return self.pod_builder.build(index, failures, ignored + 1)
         return self.pod_builder.build(index, failures + 1, ignored)
 
@@ -398,13 +402,15 @@ class Sync:
         self.terminating += len(pods)
         self.ready -= sum(1 for pod in pods if is_ready(pod))
 
-        def deleted(outcome: Object) -> Sequence[Intent]:
+        def deleted(outcome: Object) -> Sequence[Action]:
             name = outcome["metadata"].get("name") or outcome.get("details", {}).get("name", "")
-            return [EventIntent(self.job, "Normal", "SuccessfulDelete", f"Deleted pod: {name}")]
+            return [RecordEvent(self.job, "Normal", "SuccessfulDelete", f"Deleted pod: {name}")]
 
         if remove_finalizers:
-            self.pod_actions.append(Burst([self.remove_finalizer_request(pod) for pod in pods if is_tracked(pod)], expected=("NotFound",)))
-        self.pod_actions.append(Burst(deletes, deleted, self.failure_callback("FailedDelete", "Error deleting")))
+            self.pod_actions.append(
+                RequestBatch([self.remove_finalizer_request(pod) for pod in pods if is_tracked(pod)], expected=("NotFound",))
+            )
+        self.pod_actions.append(RequestBatch(deletes, deleted, self.failure_callback("FailedDelete", "Error deleting")))
 
     def remove_finalizer_request(self, pod: Object) -> Request:
         """Return the request that removes the tracking finalizer from a Pod."""
@@ -412,11 +418,11 @@ class Sync:
         body = {"metadata": {"uid": metadata["uid"], "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
         return patch("pods", metadata["namespace"], metadata["name"], body, "strategic")
 
-    def failure_callback(self, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Intent]]:
+    def failure_callback(self, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Action]]:
         """Return the callback that records the Event for a failed request."""
-        return lambda error: [EventIntent(self.job, "Warning", reason, f"{prefix}: {error.message}")]
+        return lambda error: [RecordEvent(self.job, "Warning", reason, f"{prefix}: {error.message}")]
 
-    def after_creating(self, error: ApiError | None) -> Sequence[Intent]:
+    def after_creating(self, error: ApiError | None) -> Sequence[Action]:
         """After a failed creation, still write the status with the Pods that were created. The key is then retried."""
         if error is None:
             return ()
@@ -425,7 +431,7 @@ class Sync:
 
     # -- counting --
 
-    def track_status_and_remove_finalizers(self) -> list[Intent]:
+    def track_status_and_remove_finalizers(self) -> list[Action]:
         """Return the actions that account for finished Pods (upstream's trackJobStatusAndRemoveFinalizers).
 
         They record the Pods as uncounted, remove their finalizers, move their uids into the counters, and finish the Job if it is over.
@@ -445,29 +451,29 @@ class Sync:
             return []
         return self.write_status(None if reached_limit else final)
 
-    def write_status(self, final: Object | None) -> list[Intent]:
+    def write_status(self, final: Object | None) -> list[Action]:
         """Return the chain of writes: update the status, remove the finalizers, and then update the counters.
 
         ``final`` is the terminal condition to add at the end, if the Job's outcome is decided.
         """
         job, status, pods_to_release = self.job, self.canonical_status(self.status), self.pods_to_release
 
-        def finish(updated_job: Object, error: ApiError | None) -> Sequence[Intent]:
+        def finish(updated_job: Object, error: ApiError | None) -> Sequence[Action]:
             return self.finish_accounting(updated_job, pods_to_release, final, error)
 
-        def on_status_written(updated_job: Object) -> Sequence[Intent]:
+        def on_status_written(updated_job: Object) -> Sequence[Action]:
             if not pods_to_release:
                 return () if final is None else finish(updated_job, None)
             requests = [self.remove_finalizer_request(pod) for pod in pods_to_release]
-            return [Burst(requests, after=lambda error: finish(updated_job, error), expected=("NotFound",))]
+            return [RequestBatch(requests, after=lambda error: finish(updated_job, error), expected=("NotFound",))]
 
         if self.needs_flush and status != (job.get("status") or {}):
-            return [Burst([update(RESOURCE, {**job, "status": status}, "status")], on_success=on_status_written)]
+            return [RequestBatch([update(RESOURCE, {**job, "status": status}, "status")], on_success=on_status_written)]
         return list(on_status_written({**job, "status": status}))
 
     def move_to_counters(self, status: Object, removed: Collection[str]) -> None:
         """Move the uncounted Pods that no longer have the finalizer into the status counters. ``removed`` uids have just lost it."""
-        tracked_uids = self.roster.tracked
+        tracked_uids = self.pod_index.tracked
         for field in ("succeeded", "failed"):
             still_uncounted = [uid for uid in self.uncounted[field] if uid in tracked_uids and uid not in removed]
             newly_counted = len(self.uncounted[field]) - len(still_uncounted)
@@ -487,7 +493,7 @@ class Sync:
         policy = self.spec.get("podFailurePolicy")
         failing = self.interim_condition is not None and self.interim_condition["type"] == "FailureTarget"
         is_over = self.interim_condition is not None or bool(self.job["metadata"].get("deletionTimestamp"))
-        pods = list(self.roster.all()) if is_over else self.ended  # active Pods lose their finalizer only when the Job ends
+        pods = list(self.pod_index.all()) if is_over else self.ended  # active Pods lose their finalizer only when the Job ends
         pods = sorted(pods, key=index_of) if self.indexed else pods
         for pod in pods:
             if not is_tracked(pod):
@@ -505,7 +511,12 @@ class Sync:
                 elif uid not in self.uncounted["succeeded"]:
                     self.uncounted["succeeded"].append(uid)
                     self.needs_flush = True
-            elif (failed or failing) and uid not in self.uncounted["failed"] and self.has_valid_index(pod) and verdict(policy, pod).counts:
+            elif (
+                (failed or failing)
+                and uid not in self.uncounted["failed"]
+                and self.has_valid_index(pod)
+                and match_failure_policy(policy, pod).counts
+            ):
                 self.uncounted["failed"].append(uid)
                 self.needs_flush = True
             if len(newly_succeeded) + len(self.uncounted["succeeded"]) + len(self.uncounted["failed"]) >= UNCOUNTED_MAX:
@@ -546,7 +557,7 @@ class Sync:
 
     def finish_accounting(
         self, updated_job: Object, removed: Sequence[Object], final: Object | None, error: ApiError | None
-    ) -> Sequence[Intent]:
+    ) -> Sequence[Action]:
         """Return the actions that follow the removal of the finalizers, which may have failed with ``error``.
 
         They update the counters, and add the ``final`` condition if no Pod is uncounted or terminating any more.
@@ -555,7 +566,7 @@ class Sync:
         if error is None:
             self.move_to_counters(status, {pod["metadata"]["uid"] for pod in removed})
             status["uncountedTerminatedPods"] = self.uncounted_field()
-        events: list[Intent] = []
+        events: list[Action] = []
         uncounted = status.get("uncountedTerminatedPods") or {}
         if final is not None and error is None and not uncounted and not status.get("terminating"):
             status["conditions"] = [*(status.get("conditions") or ()), final]
@@ -563,10 +574,10 @@ class Sync:
                 status["completionTime"] = final["lastTransitionTime"]
                 if self.completions is not None and status.get("succeeded", 0) > self.completions:
                     text = "Too many succeeded pods running after completion count reached"
-                    events.append(EventIntent(self.job, "Warning", "TooManySucceededPods", text))
-                events.append(EventIntent(self.job, "Normal", "Completed", "Job completed"))
+                    events.append(RecordEvent(self.job, "Warning", "TooManySucceededPods", text))
+                events.append(RecordEvent(self.job, "Normal", "Completed", "Job completed"))
             else:
-                events.append(EventIntent(self.job, "Warning", final["reason"], final["message"]))
+                events.append(RecordEvent(self.job, "Warning", final["reason"], final["message"]))
         status = self.canonical_status(status)
         if status == updated_job.get("status"):
             return events

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from typing import NamedTuple
 
-from kubesim.controllers.statefulset.pods import ENDED, available_in_ns, member_of, replicas_of, start_of
-from kubesim.controllers.statefulset.roster import Roster
+from kubesim.controllers.statefulset.pod_index import PodIndex
+from kubesim.controllers.statefulset.pods import ENDED, available_in_ns, pod_state_of, replicas_of, start_of
 from kubesim.types import Object
 
 
@@ -27,7 +27,7 @@ class Plan(NamedTuple):
     create: list[int]  # the ordinals that need a Pod
     delete: list[Object]
     pending: list[Object]  # Pending Pods, whose PVCs may be missing
-    mend: list[Object]  # Pods whose identity label or PVC owner references are wrong
+    repair: list[Object]  # Pods whose identity label or PVC owner references are wrong
     requeue_ns: int | None  # the delay until a Pod has been ready for ``minReadySeconds``
     is_update: bool = False  # whether a rolling update is replacing the last Pod in ``delete``
 
@@ -36,11 +36,16 @@ class _Planner:
     """One planning pass. ``process_replica`` and ``process_condemned`` return whether the pass must stop."""
 
     def __init__(
-        self, stateful_set: Object, roster: Roster, now_ns: int, is_consistent: Callable[[Object], bool], may_create: Callable[[int], bool]
+        self,
+        stateful_set: Object,
+        pod_index: PodIndex,
+        now_ns: int,
+        is_consistent: Callable[[Object], bool],
+        may_create: Callable[[int], bool],
     ) -> None:
         spec = stateful_set["spec"]
         self.stateful_set = stateful_set
-        self.roster = roster
+        self.pod_index = pod_index
         self.now_ns = now_ns
         self.is_consistent = is_consistent
         self.may_create = may_create
@@ -55,9 +60,9 @@ class _Planner:
         """Return the desired ordinals that may need action, in ascending order. Missing ones are generated lazily."""
         if self.min_ready_seconds or self.stateful_set["spec"].get("volumeClaimTemplates"):
             return range(self.start, self.end)  # PVCs and availability can change without a Pod event
-        needing_action = set(self.in_desired_range(self.roster.broken))
+        needing_action = set(self.in_desired_range(self.pod_index.needs_repair))
         if self.is_ordered:
-            needing_action.update(self.in_desired_range(self.roster.unhealthy))
+            needing_action.update(self.in_desired_range(self.pod_index.unhealthy))
         return merge(sorted(needing_action), self.missing_ordinals())
 
     def in_desired_range(self, ordinals: list[int]) -> list[int]:
@@ -66,7 +71,7 @@ class _Planner:
 
     def missing_ordinals(self) -> Iterator[int]:
         """Yield the desired ordinals that have no Pod, lowest first. Finding the first takes O(log n)."""
-        ordinals = self.roster.ordinals
+        ordinals = self.pod_index.ordinals
         first, stop = bisect_left(ordinals, self.start), bisect_left(ordinals, self.end)
         shift = self.start - first  # before the first gap, ordinals[i] == i + shift
         gap = bisect_left(range(stop), True, first, key=lambda index: ordinals[index] != index + shift)
@@ -85,12 +90,12 @@ class _Planner:
 
     def process_replica(self, ordinal: int) -> bool:
         """Plan one ordinal in the desired range."""
-        pod = self.roster.pods.get(ordinal)
+        pod = self.pod_index.pods.get(ordinal)
         if pod is None:
             if self.may_create(ordinal):
                 self.plan.create.append(ordinal)
             return self.is_ordered
-        pod_state = member_of(pod)
+        pod_state = pod_state_of(pod)
         phase = pod_state.phase
         if not phase:
             return self.is_ordered
@@ -105,12 +110,12 @@ class _Planner:
         if not self.is_ordered and self.min_ready_seconds:
             self.wait_for_availability(pod)
         if not self.is_consistent(pod):
-            self.plan.mend.append(pod)
+            self.plan.repair.append(pod)
         return False
 
     def process_condemned(self, pod: Object, first_unavailable: Object | None) -> bool:
         """Plan one Pod outside the desired range."""
-        pod_state = member_of(pod)
+        pod_state = pod_state_of(pod)
         if pod_state.is_terminating:
             return self.is_ordered
         if self.is_ordered and pod is not first_unavailable and (not pod_state.is_running_and_ready or self.wait_for_availability(pod)):
@@ -120,9 +125,9 @@ class _Planner:
 
     def condemned_pods(self) -> Sequence[Object]:
         """Return the Pods whose ordinals are outside the desired range, highest ordinal first."""
-        ordinals = self.roster.ordinals
+        ordinals = self.pod_index.ordinals
         above, below = ordinals[bisect_left(ordinals, self.end) :], ordinals[: bisect_left(ordinals, self.start)]
-        return [self.roster.pods[ordinal] for ordinal in (*reversed(above), *reversed(below))]
+        return [self.pod_index.pods[ordinal] for ordinal in (*reversed(above), *reversed(below))]
 
     def run(self, update_revision: str) -> Plan:
         """Run the pass and return the plan."""
@@ -132,7 +137,7 @@ class _Planner:
         condemned = self.condemned_pods()
         for pod in condemned:
             if not self.is_consistent(pod):
-                self.plan.mend.append(pod)
+                self.plan.repair.append(pod)
         # With OrderedReady, all Pods in the desired range are healthy at this point.
         first_unavailable = next((pod for pod in reversed(condemned) if not self.is_available(pod)), None)
         for pod in condemned:
@@ -150,17 +155,17 @@ class _Planner:
         if strategy.get("type") == "OnDelete":
             return None
         lowest = self.start + (strategy.get("rollingUpdate") or {}).get("partition", 0)
-        outdated_revisions = [ordinals for revision, ordinals in self.roster.by_revision.items() if revision != update_revision]
+        outdated_revisions = [ordinals for revision, ordinals in self.pod_index.by_revision.items() if revision != update_revision]
         highest = -1
         for ordinals in outdated_revisions:
             count_below_end = bisect_left(ordinals, self.end)
             if count_below_end:
                 highest = max(highest, ordinals[count_below_end - 1])
-        return self.roster.pods[highest] if highest >= lowest and self.are_available_above(highest) else None
+        return self.pod_index.pods[highest] if highest >= lowest and self.are_available_above(highest) else None
 
     def are_available_above(self, ordinal: int) -> bool:
         """Whether every desired ordinal above ``ordinal`` has an available Pod."""
-        present, unhealthy = self.roster.ordinals, self.roster.unhealthy
+        present, unhealthy = self.pod_index.ordinals, self.pod_index.unhealthy
         above = present[bisect_right(present, ordinal) : bisect_left(present, self.end)]
         has_missing = len(above) < self.end - 1 - ordinal
         if has_missing:
@@ -168,11 +173,11 @@ class _Planner:
         has_unhealthy = bisect_right(unhealthy, ordinal) < bisect_left(unhealthy, self.end)
         if has_unhealthy:
             return False
-        return not self.min_ready_seconds or all(self.is_available(self.roster.pods[each]) for each in above)
+        return not self.min_ready_seconds or all(self.is_available(self.pod_index.pods[each]) for each in above)
 
     def is_available(self, pod: Object) -> bool:
         """Whether a Pod has been ready for ``minReadySeconds`` and is not terminating."""
-        return member_of(pod).is_healthy and available_in_ns(pod, self.min_ready_seconds, self.now_ns) == 0
+        return pod_state_of(pod).is_healthy and available_in_ns(pod, self.min_ready_seconds, self.now_ns) == 0
 
     def finish(self, is_update: bool = False) -> Plan:
         """Return the finished plan."""
@@ -181,7 +186,7 @@ class _Planner:
 
 def plan(
     stateful_set: Object,
-    roster: Roster,
+    pod_index: PodIndex,
     update_revision: str,
     now_ns: int,
     is_consistent: Callable[[Object], bool],
@@ -191,4 +196,4 @@ def plan(
 
     ``is_consistent(pod)`` checks a Pod's identity and PVC owners. ``may_create(ordinal)`` checks that no previous Pod still owns its PVCs.
     """
-    return _Planner(stateful_set, roster, now_ns, is_consistent, may_create).run(update_revision)
+    return _Planner(stateful_set, pod_index, now_ns, is_consistent, may_create).run(update_revision)

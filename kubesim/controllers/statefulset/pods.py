@@ -57,18 +57,18 @@ class PodState:
         self.is_healthy = self.is_running_and_ready and not self.is_terminating
 
 
-member_of: IdentityMemo[PodState] = IdentityMemo(PodState, POD_STATE_CACHE_SIZE)
+pod_state_of: IdentityMemo[PodState] = IdentityMemo(PodState, POD_STATE_CACHE_SIZE)
 
 
 def ordinal_of(stateful_set: Object, pod: Object) -> int:
     """Return the ordinal in a Pod's name, or -1 if the name is not ``<this set's name>-<ordinal>``."""
-    pod_state = member_of(pod)
+    pod_state = pod_state_of(pod)
     return pod_state.ordinal if pod_state.parent == stateful_set["metadata"]["name"] else -1
 
 
 def revision_of(pod: Object) -> str:
     """The name of the revision that a Pod was made from."""
-    return member_of(pod).revision
+    return pod_state_of(pod).revision
 
 
 def claim_name(stateful_set: Object, template: Object, ordinal: int) -> str:
@@ -102,12 +102,12 @@ def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int)
 
 def identity_matches(pod: Object) -> bool:
     """Whether the pod-name label matches. The name itself needs no check, since the Pod was looked up by it."""
-    return member_of(pod).has_identity
+    return pod_state_of(pod).has_identity
 
 
 def available_in_ns(pod: Object, min_ready_seconds: int, now_ns: int) -> int | None:
     """Return the ns until a Pod has been running and ready for ``min_ready_seconds``: 0 if it has, or None if it is not ready."""
-    if not member_of(pod).is_running_and_ready:
+    if not pod_state_of(pod).is_running_and_ready:
         return None
     if not min_ready_seconds:
         return 0

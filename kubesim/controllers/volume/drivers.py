@@ -41,16 +41,16 @@ class Usage:
         """Return a driver's free bytes in a segment, or None if it is unlimited."""
         return None if driver.capacity_bytes is None else max(driver.capacity_bytes - self._bytes[name, segment], 0)
 
-    def taken_of(self, capacity: Object) -> int:
+    def used_bytes_of(self, capacity: Object) -> int:
         """Return the bytes that volumes use of a supplied CSIStorageCapacity."""
         classes = str(annotations_of(capacity).get(SHARED_BY, capacity["storageClassName"])).split(",")
         return sum(self._class_bytes[name, segment] for name in classes for segment in segments_of(capacity) or (None,))
 
-    def left_of(self, capacity: Object) -> int:
+    def free_bytes_of(self, capacity: Object) -> int:
         """Return the free bytes of a supplied CSIStorageCapacity."""
-        return max(quantity.value(annotations_of(capacity)[TOTAL]) - self.taken_of(capacity), 0)
+        return max(quantity.value(annotations_of(capacity)[TOTAL]) - self.used_bytes_of(capacity), 0)
 
-    def note(self, volume: Object | None, name: str) -> None:
+    def record_volume(self, volume: Object | None, name: str) -> None:
         """Record a volume's size, or release it with None. The provisioner calls this before the cache has the volume."""
         if name in self._by_volume:
             location, storage_class, size = self._by_volume.pop(name)
@@ -68,7 +68,7 @@ class Usage:
         self._class_bytes[storage_class, None] += size
 
 
-class Provisioned(Usage):
+class ProvisionedStorage(Usage):
     """The storage usage of the PersistentVolumes in the informer cache."""
 
     def __init__(self, caches: Any) -> None:
@@ -77,10 +77,10 @@ class Provisioned(Usage):
 
     @looks_at("spec.capacity")
     def _on_volume(self, key: str, old: Object | None, new: Object | None) -> None:
-        self.note(new, key)
+        self.record_volume(new, key)
 
 
-class Segments:
+class TopologySegments:
     """The values of each node label, with the number of nodes that have each. A driver's segments are the values of its label."""
 
     def __init__(self, caches: Any) -> None:
@@ -105,7 +105,7 @@ class Segments:
                     del values[value]
 
 
-class Operations:
+class PendingOperations:
     """Deadlines of the simulated driver operations in progress."""
 
     def __init__(self) -> None:

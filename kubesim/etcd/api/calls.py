@@ -16,7 +16,7 @@ from typing import Any
 Done = Callable[[Any, Exception | None], object]
 
 
-class Answer:
+class Future:
     """A result that is resolved once and awaited by one coroutine."""
 
     __slots__ = ("_error", "_is_resolved", "_value", "_waiter")
@@ -27,7 +27,7 @@ class Answer:
         self._error: Exception | None = None
         self._waiter: Callable[[], object] | None = None
 
-    def give(self, value: Any = None, error: Exception | None = None) -> None:
+    def resolve(self, value: Any = None, error: Exception | None = None) -> None:
         """Set the value or the error, and resume the waiting coroutine at once. Later calls are ignored."""
         if self._is_resolved:
             return
@@ -40,7 +40,7 @@ class Answer:
         """Call ``waiter`` when this future is resolved."""
         self._waiter = waiter
 
-    def __await__(self) -> Generator["Answer", None, Any]:
+    def __await__(self) -> Generator["Future", None, Any]:
         if not self._is_resolved:
             yield self
         if self._error is not None:
@@ -57,8 +57,8 @@ class Task:
 
     __slots__ = ("_coroutine", "_done")
 
-    def __init__(self, coroutine: Coroutine[Answer, None, Any], done: Done) -> None:
-        self._coroutine: Coroutine[Answer, None, Any] | None = coroutine
+    def __init__(self, coroutine: Coroutine[Future, None, Any], done: Done) -> None:
+        self._coroutine: Coroutine[Future, None, Any] | None = coroutine
         self._done = done
 
     def step(self) -> None:
@@ -91,7 +91,7 @@ class Task:
         return self._coroutine is None
 
 
-def start(coroutine: Coroutine[Answer, None, Any], done: Done) -> Task:
+def start(coroutine: Coroutine[Future, None, Any], done: Done) -> Task:
     """Start a coroutine. ``done(value, None)`` or ``done(None, error)`` is called once, possibly before this returns."""
     task = Task(coroutine, done)
     task.step()

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from kubesim._core.store.records import KeyValue
 from kubesim.etcd.api import kv
 from kubesim.etcd.api import lease as leases
-from kubesim.etcd.api.calls import Answer
+from kubesim.etcd.api.calls import Future
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.unavailable import UNKNOWN
@@ -116,14 +116,14 @@ async def _wait_for_deletion(context: Context, key: bytes, revision: int) -> Non
 
 async def _wait_for_change(context: Context, key: bytes, range_end: bytes | None, revision: int) -> None:
     """Wait until a range changes after this revision, or a snapshot replaces the member's state."""
-    changed = Answer()
-    watcher = context.hub.watch(key, range_end, revision + 1, changed.give)
-    context.on_state.append(changed.give)
+    changed = Future()
+    watcher = context.hub.watch(key, range_end, revision + 1, changed.resolve)
+    context.on_state.append(changed.resolve)
     try:
         await changed
     finally:
         watcher.cancel()
-        context.on_state.remove(changed.give)
+        context.on_state.remove(changed.resolve)
 
 
 # -- elections

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any
 
 from kubesim.etcd.alarms import QUOTA_BYTES
-from kubesim.etcd.api.calls import Answer
+from kubesim.etcd.api.calls import Future
 from kubesim.etcd.api.forward import Forwarder
 from kubesim.etcd.auth.errors import InvalidToken, UserEmpty
 from kubesim.etcd.auth.passwords import COST, Passwords
@@ -80,7 +80,7 @@ class Context:
         self.disk_error: EtcdError | None = None  # set while the log cannot be written
         self._last_leader_id = NONE
         self._request_number = 0
-        self._pending_proposals: dict[int, Answer] = {}
+        self._pending_proposals: dict[int, Future] = {}
         member.on_state.append(self._take_state)
         member.on_leader.append(self._count_leader_change)
 
@@ -104,7 +104,7 @@ class Context:
         self.disk_error = error
         if error is not None:
             for future in list(self._pending_proposals.values()):
-                future.give(None, error)
+                future.resolve(None, error)
 
     @property
     def state(self) -> State:
@@ -184,9 +184,9 @@ class Context:
             raise RequestTooLarge
         if self.disk_error is not None:
             raise self.disk_error
-        future = self._pending_proposals[request_id] = Answer()
+        future = self._pending_proposals[request_id] = Future()
         try:
-            self.service.submit(("api", request, encoded), future.give)
+            self.service.submit(("api", request, encoded), future.resolve)
             return await future
         finally:
             del self._pending_proposals[request_id]
@@ -208,8 +208,8 @@ class Context:
         while True:
             if self.disk_error is not None:
                 raise self.disk_error
-            future = Answer()
-            member.reads.add(partial(future.give, None))
+            future = Future()
+            member.reads.add(partial(future.resolve, None))
             try:
                 await future
             except LeaderChanged:
@@ -220,12 +220,12 @@ class Context:
 
     async def call_service(self, request: tuple[Any, ...]) -> Any:
         """Submit a request tuple to the member's ``Service`` and return the result."""
-        future = Answer()
-        self.service.submit(request, future.give)
+        future = Future()
+        self.service.submit(request, future.resolve)
         return await future
 
     async def wait(self, interval_ns: int) -> None:
         """Sleep for an interval of the member's clock."""
-        future = Answer()
-        self.member.after(interval_ns, future.give)
+        future = Future()
+        self.member.after(interval_ns, future.resolve)
         await future

@@ -181,7 +181,7 @@ class LeaderMonitor:
 
     def _schedule(self) -> None:
         member = self._context.member
-        self._handle = member.after_standing(member.settings.election_ns, self._check)
+        self._handle = member.after_background(member.settings.election_ns, self._check)
 
     def _check(self) -> None:
         self._handle = 0

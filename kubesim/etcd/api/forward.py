@@ -8,7 +8,7 @@ Upstream: etcd ``server/etcdserver/server.go`` (PromoteMember), which retries at
 from contextlib import suppress
 from typing import Any
 
-from kubesim.etcd.api.calls import Answer
+from kubesim.etcd.api.calls import Future
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NONE
@@ -34,7 +34,7 @@ class Forwarder:
         self._member = member
         self._service = service
         self._last_request_id = 0
-        self._pending: dict[int, Answer] = {}
+        self._pending: dict[int, Future] = {}
         member.on_message["ask"] = self._on_request
         member.on_message["told"] = self._on_response
 
@@ -46,16 +46,16 @@ class Forwarder:
             try:
                 return await self._try_leader(request, deadline_ns)
             except NotLeader:
-                future = Answer()
-                member.after(member.settings.election_ns // RETRIES_PER_ELECTION, future.give)
+                future = Future()
+                member.after(member.settings.election_ns // RETRIES_PER_ELECTION, future.resolve)
                 await future
         raise RequestTimeout
 
     async def _try_leader(self, request: tuple[Any, ...], deadline_ns: int) -> Any:
         member = self._member
         if member.is_leader:
-            future = Answer()
-            self._service.submit(request, future.give)
+            future = Future()
+            self._service.submit(request, future.resolve)
             return await future
         host = member.members.host_of(member.node.raft.lead) if member.node.raft.lead != NONE else None
         if host is None:
@@ -72,11 +72,11 @@ class Forwarder:
 
     async def _call_host(self, host: str, request: tuple[Any, ...], deadline_ns: int) -> Any:
         member = self._member
-        future = Answer()
+        future = Future()
         self._last_request_id += 1
         request_id = self._last_request_id
         self._pending[request_id] = future
-        timer = member.after(deadline_ns - member.clock.now_ns, lambda: future.give(None, RequestTimeout()))
+        timer = member.after(deadline_ns - member.clock.now_ns, lambda: future.resolve(None, RequestTimeout()))
         member.send(host, ("ask", request_id, request))
         try:
             return await future
@@ -98,8 +98,8 @@ class Forwarder:
         if future is None:
             return
         if error is None:
-            future.give(value)
+            future.resolve(value)
         elif error[1] == NotLeader.message:
-            future.give(None, NotLeader())
+            future.resolve(None, NotLeader())
         else:
-            future.give(None, ForwardedError(*error))
+            future.resolve(None, ForwardedError(*error))

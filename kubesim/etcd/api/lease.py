@@ -49,7 +49,7 @@ async def leases(context: Context, call: Call, message: Fields) -> Fields:
     """List all leases, in the order of their deadlines."""
     context.require_user(call)
     state = context.state
-    lease_ids = state.leases.listed()
+    lease_ids = state.leases.ids_by_deadline()
     caller = context.caller(call)
     for lease in lease_ids:
         rules.check_lease_keys(state.auth, state.leases, caller, READ, lease)

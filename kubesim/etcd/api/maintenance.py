@@ -48,7 +48,7 @@ async def status(context: Context, call: Call, message: Fields) -> Fields:
     member, state = context.member, context.state
     raft = member.node.raft
     errors = ["etcdserver: no leader"] if raft.lead == NONE else []
-    errors += [f"memberID:{member_id} alarm:{kind} " for kind, member_id in state.alarms.listed()]
+    errors += [f"memberID:{member_id} alarm:{kind} " for kind, member_id in state.alarms.list_active()]
     return {
         "header": context.with_header({})["header"],
         "version": VERSION,

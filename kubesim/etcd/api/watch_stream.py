@@ -271,10 +271,10 @@ class WatchStream:
     def _start_progress_timer(self) -> None:
         interval_ns = self._context.settings.progress_ns
         interval_ns += self._context.random.below(max(interval_ns // JITTER_DIVISOR, 1))
-        self._progress_timer = self._context.member.after_standing(interval_ns, self._on_progress_timer, interval_ns)
+        self._progress_timer = self._context.member.after_background(interval_ns, self._on_progress_timer, interval_ns)
 
     def _on_progress_timer(self, interval_ns: int) -> None:
-        self._progress_timer = self._context.member.after_standing(interval_ns, self._on_progress_timer, interval_ns)
+        self._progress_timer = self._context.member.after_background(interval_ns, self._on_progress_timer, interval_ns)
         for watch in list(self._watches.values()):
             if watch.wants_progress and not self._is_full():
                 self._send_progress(watch.watch_id, [watch])

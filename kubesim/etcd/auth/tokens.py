@@ -22,7 +22,7 @@ class Tokens:
     def __len__(self) -> int:
         return len(self._users)
 
-    def give(self, token: str, user: str, now_ns: int) -> None:
+    def add(self, token: str, user: str, now_ns: int) -> None:
         """Add a user's token."""
         self._drop_expired(now_ns)
         self._users[token] = user

@@ -5,7 +5,7 @@ Its methods come from ``Keyspace``. The compiled base class ``PlainCalls`` overr
 
 from typing import Any, Self
 
-from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim._core.store.plain_calls import PlainCalls
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import Compacted

@@ -100,7 +100,7 @@ def from_json(message: Message, text: bytes) -> Fields:
     return from_json_object(message, json_object)
 
 
-def concatenated(message: Message, text: str) -> Iterator[tuple[Fields, int]]:
+def parse_json_stream(message: Message, text: str) -> Iterator[tuple[Fields, int]]:
     """Yield each complete JSON message at the start of a text, with the position of its end.
 
     Raises JsonError if the rest cannot be the start of a message.

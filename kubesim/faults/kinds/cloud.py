@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from kubesim.api.checker import choices
 from kubesim.api.problems import Problem
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, duration, number, percent, text
+from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, number, percent, text
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MINUTE
 
@@ -18,12 +18,12 @@ def _no_undo() -> None:
     """Do nothing. A fault returns this instead of None so that it counts as active and its end is logged."""
 
 
-def _stock_out(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _stock_out(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     provider = target.provider()
     return _no_undo if provider is None else provider.sell_out(*(parameters[name] for name in OFFERING_FIELDS))
 
 
-def _interrupt(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _interrupt(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     provider = target.provider()
     if provider is None:
         return _no_undo

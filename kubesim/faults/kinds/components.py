@@ -9,11 +9,11 @@ from functools import partial
 from kubesim.api.problems import Problem
 from kubesim.faults.contract import (
     CONTROL_PLANE,
-    End,
     Kind,
     Parameter,
     Parameters,
     Target,
+    Undo,
     component,
     controller,
     duration,
@@ -21,16 +21,16 @@ from kubesim.faults.contract import (
     node,
     number,
 )
-from kubesim.faults.holds import end_all
+from kubesim.faults.effects import combine_undos
 from kubesim.faults.node_sets import existing_agents
 from kubesim.kernel.rng import Stream
 
 
-def _crash_or_pause(kind: str, target: Target, parameters: Parameters, stream: Stream) -> End | None:
+def _crash_or_pause(kind: str, target: Target, parameters: Parameters, stream: Stream) -> Undo | None:
     """Crash or pause a process. A kubelet is disconnected in either case, and its containers keep running."""
     name = parameters["component"]
     if name == "kubelet":
-        return end_all(map(target.nodes.disconnect, existing_agents(kind, target, [parameters["node"]])))
+        return combine_undos(map(target.nodes.disconnect, existing_agents(kind, target, [parameters["node"]])))
     if _warn_if_removed(kind, target, name):
         return None
     stop = target.crash if kind == "crash" else target.pause
@@ -64,7 +64,7 @@ def _check_host(process: str, target: Target, parameters: Parameters) -> Iterato
         yield "host", f'"{name}": there is no {process} on it'
 
 
-def _slow_etcd(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _slow_etcd(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return target.slow_disk(parameters["host"], parameters["latency"])
 
 

@@ -8,44 +8,44 @@ from functools import partial
 from typing import Any
 
 from kubesim.api.checker import satisfying
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, duration, host, ignoring_target, text
-from kubesim.faults.holds import end_all
+from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, host, ignoring_target, text
+from kubesim.faults.effects import combine_undos
 from kubesim.faults.host_states import HostStates
 from kubesim.kernel.rng import Stream
 
 
-def _fail(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _fail(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return _host_states(target).kill(parameters["host"], parameters["process"])
 
 
-def _pause(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _pause(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return _host_states(target).pause(parameters["host"], parameters["process"])
 
 
-def _isolate(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _isolate(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return _host_states(target).isolate(parameters["host"])
 
 
-def _slow(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _slow(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     name = parameters["host"]
     others = [other for other in target.hosts() if other != name and parameters["to"] in (None, other)]
-    return end_all(_host_states(target).slow(name, other, parameters["latency"]) for other in others)
+    return combine_undos(_host_states(target).slow(name, other, parameters["latency"]) for other in others)
 
 
-def _cut(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _cut(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return _host_states(target).cut(parameters["host"], parameters["to"], one_way=parameters["oneWay"])
 
 
-def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _partition(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return _host_states(target).partition(parameters["groups"])
 
 
-def _lose_quorum(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _lose_quorum(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Crash a random choice of just enough etcd members that the rest are no majority."""
     members = [name for name in target.hosts() if "etcd" in target.host(name).processes]
     members = members or [""]  # without hosts, "" selects the cluster's only etcd
     stream.shuffle(members)
-    return end_all(target.crash("etcd", name) for name in members[len(members) // 2 :])
+    return combine_undos(target.crash("etcd", name) for name in members[len(members) // 2 :])
 
 
 def _host_states(target: Target) -> HostStates:

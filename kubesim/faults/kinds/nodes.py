@@ -7,8 +7,8 @@ nodes with the ``NODE_SET`` parameters: by name, zone or label selector.
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, duration, factor, node, percent
-from kubesim.faults.holds import end_all
+from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, factor, node, percent
+from kubesim.faults.effects import combine_undos
 from kubesim.faults.node_sets import NODE_SET, apply_to_nodes, check_node_set, existing_agents
 from kubesim.faults.node_states import ABRUPT, GRACEFUL
 from kubesim.kernel.rng import Stream
@@ -16,24 +16,24 @@ from kubesim.kernel.time import SECOND
 from kubesim.kubelet.eviction.usage import DISK, MEMORY
 from kubesim.kubelet.node_agent import NodeAgent
 
-NodeFault = Callable[[Target, Parameters, Stream, NodeAgent], End]
+NodeFault = Callable[[Target, Parameters, Stream, NodeAgent], Undo]
 
 
 def _on_each_node(name: str, summary: str, apply: NodeFault, *more: Parameter) -> Kind:
     """Return a kind of fault that calls ``apply`` for each selected node. ``more`` are its additional parameters."""
 
-    def begin(target: Target, parameters: Parameters, stream: Stream) -> End:
+    def begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
         return apply_to_nodes(name, target, parameters, partial(apply, target, parameters, stream))
 
     return Kind(name, summary, begin, (*NODE_SET, *more), check=check_node_set)
 
 
-def _power_off(kind: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> End:
+def _power_off(kind: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> Undo:
     end = apply_to_nodes(kind, target, parameters, partial(target.nodes.power_off, level=level))
-    return end_all([end, *_stop_launches(target, parameters)])
+    return combine_undos([end, *_stop_launches(target, parameters)])
 
 
-def _stop_launches(target: Target, parameters: Parameters) -> list[End]:
+def _stop_launches(target: Target, parameters: Parameters) -> list[Undo]:
     """If the fault hits a whole zone, also keep the cloud provider from launching nodes there."""
     provider = target.provider()
     if provider is None or parameters["zone"] is None or parameters["selector"] is not None:
@@ -41,16 +41,16 @@ def _stop_launches(target: Target, parameters: Parameters) -> list[End]:
     return [provider.sell_out("", parameters["zone"], "")]
 
 
-def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _partition(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Cut the selected nodes off from the apiserver and all other nodes. They can still reach one another."""
     group: set[str] = set()
 
-    def cut_off(agent: NodeAgent) -> End:
+    def cut_off(agent: NodeAgent) -> Undo:
         group.add(agent.name)
         return target.nodes.isolate(agent)
 
     reconnect = apply_to_nodes("partition", target, parameters, cut_off)
-    return end_all([reconnect, target.links.isolate(group), *_stop_launches(target, parameters)])
+    return combine_undos([reconnect, target.links.isolate(group), *_stop_launches(target, parameters)])
 
 
 class _FlappingNode:
@@ -78,7 +78,7 @@ class _FlappingNode:
         self._power_on()
 
 
-def _flap(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _flap(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     return apply_to_nodes("flap-node", target, parameters, lambda agent: _FlappingNode(target, parameters, stream, agent).end)
 
 
@@ -88,26 +88,26 @@ def _check_flap(target: Target, parameters: Parameters) -> Iterator[tuple[str, s
         yield "up", "expected down or up to be longer than 0"
 
 
-def _lose_lease(target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> End:
+def _lose_lease(target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> Undo:
     return target.nodes.lose_lease(agent)
 
 
-def _fill(resource: str, target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> End:
+def _fill(resource: str, target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> Undo:
     return target.nodes.fill(agent, resource, parameters["fill"])
 
 
-def _slow_disk(target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> End:
+def _slow_disk(target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> Undo:
     return target.nodes.slow_disk(agent, parameters["factor"])
 
 
-def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> End | None:
+def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> Undo | None:
     """Set the latency between two nodes. If several faults slow the same link, the highest latency applies."""
     pair = sorted((parameters["from"], parameters["to"]))
     if len(existing_agents("slow-link", target, pair)) < len(pair):
         return None
     set_latency = partial(target.links.set_latency, *pair)
     restore = partial(set_latency, target.links.latency_ns(*pair))
-    return target.holds.hold_level(("slow-link", *pair), parameters["latency"], set_latency, restore)
+    return target.effects.hold_level(("slow-link", *pair), parameters["latency"], set_latency, restore)
 
 
 FILL = Parameter("fill", percent, 95)

@@ -8,8 +8,8 @@ from itertools import combinations, product
 
 from kubesim.api import checker
 from kubesim.etcd.clock import PARTS, RATE_PPM_MAX
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, ignoring_target
-from kubesim.faults.holds import end_all
+from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, ignoring_target
+from kubesim.faults.effects import combine_undos
 from kubesim.faults.hosts import Losses
 from kubesim.faults.kinds.hosts import GROUPS, HOST
 from kubesim.kernel.rng import Stream
@@ -21,20 +21,20 @@ def _has_member(target: Target, name: str) -> bool:
     return "etcd" in target.host(name).processes
 
 
-def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _partition(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Cut the links between the hosts of different groups. Unlisted members form one more group; clients still reach all."""
     grouped = {name for group in parameters["groups"] for name in group}
     others = [name for name in target.hosts() if name not in grouped and _has_member(target, name)]
     links = [link for groups in combinations([*parameters["groups"], others], 2) for link in product(*groups)]
-    return end_all(target.host(name).states.cut(name, other) for name, other in links)
+    return combine_undos(target.host(name).states.cut(name, other) for name, other in links)
 
 
-def _lose_messages(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _lose_messages(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     losses = Losses(parameters["loss"], parameters["duplication"], parameters["reorder"])
     return target.host(parameters["host"]).lose_messages(losses)
 
 
-def _drift(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _drift(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     rate_ppm = round(parameters["rate"] * PARTS)  # from a fraction to parts per million
     return target.host(parameters["host"]).processes["etcd"].member.drift_clock(rate_ppm)
 

@@ -13,11 +13,11 @@ from kubesim.api.meta import labels_of
 from kubesim.api.node_labels import zone_of
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import parse
-from kubesim.faults.contract import End, Fault, Kind, Parameter, Parameters, Target, duration, ignoring_target, text
+from kubesim.faults.contract import Fault, Kind, Parameter, Parameters, Target, Undo, duration, ignoring_target, text
 from kubesim.faults.node_sets import NODE_SET, apply_to_nodes, check_node_set
 from kubesim.faults.registry import all_kinds
 from kubesim.faults.scenario import from_value
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import DAY, MILLISECOND
 from kubesim.kubelet.node_agent import NodeAgent
@@ -42,7 +42,7 @@ class _Unit:
         mean_ns = self._parameters["mttr" if self._fault_number else "mtbf"]
         delay_ns = mean_ns if self._is_fixed_repair() else min(round(self._stream.exponential(mean_ns)), DELAY_NS_MAX)
         # Convergence waits for a repair. The next failure is a background timer, which convergence ignores.
-        priority = PRIORITY_NORMAL if self._fault_number else PRIORITY_STANDING
+        priority = PRIORITY_NORMAL if self._fault_number else PRIORITY_BACKGROUND
         self._timer = self._target.kernel.after(delay_ns, self._fail_or_repair, priority=priority)
 
     def _is_fixed_repair(self) -> bool:
@@ -74,14 +74,14 @@ class _Unit:
         self._target.faults.end(self._fault_number)
 
 
-def _begin(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     fault: Fault = parameters["of"] or _read_recurring_fault("fail-node", target)
     if not _is_node_fault(fault.kind):
         return _Unit(target, parameters, fault, stream, lambda: True).end
     group_by = parameters["each"] or NODE  # "node", "zone" or a label key
     groups: set[str] = set()  # the zones or label values that have a unit already
 
-    def add_unit(agent: NodeAgent) -> End:
+    def add_unit(agent: NodeAgent) -> Undo:
         name, selection = _unit_of(agent, group_by, parameters)
         if not name:
             target.warn(Problem(KIND, f"nodes without the label {group_by} do not fail"))

@@ -9,7 +9,7 @@ from typing import Any
 
 from kubesim.api.checker import choices, whole
 from kubesim.faults import api
-from kubesim.faults.contract import CONTROL_PLANE, End, Kind, Parameter, Parameters, Target, duration, ignoring_target
+from kubesim.faults.contract import CONTROL_PLANE, Kind, Parameter, Parameters, Target, Undo, duration, ignoring_target
 from kubesim.kernel.rng import Stream
 
 COUNT = ignoring_target(whole(0, 2**63))
@@ -47,7 +47,7 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
         yield "user", "API faults apply to your controllers and to HTTP clients; use crash or pause for a built-in component"
 
 
-def _begin(kind: str, target: Target, parameters: Parameters, stream: Stream) -> End:
+def _begin(kind: str, target: Target, parameters: Parameters, stream: Stream) -> Undo:
     [rule] = target.api.add([api.Fault(kind, seed=stream.u64(), **_rule_fields(parameters))])
     return partial(target.api.remove, rule.id)
 

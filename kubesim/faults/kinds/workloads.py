@@ -9,7 +9,7 @@ from functools import partial
 
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, duration, number, selector, text
+from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, number, selector, text
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.models.contract import Crashes, PodBehaviour
@@ -21,7 +21,7 @@ from kubesim.types import Object
 PULL_ERROR = "rpc error: code = NotFound desc = not found"
 
 
-def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Make pulls fail for the images whose name matches the pattern."""
     errors = target.kubelets.image_errors
     pattern = parameters["image"]
@@ -30,7 +30,7 @@ def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> End:
         del errors[pattern]
         target.kubelets.await_retries()
 
-    return target.holds.hold_level(("image", pattern), parameters["error"], partial(errors.__setitem__, pattern), undo)
+    return target.effects.hold_level(("image", pattern), parameters["error"], partial(errors.__setitem__, pattern), undo)
 
 
 def _selected_workers(target: Target, parameters: Parameters) -> Iterator[PodWorker]:
@@ -60,7 +60,7 @@ def _is_selected(pod: Object, parameters: Parameters) -> bool:
 def _running_indexes(worker: PodWorker, parameters: Parameters) -> list[int]:
     """Return the indexes of the Pod's running containers; only of the one named by the parameter ``container``, if that is set."""
     name = parameters["container"]
-    return [each.facts.index for each in worker.state.containers if each.status == RUNNING and name in (None, each.facts.name)]
+    return [each.parsed.index for each in worker.state.containers if each.status == RUNNING and name in (None, each.parsed.name)]
 
 
 def _oom(target: Target, parameters: Parameters, stream: Stream) -> None:
@@ -71,7 +71,7 @@ def _oom(target: Target, parameters: Parameters, stream: Stream) -> None:
             worker.kill_for_memory(index)
 
 
-def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> End:
+def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Make the selected containers exit now, and again after each restart, until the fault ends."""
     crashes = Crashes(COUNT_MAX, parameters["after"], parameters["code"])
     name = parameters["container"]
@@ -107,7 +107,7 @@ def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> End:
 def _kill_pods(target: Target, parameters: Parameters, stream: Stream) -> None:
     """Delete ``count`` of the selected Pods, chosen at random."""
     _warn_if_no_match("kill-pods", target, parameters)
-    workers = [worker for worker in _selected_workers(target, parameters) if not worker.state.closing]
+    workers = [worker for worker in _selected_workers(target, parameters) if not worker.state.terminating]
     stream.shuffle(workers)
     for worker in workers[: parameters["count"]]:
         target.delete_pod(worker.namespace, worker.name)

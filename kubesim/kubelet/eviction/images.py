@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 
-class Unused(NamedTuple):
+class UnusedImage(NamedTuple):
     """An image that no container uses."""
 
     name: str
@@ -19,7 +19,7 @@ class Unused(NamedTuple):
     pulled_ns: int
 
 
-def excess(capacity: int, available: int, high_percent: int, low_percent: int) -> int:
+def bytes_to_free(capacity: int, available: int, high_percent: int, low_percent: int) -> int:
     """How many bytes to free; 0 while usage is below the high threshold."""
     available = max(min(available, capacity), 0)
     if not capacity or 100 - available * 100 // capacity < high_percent:
@@ -27,7 +27,7 @@ def excess(capacity: int, available: int, high_percent: int, low_percent: int) -
     return capacity * (100 - low_percent) // 100 - available
 
 
-def choose(images: Iterable[Unused], wanted_bytes: int | None, now_ns: int, age_ns_min: int) -> tuple[Sequence[str], int]:
+def choose_for_removal(images: Iterable[UnusedImage], wanted_bytes: int | None, now_ns: int, age_ns_min: int) -> tuple[Sequence[str], int]:
     """The images to remove, and the bytes that this frees. With ``wanted_bytes=None``, all that are old enough. O(n log n)."""
     chosen: list[str] = []
     freed = 0

@@ -29,13 +29,13 @@ def limit_of(spec: Object, resource: str) -> str:
 
 def oom_score_adjust(container: TrackedContainer, capacity: int) -> int:
     """A container's ``oom_score_adj``. It depends on the QoS class, and for Burstable on the share of the node's memory requested."""
-    facts = container.worker.state.facts
+    parsed = container.worker.state.parsed
     is_critical = container.worker.is_static or (container.worker.pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
-    if is_critical or facts.qos == "Guaranteed":
+    if is_critical or parsed.qos == "Guaranteed":
         return -997
-    if facts.qos == "BestEffort":
+    if parsed.qos == "BestEffort":
         return 1000
-    requested = request_of(facts.containers[container.index].spec, MEMORY)
+    requested = request_of(parsed.containers[container.index].spec, MEMORY)
     return min(max(1000 - 1000 * requested // capacity, 3), 999)
 
 
@@ -43,7 +43,7 @@ def has_limits(worker: Worker) -> bool:
     """Whether a Pod has any limit on ephemeral storage."""
     volumes = worker.pod["spec"].get("volumes") or ()
     return any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes) or any(
-        limit_of(container.spec, DISK) for container in worker.state.facts.containers
+        limit_of(container.spec, DISK) for container in worker.state.parsed.containers
     )
 
 
@@ -61,7 +61,7 @@ def over_limit(worker: Worker, tracked: list[TrackedContainer], time_ns: int) ->
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")
         if limit and 0 < quantity.value(limit) < bytes_by_volume.get(volume["name"], 0):
             return EMPTY_DIR % (volume["name"], quantity.canonical(limit))
-    containers = worker.state.facts.containers
+    containers = worker.state.parsed.containers
     limits = {each.index: limit_of(each.spec, DISK) for each in containers if each.kind == APP}
     if any(limits.values()):  # upstream compares the usage of all containers with the sum of the limits that are set
         total = sum(quantity.value(container_limit) for container_limit in limits.values() if container_limit)

@@ -8,10 +8,9 @@ or images fill a large part of the disk.
 Upstream: pkg/kubelet/eviction/eviction_manager.go (synchronize), nodestatus/setters.go, oom/oom_watcher_linux.go, qos/policy.go.
 """
 
-
 from kubesim.api import quantity
 from kubesim.api.curve import NEVER_NS, Curve, first_at_least
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.eviction import images as image_gc
@@ -130,7 +129,7 @@ class NodeMonitor:
         if soonest_ns < NEVER_NS:
             self._check_at(self._next_tick(soonest_ns))
         elif self._due_thresholds and self.usage.is_changing(now_ns):
-            self._check_at(self._next_tick(now_ns + 1), PRIORITY_STANDING)  # a background timer: the cluster may count as idle
+            self._check_at(self._next_tick(now_ns + 1), PRIORITY_BACKGROUND)  # a background timer: the cluster may count as idle
         else:
             self.kernel.cancel(self._check_timer)
             self._check_timer = 0
@@ -208,7 +207,7 @@ class NodeMonitor:
             observations = self.observe(now_ns)
             if not thresholds.met(self._applicable_thresholds(), observations, enforce_reclaim=True):
                 return None
-        workers = [worker for worker in self.agent.workers.values() if not worker.state.closing]
+        workers = [worker for worker in self.agent.workers.values() if not worker.state.terminating]
         for candidate in ranking.rank(self._candidates(workers, resource, now_ns)):
             if not candidate.is_critical:
                 worker = workers[candidate.order]
@@ -222,13 +221,13 @@ class NodeMonitor:
     def _candidates(self, workers: list[Worker], resource: str, now_ns: int) -> list[Candidate]:
         candidates = []
         for order, worker in enumerate(workers):
-            facts = worker.state.facts
+            parsed = worker.state.parsed
             usages = tuple(
                 Usage(container.name, self._used_bytes(worker, container.index, resource, now_ns), request_of(container.spec, resource))
-                for container in facts.containers
+                for container in parsed.containers
                 if (worker.uid, container.index) in self.usage.running
             )
-            requested = facts.memory if resource == MEMORY else facts.ephemeral
+            requested = parsed.memory if resource == MEMORY else parsed.ephemeral
             candidates.append(Candidate(order, worker.pod["spec"].get("priority") or 0, worker.is_static, usages, requested))
         return candidates
 
@@ -242,7 +241,7 @@ class NodeMonitor:
         for uid in self._tracked_pod_uids():
             running = self.usage.of_pod(uid)
             worker = running[0].worker
-            text = "" if worker.state.closing or worker.is_static else over_limit(worker, running, now_ns)
+            text = "" if worker.state.terminating or worker.is_static else over_limit(worker, running, now_ns)
             if text:
                 worker.evict(text, HARD_GRACE_NS, "")
                 return worker
@@ -252,7 +251,7 @@ class NodeMonitor:
         """When a Pod will first exceed a limit on ephemeral storage; now if it does already."""
         running = self.usage.of_pod(uid)
         worker = running[0].worker
-        if worker.state.closing or worker.is_static or not has_limits(worker):
+        if worker.state.terminating or worker.is_static or not has_limits(worker):
             return NEVER_NS
         breaks = self.usage.breaks(DISK, now_ns)
         return first_at_least(lambda time_ns: int(bool(over_limit(worker, running, time_ns))), breaks, now_ns, 1)
@@ -278,7 +277,7 @@ class NodeMonitor:
         now_ns = self.kernel.now_ns
         capacity, config = self.capacity(DISK), self.config
         available = capacity - self.usage.total(DISK, now_ns)
-        wanted = image_gc.excess(capacity, available, config.image_gc_high_percent, config.image_gc_low_percent)
+        wanted = image_gc.bytes_to_free(capacity, available, config.image_gc_high_percent, config.image_gc_low_percent)
         freed = self._remove_images(wanted, now_ns) if wanted > 0 else 0
         failed = freed < wanted
         if failed:
@@ -288,13 +287,13 @@ class NodeMonitor:
         self._collect_failed = failed
         self.reschedule()
 
-    def _unused_images(self) -> list[image_gc.Unused]:
+    def _unused_images(self) -> list[image_gc.UnusedImage]:
         live_workers = (worker for worker in self.agent.workers.values() if not worker.state.done)
-        used = {container.image for worker in live_workers for container in worker.state.facts.containers}
+        used = {container.image for worker in live_workers for container in worker.state.parsed.containers}
         return [image for image in self.agent.images.gc_candidates(self.kernel.now_ns) if image.name not in used]
 
     def _remove_images(self, wanted: int | None, now_ns: int) -> int:
-        names, freed = image_gc.choose(self._unused_images(), wanted, now_ns, self.config.image_gc_age_ns_min)
+        names, freed = image_gc.choose_for_removal(self._unused_images(), wanted, now_ns, self.config.image_gc_age_ns_min)
         for name in names:
             self.agent.images.remove_image(name)
         if names:
@@ -324,7 +323,7 @@ class NodeMonitor:
             return
         # Linux's score: the share of the node's memory in thousandths, plus oom_score_adj.
         victim = max(memory_users, key=lambda each: each.used(MEMORY, now_ns) * 1000 // capacity + oom_score_adjust(each, capacity))
-        name = victim.worker.state.facts.containers[victim.index].name
+        name = victim.worker.state.parsed.containers[victim.index].name
         pid = 1 + victim.worker.state.containers[victim.index].started_ns % 32767  # made up, but deterministic
         self.agent.event("Warning", "SystemOOM", f"System OOM encountered, victim process: {name}, pid: {pid}")
         victim.worker.kill_for_memory(victim.index)

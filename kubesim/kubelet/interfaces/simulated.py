@@ -13,11 +13,11 @@ from hashlib import blake2b
 
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
-from kubesim.kubelet.eviction.images import Unused
+from kubesim.kubelet.eviction.images import UnusedImage
 from kubesim.kubelet.facts import ContainerFacts
 from kubesim.kubelet.interfaces.cni import CniPlugin
 from kubesim.kubelet.interfaces.cri import ImageRecord, PullOutcome, SandboxOutcome, StartOutcome, StopOutcome
-from kubesim.kubelet.models.annotations import PLAIN
+from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR
 from kubesim.kubelet.models.contract import Model, PodBehaviour
 from kubesim.types import Object
 
@@ -105,10 +105,10 @@ class SimulatedImages:
         """Record when an image was last used, because one of its containers was removed."""
         self._last_used_ns[image] = now_ns
 
-    def gc_candidates(self, now_ns: int) -> list[Unused]:
+    def gc_candidates(self, now_ns: int) -> list[UnusedImage]:
         """All pulled images, with the times that garbage collection needs. The caller filters out those in use. O(images)."""
         return [
-            Unused(name, self._records[name].size_bytes, self._last_used_ns.get(name, 0), ready_ns)
+            UnusedImage(name, self._records[name].size_bytes, self._last_used_ns.get(name, 0), ready_ns)
             for name, ready_ns in self._ready_ns.items()
             if ready_ns <= now_ns
         ]
@@ -156,7 +156,7 @@ class SimulatedRuntime:
 
     def set_behaviour(self, uid: str, behaviour: PodBehaviour) -> None:
         """Set the behaviour of a Pod's containers."""
-        if behaviour.is_plain:
+        if behaviour.is_default:
             self.behaviours.pop(uid, None)
         else:
             self.behaviours[uid] = behaviour
@@ -180,14 +180,14 @@ class SimulatedRuntime:
 
     def start_container(self, uid: str, pod: Object, container: ContainerFacts, attempt: int) -> StartOutcome:
         """Start a container, which never fails in this runtime."""
-        behaviour = self.behaviours[uid].of(container.name) if uid in self.behaviours else PLAIN.default
+        behaviour = self.behaviours[uid].of(container.name) if uid in self.behaviours else DEFAULT_BEHAVIOUR.default
         duration_ns = round(self._model.start_ns(self._stream, behaviour, container) * self.slowness)
         identity = blake2b(f"{uid}/{container.name}/{attempt}".encode(), digest_size=32).hexdigest()
         return f"{RUNTIME_NAME}://{identity}", "", "", duration_ns
 
     def stop_container(self, uid: str, pod: Object, container: ContainerFacts, grace_ns: int) -> StopOutcome:
         """Run the preStop hook, then send SIGTERM. SIGKILL (exit code 137) follows after the rest of the grace period, but at least 2 s."""
-        behaviour = self.behaviours.get(uid, PLAIN).of(container.name)
+        behaviour = self.behaviours.get(uid, DEFAULT_BEHAVIOUR).of(container.name)
         hook_ns, delay_ns, code = self._model.stop(self._stream, behaviour, container)
         hook_ns = min(hook_ns, grace_ns)
         allowed_ns = max(grace_ns - hook_ns, TERM_GRACE_NS_MIN)

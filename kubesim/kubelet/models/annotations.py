@@ -11,14 +11,14 @@ from kubesim.kubelet.models.contract import ContainerBehaviour, PodBehaviour
 from kubesim.kubelet.models.settings import SETTINGS, apply_setting
 
 PREFIX = "kubesim.dev/"
-PLAIN = PodBehaviour(ContainerBehaviour(), {})  # shared by all Pods that have no settings
-PLAIN.is_plain = True
+DEFAULT_BEHAVIOUR = PodBehaviour(ContainerBehaviour(), {})  # shared by all Pods that have no settings
+DEFAULT_BEHAVIOUR.is_default = True
 
 
 def behaviour_of(annotations: dict[str, str] | None, first_container: str = "") -> PodBehaviour:
-    """Return the behaviour that a Pod's annotations specify, or ``PLAIN`` if they contain no setting."""
+    """Return the behaviour that a Pod's annotations specify, or ``DEFAULT_BEHAVIOUR`` if they contain no setting."""
     if not annotations:
-        return PLAIN
+        return DEFAULT_BEHAVIOUR
     entries = sorted((key[len(PREFIX) :], text) for key, text in annotations.items() if key.startswith(PREFIX))
     settings = []
     for name, text in entries:
@@ -27,7 +27,7 @@ def behaviour_of(annotations: dict[str, str] | None, first_container: str = "") 
             container = first_container
         if setting in SETTINGS:
             settings.append((setting, container, text))
-    return _build_behaviour(settings, f"annotation {PREFIX}") if settings else PLAIN
+    return _build_behaviour(settings, f"annotation {PREFIX}") if settings else DEFAULT_BEHAVIOUR
 
 
 def _build_behaviour(settings: Iterable[tuple[str, str, str]], origin: str) -> PodBehaviour:

@@ -91,13 +91,13 @@ class ContainerBehaviour:
 class PodBehaviour:
     """The behaviour of a Pod's containers: ``by_container`` by name, ``default`` for the others. ``problems`` lists invalid settings."""
 
-    __slots__ = ("by_container", "default", "is_plain", "problems")
+    __slots__ = ("by_container", "default", "is_default", "problems")
 
     def __init__(self, default: ContainerBehaviour, by_container: dict[str, ContainerBehaviour], problems: tuple[str, ...] = ()) -> None:
         self.default = default
         self.by_container = by_container
         self.problems = problems  # one message for each invalid setting
-        self.is_plain = False  # true only for the shared instance without any settings, which enables fast paths
+        self.is_default = False  # true only for the shared instance without any settings, which enables fast paths
 
     def of(self, name: str) -> ContainerBehaviour:
         """The behaviour of a container."""

@@ -14,9 +14,9 @@ from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kubelet.commands import FOR_EVER_NS
 from kubesim.kubelet.facts import INIT, LIVENESS, ContainerFacts
-from kubesim.kubelet.models.annotations import PLAIN, behaviour_of
+from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR, behaviour_of
 from kubesim.kubelet.models.contract import Answer, ContainerBehaviour, Image, PodBehaviour
-from kubesim.kubelet.models.distribution import Distribution, drawn
+from kubesim.kubelet.models.distribution import Distribution, sample_value
 from kubesim.kubelet.pod_state import NEVER_NS
 from kubesim.types import Object
 
@@ -81,7 +81,7 @@ class DefaultModel:
         """Parse the Pod's annotations."""
         annotations = pod["metadata"].get("annotations")
         if not annotations:
-            return PLAIN
+            return DEFAULT_BEHAVIOUR
         cached = _behaviour_cache(annotations)
         first_container = pod["spec"]["containers"][0]["name"]
         if first_container not in cached:
@@ -136,7 +136,7 @@ class DefaultModel:
         if behaviour.run_for_ns == NEVER_NS:
             return (stream.between(*self.latencies.init_run_ns), code) if container.kind == INIT else None
         if behaviour.run_for_ns is not None:
-            return drawn(behaviour.run_for_ns, stream), code
+            return sample_value(behaviour.run_for_ns, stream), code
         if container.predicted_exit is not None and container.predicted_exit.after_ns < FOR_EVER_NS:
             return container.predicted_exit.after_ns + COMMAND_NS, code
         if container.predicted_exit is not None and "exit-code" not in behaviour.explicit_settings:

@@ -42,7 +42,7 @@ class Distribution(NamedTuple):
 IntOrDistribution = int | Distribution
 
 
-def drawn(value: IntOrDistribution, stream: Stream) -> int:
+def sample_value(value: IntOrDistribution, stream: Stream) -> int:
     """Sample a distribution, or return a plain number unchanged."""
     return value if isinstance(value, int) else value.draw(stream)
 

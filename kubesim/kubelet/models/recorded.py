@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from kubesim.kernel.rng import Stream
 from kubesim.kubelet.facts import INIT, ContainerFacts
 from kubesim.kubelet.interfaces.volumes import NEVER_NS
-from kubesim.kubelet.models.annotations import PLAIN
+from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR
 from kubesim.kubelet.models.contract import ContainerBehaviour, Image, PodBehaviour
 from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.kubelet.models.settings import parse_codes, parse_span
@@ -31,7 +31,7 @@ class RecordedModel(DefaultModel):
         annotations: dict[str, str] = pod["metadata"].get("annotations") or {}
         settings = {key.removeprefix("fake/"): text for key, text in annotations.items() if key.startswith("fake/")}
         if not settings:
-            return PLAIN
+            return DEFAULT_BEHAVIOUR
         behaviour = ContainerBehaviour()
         if "start-delay" in settings:
             behaviour.start_delay_ns = parse_span(settings["start-delay"])

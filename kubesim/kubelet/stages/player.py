@@ -15,9 +15,9 @@ from kubesim.api.errors import ApiError
 from kubesim.api.go_template import TemplateError
 from kubesim.api.kinds import KINDS
 from kubesim.apiserver.requests import Request, delete
-from kubesim.client.contract import Standing
+from kubesim.client.contract import LazyLeaseHandle
 from kubesim.client.events import EventRecorder
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.interfaces.cni import CniPlugin, node_address, pod_cidr
 from kubesim.kubelet.registration import address_of, lease_of
@@ -47,7 +47,7 @@ class Stages:
         self._scheduled: dict[Key, tuple[int, str]] = {}  # the timer of the next Stage, and the resourceVersion for which it was chosen
         self._last_applied: dict[Key, str] = {}  # the name of the Stage that was last applied
         self._networks: dict[str, CniPlugin] = {}  # the Pod IP allocators of nodes without a kubelet, by node name
-        self._leases: dict[str, Standing] = {}  # the handles of their automatically renewed Leases
+        self._leases: dict[str, LazyLeaseHandle] = {}  # the handles of their automatically renewed Leases
         self._subject: Object = {}  # the object for which a template is being rendered
         started = format_time(self._kernel.now_ns)
         self._functions: dict[str, Callable[..., Any]] = {
@@ -165,7 +165,7 @@ class Stages:
         if stage is not None:
             delay_ns = stage.delay_ns(obj, self._kernel.now_ns, self._stream)
             is_repeat = self._last_applied.get(key) == stage.name
-            priority = PRIORITY_STANDING if is_repeat else PRIORITY_NORMAL
+            priority = PRIORITY_BACKGROUND if is_repeat else PRIORITY_NORMAL
             handle = self._kernel.after(delay_ns, self._apply_stage, resource, key, obj, stage, priority=priority)
             self._scheduled[key] = (handle, version)
 
@@ -238,7 +238,7 @@ class Stages:
         config = self._kubelets.config
         lease = lease_of(node, config.lease_duration_seconds, self._kernel.now_ns)
         request = Request("create", "leases.coordination.k8s.io", "kube-node-lease", name, lease)
-        self._leases[name] = self._link.stand(request, config.lease_renew_ns)
+        self._leases[name] = self._link.start_lazy_lease(request, config.lease_renew_ns)
 
     def _node_ip(self, name: str) -> str:
         agent = self._kubelets.nodes.get(name)

@@ -44,7 +44,7 @@ class Stage(NamedTuple):
     kind: str
     tests: tuple[Test, ...]  # the selector: an object matches if all these predicates are true
     weight: Callable[[Object], int | None]  # returns None if the weight is invalid
-    span: Callable[[Object, int, Stream], int]  # takes (object, now_ns, random stream), and returns the delay in ns
+    delay_ns: Callable[[Object, int, Stream], int]  # takes (object, now_ns, random stream), and returns the delay in ns
     steps: tuple[Step, ...]
     is_immediate: bool  # immediateNextStage
 

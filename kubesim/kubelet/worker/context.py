@@ -13,7 +13,7 @@ from kubesim.kernel.rng import Stream
 from kubesim.kubelet.admission import NodeResources
 from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.eviction.monitor import NodeMonitor
-from kubesim.kubelet.facts import TemplateFacts
+from kubesim.kubelet.facts import ParsedPodSpec
 from kubesim.kubelet.interfaces.cri import PullOutcome
 from kubesim.kubelet.interfaces.simulated import SimulatedRuntime
 from kubesim.kubelet.interfaces.volumes import EmptyDirs, File, Line, locate
@@ -42,7 +42,7 @@ class PodHost(Node, Protocol):
     monitor: NodeMonitor | None
     resizes: dict[str, "PodContext"]
 
-    def watch(self) -> NodeMonitor:
+    def ensure_monitor(self) -> NodeMonitor:
         """The eviction monitor, created on first use."""
 
     def resolve_behaviour(self, pod: Object) -> PodBehaviour:
@@ -77,6 +77,7 @@ class PodContext:
 
     __slots__ = (
         "added_memory",
+        "allocated",
         "api_uid",
         "behaviour",
         "empty_dirs",
@@ -92,12 +93,11 @@ class PodContext:
         "state",
         "stdout",
         "sync_id",
-        "taken",
         "uid",
         "wants_delete",
     )  # fmt: skip
 
-    def __init__(self, node: PodHost, pod: Object, facts: TemplateFacts, behaviour: PodBehaviour) -> None:
+    def __init__(self, node: PodHost, pod: Object, parsed: ParsedPodSpec, behaviour: PodBehaviour) -> None:
         metadata = pod["metadata"]
         self.node = node
         self.pod = pod
@@ -106,10 +106,10 @@ class PodContext:
         self.name: str = metadata["name"]
         self.namespace: str = metadata["namespace"]
         self.behaviour = behaviour
-        self.state = PodState(pod, facts)
+        self.state = PodState(pod, parsed)
         self.sync_id = 0
         self.queued = self.in_flight = self.wants_delete = self.is_static = False
-        self.taken: TemplateFacts | None = None
+        self.allocated: ParsedPodSpec | None = None
         self.mount_waits: tuple[str, ...] = ()
         self.empty_dirs: EmptyDirs | None = None
         self.stdout: dict[str, File] | None = None
@@ -145,7 +145,7 @@ class PodContext:
     def record(self, type_: str, reason: str, message: str, index: int | None = None) -> None:
         """Record an Event about the Pod or one of its containers. It is dropped while the apiserver is unreachable."""
         if self.node.connected:
-            field_path = "" if index is None else self.state.facts.containers[index].field_path
+            field_path = "" if index is None else self.state.parsed.containers[index].field_path
             self.node.recorder.event(self.pod, type_, reason, message, field_path)
 
     def evict(self, message: str, grace_ns: int, disruption: str) -> None:
@@ -165,10 +165,10 @@ class PodContext:
             if self.stdout is None:
                 self.stdout = {}
             return self.stdout.setdefault(container, File())
-        spec = next((each.spec for each in self.state.facts.containers if each.name == container), None)
+        spec = next((each.spec for each in self.state.parsed.containers if each.name == container), None)
         if spec is None:
             raise ValueError(f"Pod {self.namespace}/{self.name} has no container {container!r}")
-        location = locate(spec, path, self.state.facts.empty_dirs)
+        location = locate(spec, path, self.state.parsed.empty_dirs)
         if location is None:
             raise ValueError(f"{path!r} is in no emptyDir that container {container!r} of Pod {self.namespace}/{self.name} mounts")
         if self.empty_dirs is None:

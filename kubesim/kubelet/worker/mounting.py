@@ -8,7 +8,7 @@ Upstream: pkg/kubelet/volumemanager.
 from functools import partial
 from typing import Any
 
-from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kubelet.interfaces.volumes import MissingObject, find_missing_objects, no_plugin_message
 from kubesim.kubelet.pod_state import (
@@ -30,26 +30,26 @@ def missing_objects(worker: PodContext, refs: Any) -> list[MissingObject]:
 
 def mount(worker: PodContext, call: Call) -> None:
     """Start mounting the Pod's volumes. A missing dependency is reported in one Event, and the mount is retried when it appears."""
-    if not worker.node.kubelets.caches_synced(worker.state.facts.volume_refs):
+    if not worker.node.kubelets.caches_synced(worker.state.parsed.volume_refs):
         worker.node.kubelets.factory.when_synced(partial(mount, worker, call))
         return
     _try_mount(worker, worker.node.kernel.now_ns)
-    plugin_volumes = [volume["name"] for volume in worker.state.facts.plugin_volumes]
+    plugin_volumes = [volume["name"] for volume in worker.state.parsed.plugin_volumes]
     if worker.mount_waits and plugin_volumes:
         # A background timer, so that a Pod that is stuck does not keep the cluster from being idle.
-        worker.node.kernel.after(MOUNT_TIMEOUT_NS, _mount_timed_out, worker, plugin_volumes, priority=PRIORITY_STANDING)
+        worker.node.kernel.after(MOUNT_TIMEOUT_NS, _mount_timed_out, worker, plugin_volumes, priority=PRIORITY_BACKGROUND)
 
 
 def _try_mount(worker: PodContext, since_ns: int) -> None:
     """Make one attempt to mount all volumes. ``since_ns`` is the time of the first attempt."""
-    if worker.state.mounted or worker.state.closing or not worker.node.alive:
+    if worker.state.mounted or worker.state.terminating or not worker.node.alive:
         return
-    facts = worker.state.facts
-    missing = missing_objects(worker, facts.volume_refs)
+    parsed = worker.state.parsed
+    missing = missing_objects(worker, parsed.volume_refs)
     for each in missing:
         worker.node.kubelets.await_object(each, lambda: _schedule_mount_retry(worker, since_ns))
     before = worker.mount_waits
-    worker.mount_waits = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, facts.plugin_volumes, since_ns))
+    worker.mount_waits = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, parsed.plugin_volumes, since_ns))
     if not worker.mount_waits:
         worker.handle((VOLUMES,))
         return
@@ -82,7 +82,7 @@ def _schedule_mount_retry(worker: PodContext, since_ns: int) -> None:
 
 
 def _mount_timed_out(worker: PodContext, names: list[str]) -> None:
-    if worker.node.alive and not worker.state.mounted and not worker.state.closing:
+    if worker.node.alive and not worker.state.mounted and not worker.state.terminating:
         volumes = " ".join(names)
         why = "unattached volumes=[], failed to process volumes=[]: timed out waiting for the condition"
         worker.record("Warning", "FailedMount", f"Unable to attach or mount volumes: unmounted volumes=[{volumes}], {why}")

@@ -17,7 +17,7 @@ from kubesim.kubelet.worker.context import PodContext
 def cause_changed(worker: PodContext) -> None:
     """Make convergence wait for the Pod's next retry, because the cause of its failure may be gone."""
     state, kernel = worker.state, worker.node.kernel
-    if state.closing:
+    if state.terminating:
         return
     state.awaits_retry = True  # an attempt in flight still fails for the old cause
     retry_times_ns = [each.history.due_ns for each in state.containers if each.history is not None and each.status != RUNNING]
@@ -40,8 +40,8 @@ def is_awaited(worker: PodContext) -> bool:
 
 def _will_recover(worker: PodContext, container: Container) -> bool:
     """Whether a crash-looping container is scripted to stop failing at a later start."""
-    behaviour, restarts = worker.behaviour.of(container.facts.name), container.restarts
-    keeps_running = container.facts.kind != INIT and worker.pod["spec"].get("restartPolicy", "Always") == "Always"
+    behaviour, restarts = worker.behaviour.of(container.parsed.name), container.restarts
+    keeps_running = container.parsed.kind != INIT and worker.pod["spec"].get("restartPolicy", "Always") == "Always"
     if behaviour.crashes is not None and restarts < behaviour.crashes.starts:
         return behaviour.crashes.starts < COUNT_MAX  # COUNT_MAX means that it always crashes
     if not isinstance(behaviour.exit_codes, Distribution) and 0 in behaviour.exit_codes[restarts + 1 :]:
@@ -49,7 +49,7 @@ def _will_recover(worker: PodContext, container: Container) -> bool:
 
     def succeeds(start: int) -> bool:
         # A throwaway random stream, so that the forecast does not affect the simulation.
-        outcome = worker.node.model.run(Stream(0, "forecast"), behaviour, container.facts, start, keeps_running)
+        outcome = worker.node.model.run(Stream(0, "forecast"), behaviour, container.parsed, start, keeps_running)
         if outcome is None:  # it does not exit
             return True
         _, exit_code = outcome

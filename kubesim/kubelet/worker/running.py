@@ -5,12 +5,11 @@ state, and ``attempt`` identifies one start of it. ``keeps_running`` is true if 
 in which the Pod's state machine requests an action.
 """
 
-
 from collections.abc import Mapping
 
 from kubesim.api.curve import Curve, first_at_least
 from kubesim.api.quantity import value
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.time import HOUR
 from kubesim.kubelet.eviction.limits import limit_of
 from kubesim.kubelet.eviction.usage import MEMORY
@@ -28,7 +27,7 @@ from kubesim.kubelet.worker.context import PodContext
 def run_container(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool) -> None:
     """Schedule what a started container does according to its behaviour: its exit, its usage and its writes to files."""
     container = worker.state.containers[index]
-    behaviour = worker.behaviour.of(container.facts.name)
+    behaviour = worker.behaviour.of(container.parsed.name)
     plan_exit(worker, index, attempt, started_ns, keeps_running)
     if behaviour.usage or behaviour.volumes:
         track_usage(worker, index, attempt, started_ns)
@@ -36,26 +35,26 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
         if worker.files is None:
             worker.files = {}
         worker.files[index] = [
-            worker.file(container.facts.name, path).stream(started_ns, period_ns, text) for path, period_ns, text in behaviour.writes
+            worker.file(container.parsed.name, path).stream(started_ns, period_ns, text) for path, period_ns, text in behaviour.writes
         ]
 
 
 def plan_exit(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool) -> None:
     """Schedule the time at which a running container exits by itself. Cancels any exit that was scheduled before."""
     node, container = worker.node, worker.state.containers[index]
-    behaviour = worker.behaviour.of(container.facts.name)
+    behaviour = worker.behaviour.of(container.parsed.name)
     if container.exit_timer:
         node.kernel.cancel(container.exit_timer)
-    outcome = node.model.run(node.stream, behaviour, container.facts, container.restarts, keeps_running)
+    outcome = node.model.run(node.stream, behaviour, container.parsed, container.restarts, keeps_running)
     if outcome is None:
         return
     run_ns, exit_code = outcome
     end_ns = max(started_ns + run_ns, node.kernel.now_ns)
     reason = "Completed" if exit_code == 0 else "Error"
     # "sleep" is the usual way to keep a container up, so its exit is a background timer, which lets the cluster count as idle.
-    command = container.facts.predicted_exit if behaviour.run_for_ns is None else None
+    command = container.parsed.predicted_exit if behaviour.run_for_ns is None else None
     is_sleeping = command is not None and 0 < command.after_ns <= run_ns and (keeps_running or command.after_ns >= HOUR)
-    priority = PRIORITY_STANDING if is_sleeping else PRIORITY_NORMAL
+    priority = PRIORITY_BACKGROUND if is_sleeping else PRIORITY_NORMAL
     container.exit_timer = node.kernel.at(end_ns, exit_container, worker, index, attempt, exit_code, reason, end_ns, priority=priority)
 
 
@@ -82,15 +81,15 @@ def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
 def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -> None:
     """Register a container's usage curves with the node, and schedule its OOM kill if it will exceed its memory limit."""
     node = worker.node
-    facts = worker.state.facts.containers[index]
-    behaviour = worker.behaviour.of(facts.name)
+    parsed = worker.state.parsed.containers[index]
+    behaviour = worker.behaviour.of(parsed.name)
     if node.monitor is not None:
         node.monitor.end(worker, index)
-    curves = {name: curve for name, curve in usage_curves(worker, facts.name).items() if name != "cpu"}
+    curves = {name: curve for name, curve in usage_curves(worker, parsed.name).items() if name != "cpu"}
     if curves or behaviour.volumes:
-        node.watch().begin(worker, index, started_ns, curves, behaviour.volumes)
+        node.ensure_monitor().begin(worker, index, started_ns, curves, behaviour.volumes)
     memory = curves.get(MEMORY)
-    limit = limit_of(facts.spec, MEMORY)
+    limit = limit_of(parsed.spec, MEMORY)
     if memory is not None and limit:
         breaks = [started_ns + each for each in memory.breaks_after(-1)]  # all times at which the slope changes
         start_ns = max(started_ns, node.kernel.now_ns)
@@ -102,7 +101,7 @@ def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -
 def _out_of_memory(worker: PodContext, index: int, attempt: int, memory: Curve) -> None:
     """OOM-kill a container at its memory limit, unless its usage curve has been replaced meanwhile."""
     container = worker.state.containers[index]
-    if container.attempt == attempt and usage_curves(worker, container.facts.name).get(MEMORY) == memory:
+    if container.attempt == attempt and usage_curves(worker, container.parsed.name).get(MEMORY) == memory:
         worker.kill_for_memory(index)
 
 
@@ -110,7 +109,7 @@ def stop_container(worker: PodContext, call: Call) -> None:
     """Stop a container within its grace period."""
     _, index, attempt, grace_ns = call
     node = worker.node
-    exit_code, reason, duration_ns = node.runtime.stop_container(worker.uid, worker.pod, worker.state.facts.containers[index], grace_ns)
+    exit_code, reason, duration_ns = node.runtime.stop_container(worker.uid, worker.pod, worker.state.parsed.containers[index], grace_ns)
     end_ns = node.kernel.now_ns + duration_ns
     node.kernel.at(end_ns, exit_container, worker, index, attempt, exit_code, reason, end_ns)
 
@@ -125,8 +124,8 @@ def _probe(worker: PodContext, index: int, attempt: int, kind: int) -> None:
     node, container = worker.node, worker.state.containers[index]
     if not node.alive or container.attempt != attempt or container.status != RUNNING:
         return
-    behaviour = worker.behaviour.of(container.facts.name)
-    result = node.model.probe(behaviour, container.facts, kind, container.started_ns, node.kernel.now_ns)
+    behaviour = worker.behaviour.of(container.parsed.name)
+    result = node.model.probe(behaviour, container.parsed, kind, container.started_ns, node.kernel.now_ns)
     worker.handle((PROBE, index, attempt, kind, *result))
 
 

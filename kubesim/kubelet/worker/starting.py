@@ -38,7 +38,7 @@ def sync_pod(worker: PodContext, call: Call) -> None:
     if not needs_sandbox:
         _start_from(worker, None, due, 0, now_ns, [])
         return
-    ip, error, duration_ns = node.runtime.run_pod_sandbox(worker.uid, worker.state.facts.host_network)
+    ip, error, duration_ns = node.runtime.run_pod_sandbox(worker.uid, worker.state.parsed.host_network)
     if error:
         node.kernel.after(duration_ns, _sandbox_failed, worker, worker.sync_id, error)
     else:
@@ -56,7 +56,7 @@ def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], positi
     The steps are computed in advance, and reported in one event at their end. An image pull cannot be computed in advance, because it
     queues behind other pulls. So the function sets a timer for the start of the pull, and continues from there.
     """
-    node, containers = worker.node, worker.state.facts.containers
+    node, containers = worker.node, worker.state.parsed.containers
     now_ns = node.kernel.now_ns
     while position < len(due):
         container = containers[due[position]]
@@ -93,7 +93,7 @@ def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], positi
         if error:
             results.append((index, time_ns, "", "", None, reason, error, time_ns + CONFIG_RETRY_NS))
         else:
-            ready_ns = 0 if worker.behaviour.is_plain else worker.behaviour.of(container.name).ready_after_ns
+            ready_ns = 0 if worker.behaviour.is_default else worker.behaviour.of(container.name).ready_after_ns
             results.append((index, time_ns, container_id, node.images.image_ref(image), ready_ns, "", message, 0))
         position += 1
     node.kernel.at(time_ns, _finish, worker, worker.sync_id, ip, results)
@@ -161,19 +161,19 @@ def _after_start(worker: PodContext, results: list[StartResult]) -> None:
         if reason:
             _record_failure(worker, index, reason, message)
             if reason in (NEVER_PULLED, NOT_CONFIGURED):
-                _retry_when_available(worker, worker.state.facts.containers[index], reason)
+                _retry_when_available(worker, worker.state.parsed.containers[index], reason)
             continue
         container = worker.state.containers[index]
         if worker.node.connected:
-            worker.node.recorder.events(worker.pod, container.facts.field_path, ("Normal", "Pulled", message), CREATED, STARTED)
-        keeps_running = container.facts.restart == "Always"
-        if worker.behaviour.is_plain and keeps_running and container.facts.kind != INIT and container.facts.predicted_exit is None:
+            worker.node.recorder.events(worker.pod, container.parsed.field_path, ("Normal", "Pulled", message), CREATED, STARTED)
+        keeps_running = container.parsed.restart == "Always"
+        if worker.behaviour.is_default and keeps_running and container.parsed.kind != INIT and container.parsed.predicted_exit is None:
             continue  # the common case: it runs forever, so there is nothing to schedule
         running.run_container(worker, index, container.attempt, time_ns, keeps_running)
 
 
 def _record_failure(worker: PodContext, index: int, reason: str, message: str) -> None:
-    image = worker.state.facts.containers[index].image
+    image = worker.state.parsed.containers[index].image
     if reason == "ErrImagePull":
         worker.record("Warning", "Failed", f'Failed to pull image "{image}": {message}', index)
         worker.record("Warning", "Failed", "Error: ErrImagePull", index)

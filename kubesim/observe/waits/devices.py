@@ -13,14 +13,14 @@ from kubesim.observe.waits.wait import Lister
 from kubesim.scheduler.plugins.devices import (
     Device,
     DeviceError,
-    InUse,
+    DevicesInUse,
     consumed,
     current_slices,
     devices_in_use,
     fits,
     is_shared,
     is_tolerated,
-    pool_mistake,
+    pool_conflict,
     selected,
 )
 from kubesim.types import Object
@@ -114,7 +114,7 @@ class DeviceCauses:
         return set(map(key_of, self._objects("nodes")))
 
     @cached_property
-    def _in_use(self) -> InUse:
+    def _in_use(self) -> DevicesInUse:
         return devices_in_use(self._claims.values())
 
     @cached_property
@@ -126,7 +126,7 @@ def _pool_problem(pool: str, specs: list[Mapping[str, Any]]) -> str:
     expected = specs[0]["pool"].get("resourceSliceCount")
     if len(specs) != expected:
         return f"the pool {pool} has resourceSliceCount {expected}, and the cluster has {len(specs)} of its slices"
-    mistake = pool_mistake(specs)
+    mistake = pool_conflict(specs)
     return f"the pool {pool} is invalid: {mistake}" if mistake else ""
 
 

@@ -16,7 +16,7 @@ from typing import Any
 
 import prometheus_client
 
-from kubesim.process.current import outside
+from kubesim.process.current import outside_process
 from kubesim.process.patches.redirect import Function, Replacement
 from kubesim.process.thread import ProcessThread
 
@@ -38,15 +38,15 @@ def _kill(thread: ProcessThread, real: Function, pid: int, signal_number: int) -
 def _in_real_time(thread: ProcessThread, real: Function, *arguments: Any, **options: Any) -> Any:
     """Call the original function on the real clock. Subprocesses run in real time, so timeouts for them must be real too."""
     thread.begin_real_wait()
-    with outside():
+    with outside_process():
         return real(*arguments, **options)
 
 
 def _start_process(thread: ProcessThread, real: Function, process: "subprocess.Popen[bytes]", *arguments: Any, **options: Any) -> None:
     thread.check_alive()
     _in_real_time(thread, real, process, *arguments, **options)
-    thread.runtime.leftovers.callback(process.wait)
-    thread.runtime.leftovers.callback(process.kill)
+    thread.runtime.cleanups.callback(process.wait)
+    thread.runtime.cleanups.callback(process.kill)
 
 
 def _register_metric(thread: ProcessThread, real: Function, registry: Any, collector: Any) -> None:
@@ -59,10 +59,10 @@ def _register_metric(thread: ProcessThread, real: Function, registry: Any, colle
     for other in filter(None, conflicting):
         if _metric_owners.get(id(other)) is not runtime:
             registry.unregister(other)
-            runtime.leftovers.callback(_register_again, registry, other, _metric_owners.get(id(other)))
+            runtime.cleanups.callback(_register_again, registry, other, _metric_owners.get(id(other)))
     real(registry, collector)
     _metric_owners[id(collector)] = runtime
-    runtime.leftovers.callback(_unregister, registry, collector)
+    runtime.cleanups.callback(_unregister, registry, collector)
 
 
 def _unregister(registry: Any, collector: Any) -> None:
@@ -83,20 +83,20 @@ def _add_log_handler(thread: ProcessThread, real: Function, logger: logging.Logg
     A NullHandler is kept, because libraries add it at import time, which happens only once.
     """
     if hdlr not in logger.handlers and not isinstance(hdlr, logging.NullHandler):
-        thread.runtime.leftovers.callback(hdlr.close)
-        thread.runtime.leftovers.callback(logger.removeHandler, hdlr)
+        thread.runtime.cleanups.callback(hdlr.close)
+        thread.runtime.cleanups.callback(logger.removeHandler, hdlr)
     real(logger, hdlr)
 
 
 def _add_log_filter(thread: ProcessThread, real: Function, logger: logging.Logger, log_filter: Any) -> None:
     if log_filter not in logger.filters:
-        thread.runtime.leftovers.callback(logger.removeFilter, log_filter)
+        thread.runtime.cleanups.callback(logger.removeFilter, log_filter)
     real(logger, log_filter)
 
 
 def _start_server(thread: ProcessThread, real: Function, server: socketserver.TCPServer) -> None:
     real(server)
-    thread.runtime.leftovers.callback(_stop_server, server)
+    thread.runtime.cleanups.callback(_stop_server, server)
 
 
 def _stop_server(server: socketserver.TCPServer) -> None:

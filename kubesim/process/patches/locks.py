@@ -20,7 +20,7 @@ from functools import partial
 from typing import Any
 
 from kubesim.process.clock import real_seconds
-from kubesim.process.current import Killed, current, open_runtimes, outside
+from kubesim.process.current import Killed, current, open_runtimes, outside_process
 from kubesim.process.patches.redirect import Function, Replacement, assigned, redirected
 from kubesim.process.thread import ProcessThread, serves_forever
 
@@ -147,9 +147,9 @@ def _start_thread(thread: ProcessThread, real: Function, new: threading.Thread) 
         runtime.adopt(new, real)
     else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
         vars(new)["run"] = partial(_run_until_killed, new.run)
-        runtime.free_threads.append(new)
+        runtime.unmanaged_threads.append(new)
         runtime.has_real_time_helpers = True
-        with outside():
+        with outside_process():
             real(new)
 
 

@@ -76,7 +76,7 @@ def _connect(thread: ProcessThread, real: Function, sock: socket.socket, address
     if _is_simulated_address(thread, address):
         if runtime not in _connections:
             _connections[runtime] = WeakSet()
-            runtime.leftovers.callback(_disconnect, runtime)
+            runtime.cleanups.callback(_disconnect, runtime)
         _connections[runtime].add(sock)
         if sock.type == socket.SOCK_STREAM:
             # Nagle's algorithm holds a second write back for 40 real ms, in which the virtual clock would run to the client's timeout.

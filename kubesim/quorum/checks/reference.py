@@ -124,7 +124,7 @@ class Reference:
                 response = error
         has_changed = store.revision != before
         if has_changed:
-            self.history.follow(store.changes(before))
+            self.history.replicate(store.changes(before))
         comparable = comparable_response(response)
         self.log.append(AppliedEntry(entry.term, request, comparable, store.revision, store.compact_revision, has_changed))
         if self._compared_every and entry.index % self._compared_every == 0:

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from kubesim._core.scheduler.availability import AFTER_PREEMPTION, FREE
 from kubesim._core.scheduler.backlog import RETRY, Backlog
-from kubesim._core.scheduler.room import AFTER_PREEMPTION, FREE
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.scheduler.backlog.topology import TopologyFilter
 from kubesim.scheduler.framework.contract import Plugin, Scope
@@ -83,7 +83,7 @@ class PodClasses:
                 self._classes_by_selector.set((new, index), selector, None)
             for term in new.topology.existing_anti_affinity:
                 self._classes_by_anti_affinity.setdefault(term, {})[new] = None
-        self._backlog.follows_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
+        self._backlog.depends_on_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
 
     def drop(self, number: int) -> None:
         """Handle a class that has lost its last Pod. A few classes that are cheap to maintain are kept for later Pods."""
@@ -109,7 +109,7 @@ class PodClasses:
                 del self._classes_by_anti_affinity[term][old]
                 if not self._classes_by_anti_affinity[term]:
                     del self._classes_by_anti_affinity[term]
-        self._backlog.follows_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
+        self._backlog.depends_on_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
 
     def pod_changed(self, pod: PodInfo) -> None:
         """Mark as stale the masks that depend on a Pod which was added to a node, removed from it or updated."""
@@ -120,13 +120,13 @@ class PodClasses:
 
     def refresh(self) -> bool:
         """Recompute the masks that are stale, or that a node change may widen. Return whether any Pod may have become worth a retry."""
-        self._changes.follow()
+        self._changes.read_logs()
         version = (self._table.node_log.end, self._table.row_count)
         if version != self._nodes_version:
             self._nodes_version = version
-            if not self._backlog.follows_pods:
+            if not self._backlog.depends_on_pods:
                 self._nodes = []
-            only_stricter = self._backlog.follows_pods and self._nodes_only_got_stricter()
+            only_stricter = self._backlog.depends_on_pods and self._nodes_only_got_stricter()
             self._stale.update({each: None for each in self._by_key.values() if not (only_stricter and _ignores_taints(each))})
         has_opened = False
         filter_cache: dict[Hashable, Bools] = {}

@@ -27,7 +27,7 @@ from kubesim.types import Object
 REPORTED_PODS_MAX = 100
 
 
-class Screen:
+class BacklogScreen:
     """Assigns the waiting Pods of one scheduler to classes. ``backlog`` stores and searches the Pods, and calls the public methods here."""
 
     def __init__(self, engine: SchedulingEngine) -> None:
@@ -122,11 +122,11 @@ class Screen:
                 for pod_class in list(classes.by_number.values()):
                     classes.dissolve(pod_class)
             return True
-        if backlog.follows_pods and event.resource == "namespaces" and event.action == "Update":
+        if backlog.depends_on_pods and event.resource == "namespaces" and event.action == "Update":
             for pod_class in list(classes.by_number.values()):
                 if pod_class.topology is not None:
                     classes.dissolve(pod_class)
-        if backlog.follows_pods and event.resource == "AssignedPod":
+        if backlog.depends_on_pods and event.resource == "AssignedPod":
             for obj in filter(None, (old, new)):
                 classes.pod_changed(self._memo.info(obj))
             return event in backlog.events or classes.refresh()
@@ -134,7 +134,7 @@ class Screen:
 
     def pod_changed(self, pod: PodInfo) -> None:
         """Handle a change of a Pod that causes no cluster event, such as being assumed or beginning to terminate."""
-        if self.backlog.follows_pods:
+        if self.backlog.depends_on_pods:
             self._classes.pod_changed(pod)
 
     def _on_nomination(self, pod: PodInfo, _node_name: str) -> None:

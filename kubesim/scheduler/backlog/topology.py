@@ -13,11 +13,11 @@ from kubesim._core.scheduler.changes import RowChanges
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.framework.contract import Handle, Plugin
 from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, ProfileFilters, passes
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, own_required
+from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, required_incoming_terms
 from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm
-from kubesim.scheduler.state.spread_constraints import HARD, compiled
+from kubesim.scheduler.state.spread_constraints import HARD, compile_constraints
 
 
 class TopologyFilter:
@@ -32,7 +32,11 @@ class TopologyFilter:
     def __init__(self, pod: PodInfo, filters: ProfileFilters, handle: Handle, preempts: bool) -> None:
         self._pod, self._handle, self._preempts = pod, handle, preempts
         self._has_affinity = POD_AFFINITY in filters.topology
-        spread = compiled(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels) if SPREAD in filters.topology else ()
+        spread = (
+            compile_constraints(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
+            if SPREAD in filters.topology
+            else ()
+        )
         self._plugins: list[Plugin] = [plugin for name, plugin in filters.topology.items() if spread or name != SPREAD]
         self._affinity, self._anti_affinity = self._required_terms()
         self.existing_anti_affinity = self._find_existing_anti_affinity()
@@ -49,14 +53,16 @@ class TopologyFilter:
 
     def _required_terms(self) -> list[Any]:
         spec = self._pod.facts.spec if self._has_affinity else {}
-        return [own_required(spec, self._pod.namespace, kind, self._handle.objects) for kind in ("podAffinity", "podAntiAffinity")]
+        return [
+            required_incoming_terms(spec, self._pod.namespace, kind, self._handle.objects) for kind in ("podAffinity", "podAntiAffinity")
+        ]
 
     def _find_existing_anti_affinity(self) -> dict[AffinityTerm, None]:
         if not self._has_affinity:
             return {}
         pod = self._pod
         labels = self._handle.objects.namespace_labels(pod.namespace)
-        terms = [carrier.term for carrier in self._handle.table.index_of_pods.meaning(pod.namespace, pod.labels, labels)]
+        terms = [carrier.term for carrier in self._handle.table.index_of_pods.terms_selecting(pod.namespace, pod.labels, labels)]
         # Include the Pod's own terms: they apply to it as soon as another Pod of its class is placed.
         terms += [term for term in pod.facts.terms(pod.namespace) if term.matches(pod.namespace, pod.labels, labels)]
         return {term: None for term in terms if term.kind == REQUIRED_ANTI}

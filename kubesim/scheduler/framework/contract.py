@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim._core.scheduler.placement import FitKernel
-from kubesim._core.scheduler.room import Rooms
 from kubesim._core.scheduler.scan import Step
 from kubesim.apiserver.requests import Request
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
@@ -195,7 +195,7 @@ class Handle:
     gangs: Gangs = field(default_factory=Gangs)
     extenders: list[Any] = field(default_factory=list)  # the HTTP extenders, wrapped as plugins (extender.py)
     waiting: WaitingPods = field(default_factory=WaitingPods)  # the Pods that a Permit holds back
-    rooms: Rooms | None = None  # the resources available on each node to Pods of each priority, for preemption
+    rooms: AvailabilityCache | None = None  # the resources available on each node to Pods of each priority, for preemption
 
 
 class Plugin:

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 from kubesim._core.scheduler.failure import Failure
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, patch
-from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.time import format_duration
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.contract import ERROR, UNSCHEDULABLE, Rejection, Until
@@ -63,7 +63,7 @@ class BindingCycles:
         self._on_failed = failed
         self._waiting: dict[str, Binding] = {}  # by uid: those in Permit or PreBind
         self._blocked: dict[tuple[str, str], dict[Binding, None]] = {}  # those in a PreBind, by the objects that they wait for
-        engine.waiting.on_settled = self._on_permit_decided
+        engine.waiting.on_decided = self._on_permit_decided
 
     def begin(self, queued: QueuedPod) -> None:
         """Start the binding cycle of an assumed and reserved Pod, and run it until it must wait."""
@@ -88,7 +88,7 @@ class BindingCycles:
         self._waiting[binding.info.uid] = binding
         self._engine.waiting.add(pod)
         # A background timer, so that a cluster becomes idle even if the Pod is never allowed.
-        binding.timer = self._kernel.at(pod.deadline_ns, self._on_permit_timeout, binding, pod, priority=PRIORITY_STANDING)
+        binding.timer = self._kernel.at(pod.deadline_ns, self._on_permit_timeout, binding, pod, priority=PRIORITY_BACKGROUND)
         self._nominate(binding)
 
     def _on_permit_timeout(self, binding: Binding, pod: WaitingPod) -> None:
@@ -143,7 +143,7 @@ class BindingCycles:
             for object_key in step.about or (ANY_OBJECT,):
                 self._blocked.setdefault(object_key, {})[binding] = None
             deadline_ns = self._kernel.now_ns + step.timeout_ns
-            binding.timer = self._kernel.at(deadline_ns, self._unblock, binding, False, priority=PRIORITY_STANDING)
+            binding.timer = self._kernel.at(deadline_ns, self._unblock, binding, False, priority=PRIORITY_BACKGROUND)
 
     def _unblock(self, binding: Binding, is_met: bool) -> None:
         if not is_met:

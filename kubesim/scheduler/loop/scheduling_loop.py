@@ -15,7 +15,7 @@ from kubesim._core.scheduler.batches import Batches
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.outcomes import Outcomes, Publisher
 from kubesim.kernel.loop import Kernel
-from kubesim.scheduler.backlog import Screen
+from kubesim.scheduler.backlog import BacklogScreen
 from kubesim.scheduler.config.profile import SCREENED, SchedulerConfig
 from kubesim.scheduler.engine import FAILED, SCHEDULED, ScheduleResult, SchedulingEngine
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELETE, ClusterEvent, Plugin
@@ -70,7 +70,7 @@ class SchedulingLoop:
         self.config = engine.config
         self._has_whole_gangs = has_whole_gangs
         # The screen skips retries that are certain to fail. If a cycle takes time, those retries delay other Pods, so they must run.
-        self.screen = Screen(engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
+        self.screen = BacklogScreen(engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
         self.queue = self._new_queue()
         engine.gangs.activate = self.queue.activate
         self.bindings = BindingCycles(kernel, link, engine, self._on_bound, self._on_binding_failed)
@@ -128,11 +128,11 @@ class SchedulingLoop:
         if new is None:
             assert old is not None
             self.engine.remove_node(old["metadata"]["name"])
-            self.happened(NODE_DELETE, old, None)
+            self.on_cluster_event(NODE_DELETE, old, None)
             return
         self.engine.add_node(new)
         for event in (NODE_ADD,) if old is None else node_changes(old, new):
-            self.happened(event, old, new)
+            self.on_cluster_event(event, old, new)
         if old is None and self.engine.table.node_count == 1:  # without nodes, back-off used a timer that idle detection ignores
             self.batches.set_timer()
 
@@ -148,9 +148,9 @@ class SchedulingLoop:
             self.wakeup.set()
         assumed = engine.cache.remove(info.uid)
         if assumed is not None:  # it was deleted while its binding was under way
-            self.happened(ASSIGNED_POD_DELETE, assumed.obj, None)
+            self.on_cluster_event(ASSIGNED_POD_DELETE, assumed.obj, None)
 
-    def happened(self, event: ClusterEvent, old: Object | None, new: Object | None) -> None:
+    def on_cluster_event(self, event: ClusterEvent, old: Object | None, new: Object | None) -> None:
         """Pass a cluster event to the queue, and wake the loop if that requeued a Pod."""
         if self.queue.event(event, old, new, self.kernel.now_ns):
             self.wakeup.set()
@@ -263,7 +263,7 @@ class SchedulingLoop:
     def _on_binding_failed(self, queued: QueuedPod, failure: Failure) -> None:
         """Requeue a Pod whose binding cycle failed. It no longer occupies its node, which may make other Pods schedulable."""
         self.outcomes.reject(queued, failure)
-        if self.queue.event(ASSIGNED_POD_DELETE, queued.info.obj, None, self.kernel.now_ns, but=queued.info.uid):
+        if self.queue.event(ASSIGNED_POD_DELETE, queued.info.obj, None, self.kernel.now_ns, except_uid=queued.info.uid):
             self.wakeup.set()
         self.batches.set_timer()
 

@@ -9,8 +9,8 @@ from functools import cached_property
 
 from kubesim._core.scheduler.cycle import FixedPlan, PostFilter
 from kubesim._core.scheduler.failure import Failure
+from kubesim._core.scheduler.messages import FailureMessages
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.wording import Wording
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.framework.contract import PostFilterResult
 from kubesim.scheduler.framework.diagnosis import histogram_of
@@ -70,7 +70,7 @@ class CycleSource:
 
     def mask(self, pod: PodInfo) -> NodeVerdicts | None:
         """Return the nodes that a Pod's node rules allow, or None if the compiled cycle does not support the profile or these rules."""
-        if self._fit is None or pod.facts.node_rules.names_nodes:
+        if self._fit is None or pod.facts.node_rules.selects_by_name:
             return None
         return self._framework.verdicts.of(pod)
 
@@ -79,12 +79,12 @@ class CycleSource:
         assert self._fit is not None
         return self._fit.without_ignored(self._framework.table.demand(pod.facts))
 
-    def wording(self, pod: PodInfo) -> Wording:
+    def wording(self, pod: PodInfo) -> FailureMessages:
         """Return the builder of the FailedScheduling message for a Pod that has a ``mask``."""
         rejections = list(self._framework.verdicts.of(pod).rejections())
         histogram = histogram_of((rejection, count) for _, rejection, count in rejections)
         plugins = {plugin for plugin, _, _ in rejections}
-        return Wording(self._framework.table, histogram, plugins, NodeResourcesFit.name, GpuDevices.name, REASONS)
+        return FailureMessages(self._framework.table, histogram, plugins, NodeResourcesFit.name, GpuDevices.name, REASONS)
 
     def post_filter(self) -> PostFilter:
         """Return what PostFilter does for the Pods that have a ``mask``."""

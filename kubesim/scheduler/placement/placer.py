@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 import numpy as np
 
+from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim._core.scheduler.cycle import CompiledCycle, FixedPlan
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.room import Rooms
 from kubesim._core.scheduler.scan import UNDECIDED, Scan, Step
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.framework.scored import scores_of
@@ -20,7 +20,7 @@ from kubesim.scheduler.placement.cycle_source import CycleSource, as_decision
 from kubesim.scheduler.placement.plan import Plan, Planner
 from kubesim.scheduler.placement.sampling import ALL, Sampler
 from kubesim.scheduler.preemption.nominations import Nominations
-from kubesim.scheduler.runtime.cycle import SignatureState, States
+from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
 from kubesim.scheduler.runtime.decision import ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state.arrays import Bools, Ints
@@ -42,8 +42,8 @@ class Placer:
     def __init__(
         self,
         framework: Framework,
-        rooms: Rooms,
-        states: States,
+        rooms: AvailabilityCache,
+        states: SignatureStateCache,
         nominations: Nominations,
         stream: Stream | None,
         sampler: Sampler,
@@ -71,7 +71,7 @@ class Placer:
         if row != UNDECIDED:
             return row
         has_nominations = bool(self._nominations.nominator)
-        if pod.facts.node_rules.names_nodes and not has_nominations:  # as in a DaemonSet, the Pod may allow only one node
+        if pod.facts.node_rules.selects_by_name and not has_nominations:  # as in a DaemonSet, the Pod may allow only one node
             row = self._framework.only_row(pod)
             if row >= 0:
                 if self._percentage != ALL:
@@ -166,7 +166,7 @@ class Placer:
         self.scan.apply(plan.scores)
         if plan.python_scores and len(feasible := self._feasible_rows()) > 1:
             for plugin in plan.python_scores:
-                scores_F = scores_of(plugin, pod, feasible, self._framework.answers)
+                scores_F = scores_of(plugin, pod, feasible, self._framework.row_results)
                 if scores_F is not None:
                     self.scan.totals_N[feasible] += scores_F * self._framework.weights[plugin.name]
 

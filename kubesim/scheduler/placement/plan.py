@@ -101,7 +101,11 @@ class Planner:
         features = self._framework.features(pod)
         by_rules, by_template, by_pod = self._stages.get(features) or self._stages.setdefault(features, self._find_stages(pod))
         others = [] if by_pod is None else [plugin for plugin, _ in by_pod.filters + by_pod.scores]
-        if by_template is not None or pod.facts.node_rules.names_nodes or any(each is not self._framework.gpu_devices for each in others):
+        if (
+            by_template is not None
+            or pod.facts.node_rules.selects_by_name
+            or any(each is not self._framework.gpu_devices for each in others)
+        ):
             return None
         return self._rules_plan(pod, by_rules)
 
@@ -123,7 +127,7 @@ class Planner:
         return self._empty_plan if stage is None else self._domains.cached(pod.facts.node_rules, self._build_rules_plan, pod, stage)
 
     def _build_rules_plan(self, pod: PodInfo, stage: Stage) -> Plan | None:
-        if pod.facts.node_rules.names_nodes:  # PreFilter narrows the nodes, or rejects the Pod
+        if pod.facts.node_rules.selects_by_name:  # PreFilter narrows the nodes, or rejects the Pod
             return self._extended(self._empty_plan, pod, stage)
         return Plan(*self._framework.verdicts.of(pod).steps(), None)
 
@@ -176,7 +180,7 @@ class Planner:
             plan.node_names = outcome.node_names if plan.node_names is None else plan.node_names & outcome.node_names
             plan.filters += (Reject(grown(~table.named_N(outcome.node_names), table.capacity)),)
         if plugin in framework.filter:
-            rejected_N = framework.answers.codes(plugin, pod, outcome.state).values_N != 0
+            rejected_N = framework.row_results.codes(plugin, pod, outcome.state).values_N != 0
             # Checking for an empty mask pays off only for the node rules, whose plan is cached.
             if type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(rejected_N):
                 plan.filters += (Reject(rejected_N),)
@@ -191,7 +195,7 @@ class Planner:
         state = plugin.pre_score(pod, self._table.index(None)) if "preScore" in plugin.extends else None
         if isinstance(state, Skip):
             return
-        raw_N, weight = self._framework.answers.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
+        raw_N, weight = self._framework.row_results.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
         if plugin.checks is not None and plugin.checks.saw_out_of_range:
             plan.python_scores += (plugin,)
         elif type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(raw_N):

@@ -10,8 +10,8 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.reprieve import Evictable
-from kubesim._core.scheduler.room import Rooms
+from kubesim._core.scheduler.availability import AvailabilityCache
+from kubesim._core.scheduler.reprieve import EvictablePodsCache
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     ERROR,
@@ -25,7 +25,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.framework.diagnosis import Diagnosis, fit_message, histogram_of
-from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Budgets, awaits_victims
+from kubesim.scheduler.preemption.candidates import NO_VICTIMS, DisruptionBudgets, awaits_victims
 from kubesim.scheduler.preemption.dry_runs import DryRuns, Preemption
 from kubesim.scheduler.preemption.extenders import ExtenderFailed, call_extenders, preempting_extenders
 from kubesim.scheduler.state.arrays import Ints
@@ -57,7 +57,7 @@ class DefaultPreemption(Plugin):
         self.percentage: int = 100 if handle.tries_all_nodes else percentage
         self.absolute: int = ABSOLUTE_DEFAULT if absolute is None else absolute
         self._nominator = Nominator(self.table) if handle.nominated is None else handle.nominated
-        self.evictable = Evictable(handle.rooms or Rooms(self.table, self._nominator), Budgets(self.objects))
+        self.evictable = EvictablePodsCache(handle.rooms or AvailabilityCache(self.table, self._nominator), DisruptionBudgets(self.objects))
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis, state: Any) -> PostFilterResult:
         reason = self._ineligibility_reason(pod, diagnosis)

@@ -12,7 +12,7 @@ from collections.abc import Hashable, Mapping, Sequence
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
-from kubesim._core.scheduler.steps import AtLeast
+from kubesim._core.scheduler.steps import MinimumFilter
 from kubesim.api.gpus import GPU, WHOLE, devices_annotation, devices_of, share_of
 from kubesim.apiserver.requests import Request, bind
 from kubesim.scheduler.framework import contract
@@ -76,7 +76,7 @@ class GpuDevices(Plugin):
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         need = self.table.gpus.need(pod)
-        return (AtLeast(self.table.gpus.largest(), need),) if need else ()
+        return (MinimumFilter(self.table.gpus.largest(), need),) if need else ()
 
     def filter_row(self, state: tuple[int, int], row: int) -> int:
         whole, milli = state

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
-from kubesim._core.scheduler.steps import Locality
+from kubesim._core.scheduler.steps import ImageLocalityScore
 from kubesim.scheduler.framework.contract import SCORE_MAX, Plugin, Scope
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
@@ -83,7 +83,7 @@ class ImageLocality(Plugin):
         shares = [(image.rows, self._share(image.size, image.rows.size)) for image in map(self.table.images.get, names) if image]
         if not container_count or sum([share for _, share in shares]) <= SUM_MIN:
             return ()
-        return (Locality(weight, shares, SUM_MIN, CONTAINER_SUM_MAX * container_count),)
+        return (ImageLocalityScore(weight, shares, SUM_MIN, CONTAINER_SUM_MAX * container_count),)
 
     def score_row(self, state: Images, row: int) -> int:
         total = 0

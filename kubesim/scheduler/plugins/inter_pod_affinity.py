@@ -1,7 +1,7 @@
 """InterPodAffinity: place a Pod in or away from the topology domains of other Pods. The terms of existing Pods apply to it too.
 
 A row is a node's index in the node table. The table's Pod index keeps two kinds of count per row: a ``Counter`` counts the Pods that a term
-selects, and a ``Carrier`` counts the Pods that have (carry) a term. The ``*_row`` and ``_reference_*`` methods compute the same results
+selects, and a ``TermCounts`` counts the Pods that have (carry) a term. The ``*_row`` and ``_reference_*`` methods compute the same results
 from the objects alone, as the reference implementation.
 
 Array suffix: V values of a topology key, where index 0 means that the label is absent.
@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim._core.scheduler.counts import Carrier, Counter
+from kubesim._core.scheduler.counts import Counter, TermCounts
 from kubesim._core.scheduler.scan import Step
-from kubesim._core.scheduler.steps import Apart, Attraction, Together
+from kubesim._core.scheduler.steps import AffinityFilter, AffinityScore, AntiAffinityFilter
 from kubesim.api.memo import make_room
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
@@ -45,7 +45,7 @@ from kubesim.scheduler.state.affinity_terms import (
     WEIGHTED,
     IncomingTerm,
     affinity_terms_of,
-    as_own,
+    as_incoming_term,
 )
 from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
@@ -83,10 +83,10 @@ class FilterState(NamedTuple):
     affinity_counter: Counter | None
     matches_itself: bool
     anti: tuple[tuple[IncomingTerm, Counter], ...]
-    existing_anti_affinity: tuple[Carrier, ...]
+    existing_anti_affinity: tuple[TermCounts, ...]
     term_epoch: int  # ``PodIndex.term_epoch`` when ``existing_anti_affinity`` was looked up
 
-    def all_counts(self) -> Iterable[Counter | Carrier]:
+    def all_counts(self) -> Iterable[Counter | TermCounts]:
         """Return all counters and carriers that the filter reads."""
         if self.affinity_counter is not None:
             yield self.affinity_counter
@@ -98,7 +98,7 @@ class ScoreState(NamedTuple):
     """The score's state: (topology key, weight, counter or carrier) for each term."""
 
     pod: PodInfo
-    score_terms: tuple[tuple[str, int, Counter | Carrier], ...]
+    score_terms: tuple[tuple[str, int, Counter | TermCounts], ...]
 
 
 class InterPodAffinity(Plugin):
@@ -119,7 +119,7 @@ class InterPodAffinity(Plugin):
         # The key includes id(spec.affinity); the value keeps that object alive so that the id is not reused.
         self._incoming_terms_cache: dict[Hashable, tuple[IncomingTerms, object]] = {}
         # (Pod object, version, result) of the last ``_carriers`` call. Filter and Score look up the same Pod in turn.
-        self._last_carriers: tuple[object, object, list[Carrier]] = (None, None, [])
+        self._last_carriers: tuple[object, object, list[TermCounts]] = (None, None, [])
 
     def signature(self, pod: PodInfo) -> Hashable:
         incoming = self._incoming_terms(pod)
@@ -145,7 +145,7 @@ class InterPodAffinity(Plugin):
         for carried in pod.facts.terms(pod.namespace):
             # Register the term now, so that the steps cached for this Pod stay valid for the next Pod of its template.
             self.table.index_of_pods.carrier(carried)
-            term = as_own(carried, self.objects)
+            term = as_incoming_term(carried, self.objects)
             if carried.kind == REQUIRED_AFFINITY:
                 affinity.append(term)
             elif carried.kind == REQUIRED_ANTI:
@@ -155,14 +155,18 @@ class InterPodAffinity(Plugin):
         affinity_counter = counter(PodQuery(tuple(term.selector for term in affinity))) if affinity else None
         return IncomingTerms(tuple(affinity), affinity_counter, tuple(anti), tuple(preferred))
 
-    def _carriers(self, pod: PodInfo) -> list[Carrier]:
+    def _carriers(self, pod: PodInfo) -> list[TermCounts]:
         """Return the terms of existing Pods that select this one."""
         index = self.table.index_of_pods
         if not index.carriers:
             return []
         version = (index.term_epoch, self.objects.signature_version)
         if self._last_carriers[0] is not pod.obj or self._last_carriers[1] != version:
-            self._last_carriers = (pod.obj, version, index.meaning(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace)))
+            self._last_carriers = (
+                pod.obj,
+                version,
+                index.terms_selecting(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace)),
+            )
         return self._last_carriers[2]
 
     def version(self, state: Any) -> Hashable:
@@ -179,7 +183,7 @@ class InterPodAffinity(Plugin):
     def _domain_ids(self, key: str, rows: RowsOrAll = None) -> Ids:
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
-    def _domain_counts(self, key: str, counts: Counter | Carrier) -> Ints:
+    def _domain_counts(self, key: str, counts: Counter | TermCounts) -> Ints:
         """Pods per value of a key, int64 (V,); those on nodes without the key do not count."""
         size = len(self.table.label_column(key).values)
         count_V = np.bincount(self._domain_ids(key), counts.dense(self.table.row_count), size).astype(np.int64)
@@ -196,7 +200,7 @@ class InterPodAffinity(Plugin):
         epoch = self.table.index_of_pods.term_epoch
         return Prepared(FilterState(pod, affinity, affinity_counter, self._matches_itself(affinity, pod), anti, carried, epoch))
 
-    def _existing_anti_affinity(self, pod: PodInfo) -> tuple[Carrier, ...]:
+    def _existing_anti_affinity(self, pod: PodInfo) -> tuple[TermCounts, ...]:
         """Return the required anti-affinity terms of existing Pods that select this Pod."""
         return tuple(carrier for carrier in self._carriers(pod) if carrier.term.kind == REQUIRED_ANTI)
 
@@ -204,13 +208,13 @@ class InterPodAffinity(Plugin):
         affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
         steps: list[Step] = []
         for term, counter in anti:
-            steps.append(Apart(counter, domains.of_key(term.topology_key)))
+            steps.append(AntiAffinityFilter(counter, domains.of_key(term.topology_key)))
         for carrier in self._carriers(pod):
             if carrier.term.kind == REQUIRED_ANTI:
-                steps.append(Apart(carrier, domains.of_key(carrier.term.topology_key)))
+                steps.append(AntiAffinityFilter(carrier, domains.of_key(carrier.term.topology_key)))
         if affinity_counter is not None:
             topologies = [domains.of_key(term.topology_key) for term in affinity]
-            steps.append(Together(affinity_counter, topologies, self._matches_itself(affinity, pod)))
+            steps.append(AffinityFilter(affinity_counter, topologies, self._matches_itself(affinity, pod)))
         return steps
 
     def _matches_itself(self, terms: tuple[IncomingTerm, ...], pod: PodInfo) -> bool:
@@ -233,7 +237,7 @@ class InterPodAffinity(Plugin):
             state = state._replace(existing_anti_affinity=self._existing_anti_affinity(state.pod), term_epoch=epoch)
         return super().filter_changed(state, row, before)
 
-    def _domain_has_match(self, key: str, counts: Counter | Carrier, rows: RowsOrAll) -> Bools:
+    def _domain_has_match(self, key: str, counts: Counter | TermCounts, rows: RowsOrAll) -> Bools:
         return (self._domain_counts(key, counts) > 0)[self._domain_ids(key, rows)]
 
     def _satisfies_affinity(self, state: FilterState, rows: RowsOrAll) -> Bools:
@@ -304,10 +308,10 @@ class InterPodAffinity(Plugin):
             return SKIP
         return ScoreState(pod, tuple(score_terms))
 
-    def _score_terms(self, pod: PodInfo) -> list[tuple[str, int, Counter | Carrier]]:
+    def _score_terms(self, pod: PodInfo) -> list[tuple[str, int, Counter | TermCounts]]:
         """Return (topology key, weight per Pod, counter or carrier) for each term that adds to the score."""
         preferred = self._incoming_terms(pod).preferred
-        score_terms: list[tuple[str, int, Counter | Carrier]] = []
+        score_terms: list[tuple[str, int, Counter | TermCounts]] = []
         if self._ignores_existing and not preferred:
             return score_terms
         for term, counter in preferred:
@@ -323,7 +327,7 @@ class InterPodAffinity(Plugin):
         score_terms = self._score_terms(pod)
         if not score_terms:
             return ()
-        return [Attraction(weight, [(counts, domains.of_key(key), term_weight) for key, term_weight, counts in score_terms])]
+        return [AffinityScore(weight, [(counts, domains.of_key(key), term_weight) for key, term_weight, counts in score_terms])]
 
     def score(self, state: ScoreState, rows: RowsOrAll) -> Ints:
         scores = np.zeros(len(self.table.index(rows)), np.int64)

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
-from kubesim._core.scheduler.steps import Apart
+from kubesim._core.scheduler.steps import AntiAffinityFilter
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     NODE_ADD,
@@ -55,9 +55,8 @@ class NodePorts(Plugin):
         return np.minimum(taken, 1)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
-        """Return the same filter as steps of the compiled cycle: one for each conflicting port in use, which rejects the nodes that use it.
-        """
-        return [Apart(counts, domains.per_node()) for counts in self.table.ports.conflicts(pod.facts.host_ports)]
+        """Return this filter as steps of the compiled cycle: one for each conflicting port in use, rejecting the nodes that use it."""
+        return [AntiAffinityFilter(counts, domains.per_node()) for counts in self.table.ports.conflicts(pod.facts.host_ports)]
 
     def filter_row(self, state: Ports, row: int) -> int:
         taken = [port for info in self.table.pods[row].values() for port in info.facts.host_ports]

@@ -48,7 +48,15 @@ from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import SPREAD, PodInfo
 from kubesim.scheduler.state.pod_index import PodQuery, PodSelector
-from kubesim.scheduler.state.spread_constraints import HARD, OWNERS, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, default_constraints
+from kubesim.scheduler.state.spread_constraints import (
+    HARD,
+    OWNERS,
+    SOFT,
+    SYSTEM_DEFAULTS,
+    Constraint,
+    compile_constraints,
+    default_constraints,
+)
 from kubesim.scheduler.state.spread_steps import HOSTNAME, CountedConstraints, eligible_N, filter_steps, score_step, with_keys_N
 from kubesim.scheduler.state.toleration import first_untolerated
 
@@ -129,7 +137,7 @@ class PodTopologySpread(Plugin):
 
     def _with_counters(self, pod: PodInfo, specified: Any, action: str) -> CountedConstraints:
         if specified:
-            constraints = compiled(specified, action, pod.labels)
+            constraints = compile_constraints(specified, action, pod.labels)
         else:
             constraints = default_constraints(self._defaults, action, pod, self.objects)
         if not constraints:

@@ -36,7 +36,7 @@ class Candidate(NamedTuple):
 NO_VICTIMS = Rejection("UnschedulableAndUnresolvable", ("No preemption victims found for incoming pod",))
 
 
-class Budgets:
+class DisruptionBudgets:
     """The PodDisruptionBudgets, as preemption reads them."""
 
     def __init__(self, objects: Objects) -> None:
@@ -84,7 +84,7 @@ def importance(info: PodInfo) -> tuple[int, int]:
 def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) -> tuple[list[PodInfo], int]:
     """Return the Pods below ``priority`` in the order in which preemption tries to spare them, and how many would violate a budget."""
     pods = sorted((info for info in on_node if info.facts.priority < priority), key=importance)
-    budgets = Budgets(objects)
+    budgets = DisruptionBudgets(objects)
     return budgets.order(pods) if budgets.exist() else (pods, 0)
 
 

@@ -15,9 +15,9 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.availability import AFTER_PREEMPTION
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.reprieve import Evictable, Lineup, Reprieve
-from kubesim._core.scheduler.room import AFTER_PREEMPTION
+from kubesim._core.scheduler.reprieve import EvictablePods, EvictablePodsCache, VictimSelector
 from kubesim.scheduler.framework.contract import ERROR, Rejection, Scope
 from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate, importance, reprieve_order
 from kubesim.scheduler.preemption.node_check import NodeCheck, entangled_rows
@@ -56,16 +56,16 @@ class _Candidates(Sequence[Candidate]):
 class DryRuns:
     """One search for victims on ``rows``, in that order, for one Pod. ``state`` must be up to date."""
 
-    def __init__(self, state: SignatureState, pod: PodInfo, evictable: Evictable, rows: Ints) -> None:
+    def __init__(self, state: SignatureState, pod: PodInfo, evictable: EvictablePodsCache, rows: Ints) -> None:
         self._state, self._pod, self._evictable, self._rows = state, pod, evictable, rows
         # The next three have one entry per row evaluated so far.
         self._criteria_K5 = np.zeros((0, CRITERIA_COUNT), np.int64)
-        self._lineups: list[Lineup] = []  # a snapshot of the row's lower-priority Pods
+        self._lineups: list[EvictablePods] = []  # a snapshot of the row's lower-priority Pods
         self._available_KW: list[Ints] = []  # free resources after preemption
-        self._nominator = evictable.rooms.nominator
+        self._nominator = evictable.availability.nominator
         self._table_results: dict[int, Candidate | Rejection] = {}  # the results of try_on_table, by position
         demands = [demand for plugin, demand, _ in state.filter_kernels if plugin.name == "NodeResourcesFit"]
-        self._reprieve = Reprieve(evictable.rooms, demands[0] if demands else Demand((), ()))
+        self._reprieve = VictimSelector(evictable.availability, demands[0] if demands else Demand((), ()))
         # With required affinity more than resources matters, because a victim may be the Pod that satisfies the affinity.
         has_required_affinity = any(term.kind == REQUIRED_AFFINITY for term in pod.facts.terms(pod.namespace))
         is_compiled = len(demands) == len(state.filter_kernels) == 1 and not has_required_affinity
@@ -93,8 +93,8 @@ class DryRuns:
 
     def _evaluate(self, rows: Ints) -> None:
         priority, start = self._pod.facts.priority, len(self._lineups)
-        lineups = self._evictable.lineups(priority, rows.tolist())
-        available_KW = self._evictable.rooms.of(priority, rows.tolist())[:, AFTER_PREEMPTION]
+        lineups = self._evictable.pods_on_rows(priority, rows.tolist())
+        available_KW = self._evictable.availability.of(priority, rows.tolist())[:, AFTER_PREEMPTION]
         criteria = self._reprieve.measure(lineups, available_KW)
         self._lineups += lineups
         self._available_KW += list(available_KW)
@@ -115,13 +115,13 @@ class DryRuns:
             passed &= ~np.isin(rows, self._rows_needing_node_check)
         for plugin, plugin_state in state.filters:
             if plugin.filter_scope is Scope.NODE:
-                passed &= state.framework.answers.codes(plugin, pod, plugin_state).values_N[rows] == 0
+                passed &= state.framework.row_results.codes(plugin, pod, plugin_state).values_N[rows] == 0
             elif plugin is not state.filter_kernels[0][0]:
                 passed &= plugin.filter(plugin_state, rows) == 0
         return passed
 
     def _cached_try_on_table(self, position: int) -> Candidate | Rejection:
-        """Run ``try_on_table``, cached per signature until the row's ``Lineup`` changes or PreFilter runs again."""
+        """Run ``try_on_table``, cached per signature until the row's ``EvictablePods`` changes or PreFilter runs again."""
         state, row, lineup = self._state, int(self._rows[position]), self._lineups[position]
         if self._pod.uid in self._nominator:
             return try_on_table(state, self._pod, row, self._nominator)

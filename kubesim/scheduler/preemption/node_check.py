@@ -16,7 +16,7 @@ from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, WEIGHTED
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.spread_constraints import HARD, compiled
+from kubesim.scheduler.state.spread_constraints import HARD, compile_constraints
 
 VOLUME_FILTERS = ("VolumeRestrictions", "NodeVolumeLimits", "VolumeBinding", "VolumeZone")
 
@@ -73,12 +73,12 @@ class NodeCheck:
 def entangled_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) -> list[int] | None:
     """Return the rows with a nominated Pod that may affect this Pod's filters other than through its resource requests.
 
-    Such rows are called entangled, and need a ``NodeCheck``.
-Return None, meaning any row, if a filter reads other Pods in a way that this function does not model. O(nominated Pods).
+        Such rows are called entangled, and need a ``NodeCheck``.
+    Return None, meaning any row, if a filter reads other Pods in a way that this function does not model. O(nominated Pods).
     """
     if state.reads_only_resource_totals:
         return []
-    spread = compiled(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
+    spread = compile_constraints(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
     understood = ("NodeResourcesFit", "NodePorts", "InterPodAffinity", *VOLUME_FILTERS, *(("PodTopologySpread",) if spread else ()))
     pod_readers = [plugin for plugin, _ in state.filters if plugin.filter_scope is not Scope.NODE]
     if any(plugin.name not in understood or plugin in state.framework.custom for plugin in pod_readers):

@@ -116,7 +116,7 @@ class SignatureState:
             passes_N = self.table.named_N(self.node_names) & (self.pre_filter is None)
             for plugin, state in self.filters:
                 if plugin.filter_scope is Scope.NODE:
-                    passes_N &= self.framework.answers.codes(plugin, self.pod, state).values_N[: len(passes_N)] == 0
+                    passes_N &= self.framework.row_results.codes(plugin, self.pod, state).values_N[: len(passes_N)] == 0
             self._node_filter_results = (self.table.node_log.end, passes_N)
         return bool(self._node_filter_results[1][row])
 
@@ -148,7 +148,7 @@ class SignatureState:
             if kernel is not None:
                 known[index] = kernel.codes(table.index(None), nominated)
             elif not self.bypasses_caches and plugin.filter_scope is not Scope.CLUSTER and plugin.signature(self.pod) is not UNSIGNABLE:
-                cached = self.framework.answers.codes(plugin, self.pod, state)
+                cached = self.framework.row_results.codes(plugin, self.pod, state)
                 known[index], filters[index] = cached.values_N, (plugin, cached.state)
         return Diagnosis(table, filters, self.node_names, self.restricting_plugins, self.pre_filter, known)
 
@@ -185,7 +185,7 @@ class SignatureState:
         return found
 
 
-class States(dict[Hashable, SignatureState]):
+class SignatureStateCache(dict[Hashable, SignatureState]):
     """The ``STATES_MAX`` most recently used states, by profile and signature."""
 
     def of(self, framework: Framework, pod: PodInfo) -> SignatureState:

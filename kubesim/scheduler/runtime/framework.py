@@ -84,7 +84,7 @@ class Framework:
         for plugin in self.plugins:
             for point in plugin.extends:
                 self._by_extension_point[point].append(plugin)
-        self.answers = RowResultCache(handle.table)
+        self.row_results = RowResultCache(handle.table)
         self.pre_enqueue = self._plugins_at("preEnqueue")
         self.pre_filter = self._plugins_at("preFilter")
         self.filter = with_missing_state_errors(self._plugins_at("filter"), self.pre_filter, FILTER_ERRORS)

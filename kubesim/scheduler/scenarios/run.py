@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from kubesim.api.kinds.parts.label_keys import with_own_labels
+from kubesim.api.kinds.parts.label_keys import merge_label_keys
 from kubesim.api.kinds.pod import KIND as POD
 from kubesim.scheduler.config.configuration import read_configuration
 from kubesim.scheduler.config.profile import FIRST, SchedulerConfig
@@ -126,7 +126,7 @@ class ScenarioRun:
         metadata = {"namespace": "default", **pod["metadata"]}
         metadata.setdefault("uid", f"pod-{metadata['namespace']}-{metadata['name']}")
         defaulted = POD.default({**pod, "metadata": metadata, "spec": spec})
-        return {**defaulted, "spec": with_own_labels(defaulted["spec"], metadata.get("labels") or {})}
+        return {**defaulted, "spec": merge_label_keys(defaulted["spec"], metadata.get("labels") or {})}
 
     # ---- running -------------------------------------------------------------------------------------------------------------
 

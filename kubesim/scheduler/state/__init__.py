@@ -1,6 +1,6 @@
 """The scheduler's view of the cluster: the node table, parsed Pods, the cache, nominations, gangs and other API objects."""
 
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, as_own, own_required
+from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, as_incoming_term, required_incoming_terms
 from kubesim.scheduler.state.arrays import Bools, Floats, Ints
 from kubesim.scheduler.state.node_columns import LabelColumn
 from kubesim.scheduler.state.node_rules import PREFERRED, REQUIRED, NodeRules, Required
@@ -15,9 +15,9 @@ from kubesim.scheduler.state.pod_facts import (
     host_ports,
     is_terminal,
 )
-from kubesim.scheduler.state.pod_index import AffinityTerm, GroupKey, PodQuery, PodSelector, only
+from kubesim.scheduler.state.pod_index import AffinityTerm, GroupKey, PodQuery, PodSelector, namespace_set
 from kubesim.scheduler.state.requests import PodRequests
-from kubesim.scheduler.state.spread_constraints import HARD, SOFT, compiled
+from kubesim.scheduler.state.spread_constraints import HARD, SOFT, compile_constraints
 from kubesim.scheduler.state.toleration import PREFER_NO_SCHEDULE, UNSCHEDULABLE_TAINT, Taint, tolerated
 
 __all__ = [
@@ -48,13 +48,13 @@ __all__ = [
     "Requirement",
     "Taint",
     "Term",
+    "as_incoming_term",
     "as_int64",
-    "as_own",
+    "compile_constraints",
     "compile_term",
-    "compiled",
     "host_ports",
     "is_terminal",
-    "only",
-    "own_required",
+    "namespace_set",
+    "required_incoming_terms",
     "tolerated",
 ]

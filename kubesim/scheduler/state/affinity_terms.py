@@ -13,7 +13,7 @@ from typing import NamedTuple
 from kubesim.api import selectors
 from kubesim.api.selectors import selector_of
 from kubesim.scheduler.state.objects import Objects
-from kubesim.scheduler.state.pod_index import AffinityTerm, PodSelector, only
+from kubesim.scheduler.state.pod_index import AffinityTerm, PodSelector, namespace_set
 from kubesim.types import ReadOnlyObject
 
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
@@ -62,10 +62,10 @@ def _compile_term(term: ReadOnlyObject, namespace: str, kind: str, weight: int) 
 
 def _namespaces(term: ReadOnlyObject, namespace: str) -> frozenset[str]:
     names = term.get("namespaces") or ()
-    return only(namespace) if not names and term.get("namespaceSelector") is None else frozenset(names)
+    return namespace_set(namespace) if not names and term.get("namespaceSelector") is None else frozenset(names)
 
 
-def as_own(term: AffinityTerm, objects: Objects) -> IncomingTerm:
+def as_incoming_term(term: AffinityTerm, objects: Objects) -> IncomingTerm:
     """Return a term in the form for the incoming Pod, with its namespace selector expanded to names."""
     namespaces: frozenset[str] | None = term.namespaces
     if term.namespace_requirements is not None:
@@ -78,6 +78,6 @@ def as_own(term: AffinityTerm, objects: Objects) -> IncomingTerm:
     return IncomingTerm(term.topology_key, PodSelector(namespaces, term.requirements), term.weight)
 
 
-def own_required(spec: ReadOnlyObject, namespace: str, kind: str, objects: Objects) -> tuple[IncomingTerm, ...]:
+def required_incoming_terms(spec: ReadOnlyObject, namespace: str, kind: str, objects: Objects) -> tuple[IncomingTerm, ...]:
     """The incoming Pod's required terms of ``kind`` ("podAffinity" or "podAntiAffinity")."""
-    return tuple(as_own(_compile_term(term, namespace, kind, 0), objects) for term in _terms(spec, kind, REQUIRED))
+    return tuple(as_incoming_term(_compile_term(term, namespace, kind, 0), objects) for term in _terms(spec, kind, REQUIRED))

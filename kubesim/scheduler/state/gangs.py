@@ -60,7 +60,7 @@ class Gangs:
         """Replace all gangs by copies of those of another scheduler."""
         self.by_name = deepcopy(other.by_name)
 
-    def saw(self, pod: PodInfo) -> None:
+    def add_member(self, pod: PodInfo) -> None:
         """Register a Pod, pending or bound, with its gang."""
         if pod.facts.group:
             gang = self.of(pod)

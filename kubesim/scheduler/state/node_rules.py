@@ -50,12 +50,12 @@ class Required(NamedTuple):
 
 
 class NodeRules(NamedTuple):
-    """The node rules of one spec. ``names_nodes`` is true if a required term selects by node name, as in the Pods of a DaemonSet."""
+    """The node rules of one spec. ``selects_by_name`` is true if a required term selects by node name, as in the Pods of a DaemonSet."""
 
     tolerations: tuple[tuple[str, str, str, str], ...]  # (key, operator, value, effect)
     required: Required
     preferred: Preferred
-    names_nodes: bool
+    selects_by_name: bool
 
 
 NO_RULES = NodeRules((), Required((), None), (), False)

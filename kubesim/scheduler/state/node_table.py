@@ -295,7 +295,7 @@ class NodeTable:
             self.claims.add(info.namespace, facts.claims)
         return row
 
-    def regroup(self, info: PodInfo) -> None:
+    def update_pod_index(self, info: PodInfo) -> None:
         """Update the Pod index after a Pod's labels or deletion timestamp changed."""
         key = info.group_key()
         if info.counted_as is not None and key != info.counted_as:

@@ -1,4 +1,4 @@
-"""``PodFacts``, the parsed form of a Pod spec, which all Pods of one template share, and ``FactsMemo``, the cache of parsed specs.
+"""``PodFacts``, the parsed form of a Pod spec, which all Pods of one template share, and ``PodFactsCache``, the cache of parsed specs.
 
 The cache is keyed by the ``id`` of each spec field that plugins read. Objects are interned when they enter kubesim, so equal field values
 are the same Python object even where each Pod has its own spec.
@@ -88,7 +88,7 @@ class PodFacts(Facts):
         return f"<PodFacts {self.requests.real}>"
 
 
-class FactsMemo:
+class PodFactsCache:
     """Parsed specs, keyed by the identity of their fields. Beyond ``FACTS_MAX`` entries the oldest are dropped."""
 
     __slots__ = ("_by_fields", "_by_request_fields", "_by_spec", "_rules")

@@ -4,7 +4,7 @@ There are three kinds of count, each with one value per row (a node's index in t
 
 - A ``PodGroup`` counts the Pods with the same namespace, labels and terminating state. It is unrelated to the PodGroup API object.
 - A ``Counter`` counts the Pods that match a ``PodQuery``. Each group lists the counters whose query it matches.
-- A ``Carrier`` counts the Pods that have (carry) one affinity or anti-affinity term.
+- A ``TermCounts`` counts the Pods that have (carry) one affinity or anti-affinity term.
 
 Counts are sparse (``_core/scheduler/counts``). They equal those that upstream computes in each PreFilter.
 """
@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from kubesim._core.scheduler.counts import Carrier, Counter, PodGroup
+from kubesim._core.scheduler.counts import Counter, PodGroup, TermCounts
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Requirement, selector_of
 
@@ -25,7 +25,7 @@ GroupKey = tuple[str, tuple[Pair, ...], bool]  # (namespace, labels, is terminat
 
 
 @lru_cache(4096)
-def only(namespace: str) -> frozenset[str]:
+def namespace_set(namespace: str) -> frozenset[str]:
     """The set of one namespace, shared by all selectors in it."""
     return frozenset((namespace,))
 
@@ -84,14 +84,14 @@ class PodIndex:
     def __init__(self) -> None:
         self.term_epoch = 0  # grows when ``carriers`` changes
         self.generation = 0  # grows when counters and carriers were dropped, so caches must look theirs up again
-        self.has_questions = False  # while this is false, the compiled ``Residents`` maintains ``groups`` directly
+        self.has_counters = False  # while this is false, the compiled ``Residents`` maintains ``groups`` directly
         self._sweep_at = SWEEP_MIN
-        self.carriers: dict[AffinityTerm, Carrier] = {}
+        self.carriers: dict[AffinityTerm, TermCounts] = {}
         self.groups: dict[GroupKey, PodGroup] = {}
         self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # label -> value -> groups; only for queried labels
         self._counters: dict[PodQuery, Counter] = {}
         self._counters_by_selector: SelectorIndex[Counter] = SelectorIndex()  # by their first selector
-        self._carriers_by_selector: SelectorIndex[Carrier] = SelectorIndex()
+        self._carriers_by_selector: SelectorIndex[TermCounts] = SelectorIndex()
 
     def add(self, row: int, key: GroupKey, terms: tuple[AffinityTerm, ...], sign: int = 1) -> None:
         """Count a Pod on a row, or remove it with ``sign=-1``. O(matching counters + its terms)."""
@@ -134,11 +134,11 @@ class PodIndex:
                     by_value.setdefault(group_value, {})[key] = group
         return by_value.get(value, {})
 
-    def carrier(self, term: AffinityTerm) -> Carrier:
+    def carrier(self, term: AffinityTerm) -> TermCounts:
         """Return the counts of the Pods that have this term, creating empty counts for a new term."""
         carrier = self.carriers.get(term)
         if carrier is None:
-            carrier = self.carriers[term] = Carrier(term)
+            carrier = self.carriers[term] = TermCounts(term)
             namespaces = term.namespaces if term.namespace_requirements is None else None
             self._carriers_by_selector.set(carrier, selector_of(term.requirements), namespaces)
             self.term_epoch += 1
@@ -148,7 +148,7 @@ class PodIndex:
         """Return a number that grows with each new term that may select such a Pod."""
         return len(self._carriers_by_selector.candidates(namespace, labels))
 
-    def meaning(self, namespace: str, labels: Labels, namespace_labels: Labels) -> list[Carrier]:
+    def terms_selecting(self, namespace: str, labels: Labels, namespace_labels: Labels) -> list[TermCounts]:
         """Return the carriers whose term selects a Pod, oldest first."""
         selecting = self._carriers_by_selector.selecting(namespace, labels)
         return [each for each in selecting if each.term.applies_to_namespace(namespace, namespace_labels)]
@@ -158,7 +158,7 @@ class PodIndex:
         counter = self._counters.get(query)
         if counter is None:
             counter = self._counters[query] = Counter(query)
-            self.has_questions = True
+            self.has_counters = True
             namespaces, requirements = query.selectors[0]
             selector = selector_of(requirements)
             self._counters_by_selector.set(counter, selector, namespaces)

@@ -10,7 +10,7 @@ from kubesim.api import selectors
 from kubesim.api.selectors import EQUALS, IN, Requirement, selector_of
 from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.pod_index import PodQuery, PodSelector, Requirements, only
+from kubesim.scheduler.state.pod_index import PodQuery, PodSelector, Requirements, namespace_set
 
 HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 HONOR = "Honor"
@@ -36,10 +36,10 @@ class Constraint(NamedTuple):
         """Return the query for the Pods that the constraint counts; None if it counts none, as with an empty selector."""
         if not self.requirements:
             return None
-        return PodQuery((PodSelector(only(namespace), self.requirements),), counts_terminating=False)
+        return PodQuery((PodSelector(namespace_set(namespace), self.requirements),), counts_terminating=False)
 
 
-def compiled(constraints: Sequence[Mapping[str, Any]], action: str, labels: Mapping[str, str]) -> tuple[Constraint, ...]:
+def compile_constraints(constraints: Sequence[Mapping[str, Any]], action: str, labels: Mapping[str, str]) -> tuple[Constraint, ...]:
     """Parse the constraints whose ``whenUnsatisfiable`` is ``action``.
 
     ``matchLabelKeys`` is merged into the selector. That changes nothing if the apiserver has already merged it.

@@ -12,7 +12,7 @@ import numpy as np
 
 from kubesim._core.scheduler.counts import Counts, Topology
 from kubesim._core.scheduler.scan import Step
-from kubesim._core.scheduler.steps import Evenness, Skew
+from kubesim._core.scheduler.steps import SpreadFilter, SpreadScore
 from kubesim.scheduler.state.arrays import Bools
 from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.node_table import NodeTable
@@ -54,7 +54,7 @@ def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], 
 def filter_steps(hard: CountedConstraints, pod: PodInfo, domains: DomainCache) -> list[Step]:
     """One step per hard constraint."""
     return [
-        Skew(counter, _cached_topology(each, hard.keys, pod, domains), each.max_skew - each.is_self_matched, each.domain_count_min)
+        SpreadFilter(counter, _cached_topology(each, hard.keys, pod, domains), each.max_skew - each.is_self_matched, each.domain_count_min)
         for each, counter in zip(hard.constraints, hard.counters)
     ]
 
@@ -67,7 +67,7 @@ def score_step(soft: CountedConstraints, pod: PodInfo, domains: DomainCache, wei
             terms.append((counter, domains.cached(_hostname_topology, _hostname_topology, domains), each.max_skew - 1))
         elif soft.keys or len(domains.table.label_column(each.key).values) > 1:  # skip a key that no node ever had
             terms.append((counter, _cached_topology(each, soft.keys, pod, domains), each.max_skew - 1))
-    return Evenness(weight, terms, bool(soft.keys))
+    return SpreadScore(weight, terms, bool(soft.keys))
 
 
 def _hostname_topology(domains: DomainCache) -> Topology:

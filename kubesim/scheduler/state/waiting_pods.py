@@ -1,7 +1,7 @@
 """The Pods that wait at the Permit extension point, between Reserve and Bind. They stay assumed on their node meanwhile.
 
 A Pod is bound once every plugin that returned ``Wait`` for it has called ``allow``, and fails when one calls ``reject``. The binding cycle,
-or a user of the engine, sets the callback ``on_settled`` to be notified of either outcome.
+or a user of the engine, sets the callback ``on_decided`` to be notified of either outcome.
 
 Upstream: pkg/scheduler/framework/runtime/waiting_pods_map.go.
 """
@@ -36,11 +36,11 @@ class WaitingPod:
 class WaitingPods:
     """Waiting Pods by uid, in the order they came. O(1) each."""
 
-    __slots__ = ("_pods", "on_settled")
+    __slots__ = ("_pods", "on_decided")
 
     def __init__(self) -> None:
         self._pods: dict[str, WaitingPod] = {}
-        self.on_settled: Callable[[WaitingPod], object] = lambda pod: None  # allowed, or rejected (``refusal``)
+        self.on_decided: Callable[[WaitingPod], object] = lambda pod: None  # allowed, or rejected (``refusal``)
 
     def __len__(self) -> int:
         return len(self._pods)
@@ -57,7 +57,7 @@ class WaitingPods:
         self._pods[pod.info.uid] = pod
 
     def remove(self, uid: str) -> WaitingPod | None:
-        """Remove and return a waiting Pod without calling ``on_settled``; None if it does not wait."""
+        """Remove and return a waiting Pod without calling ``on_decided``; None if it does not wait."""
         return self._pods.pop(uid, None)
 
     def snapshot(self) -> list[WaitingPod]:
@@ -73,11 +73,11 @@ class WaitingPods:
         pod = self._pods.get(uid)
         if pod is not None and pod.plugins.pop(plugin, None) is not None and not pod.plugins:
             del self._pods[uid]
-            self.on_settled(pod)
+            self.on_decided(pod)
 
     def reject(self, uid: str, plugin: str, why: str) -> None:
         """Fail a waiting Pod. It loses its node and is queued again."""
         pod = self._pods.pop(uid, None)
         if pod is not None:
             pod.refusal = (plugin, why)
-            self.on_settled(pod)
+            self.on_decided(pod)

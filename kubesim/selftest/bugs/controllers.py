@@ -10,7 +10,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, get, update
-from kubesim.controllers.contract import DONE, Burst, Intent, Result, View
+from kubesim.controllers.contract import DONE, Action, RequestBatch, Result, View
 from kubesim.controllers.daemonset import DaemonSetController
 from kubesim.controllers.daemonset.template import Template
 from kubesim.controllers.disruption import DisruptionController
@@ -113,12 +113,12 @@ def leaked_finalizers(faulty: bool) -> list[str]:
 class _CacheTrustingCollector(GarbageCollector):
     """Deletes a dependent without asking the apiserver whether its owner exists."""
 
-    def _ask(self, reference: Object, request: Request) -> Burst:
-        lookup = super()._ask(reference, request)
+    def _check_owner(self, reference: Object, request: Request) -> RequestBatch:
+        lookup = super()._check_owner(reference, request)
         on_missing = lookup.on_failure
         assert on_missing is not None
         # Pretend that the owner was not found, as a cache that looks in the wrong namespace would.
-        return Burst(
+        return RequestBatch(
             [request],
             on_success=lambda _: on_missing(ApiError(404, "NotFound", "not found")),
             on_failure=on_missing,
@@ -146,19 +146,19 @@ class _OverwritingDisruptionController(DisruptionController):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Reconcile as usual, but write the status without a resourceVersion conflict check."""
         result = super().reconcile(key, view, now_ns)
-        return Result([_without_conflict_check(intent) for intent in result.intents], result.requeue_after_ns)
+        return Result([_without_conflict_check(action) for action in result.actions], result.requeue_after_ns)
 
 
-def _without_conflict_check(intent: Intent) -> Intent:
+def _without_conflict_check(action: Action) -> Action:
     """Replace a status update by a get and an update of the latest version, so that it cannot conflict."""
-    if not isinstance(intent, Request) or intent.verb != "update":
-        return intent
-    status, resource, subresource = intent.obj["status"], intent.resource, intent.subresource
+    if not isinstance(action, Request) or action.verb != "update":
+        return action
+    status, resource, subresource = action.obj["status"], action.resource, action.subresource
 
-    def write(live: Object) -> Sequence[Intent]:
+    def write(live: Object) -> Sequence[Action]:
         return [update(resource, {**live, "status": status}, subresource)]
 
-    return Burst([get(resource, intent.namespace, intent.name)], on_success=write)
+    return RequestBatch([get(resource, action.namespace, action.name)], on_success=write)
 
 
 @scenario("k8s-82149", "the budget's status is written over an eviction, and one Pod too many is evicted", DISRUPTIONS, "bug")
@@ -279,9 +279,9 @@ class _DoubleCreatingReplicaSetController(ReplicaSetController):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Reconcile as usual, but send each batch of create requests twice."""
         result = super().reconcile(key, view, now_ns)
-        doubled: list[Intent] = []
-        for intent in result.intents:
-            doubled += [intent, intent] if isinstance(intent, Burst) and intent.requests[0].verb == "create" else [intent]
+        doubled: list[Action] = []
+        for action in result.actions:
+            doubled += [action, action] if isinstance(action, RequestBatch) and action.requests[0].verb == "create" else [action]
         return Result(doubled, result.requeue_after_ns)
 
 
@@ -308,7 +308,7 @@ class _RewritingServiceAccountController(ServiceAccountController):
         """Update the default ServiceAccount, and requeue after one second."""
         account = view.get("serviceaccounts", f"{key}/default")
         if account is None:
-            return Result(super().reconcile(key, view, now_ns).intents, 10**9)
+            return Result(super().reconcile(key, view, now_ns).actions, 10**9)
         request = Request("update", "serviceaccounts", key, "default", {**account, "imagePullSecrets": [{"name": str(now_ns)}]})
         return Result([request], 10**9)
 
@@ -334,7 +334,7 @@ class _RecountingJobController(JobController):
             return result
         pods = [pod for pod in view.list("pods", job_["metadata"]["namespace"]) if (pod.get("status") or {}).get("phase") == "Succeeded"]
         succeeded = (job_.get("status") or {}).get("succeeded", 0)
-        if succeeded <= len(pods) or result.intents:
+        if succeeded <= len(pods) or result.actions:
             return result
         status = {**job_["status"], "succeeded": len(pods)}
         return Result([Request("update", "jobs.batch", "default", job_["metadata"]["name"], {**job_, "status": status}, "status")])

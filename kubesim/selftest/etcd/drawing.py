@@ -25,7 +25,7 @@ STEPS_SPAN = 56
 RUNS_MAX = 400
 
 
-class Found(NamedTuple):
+class Failure(NamedTuple):
     """A broken rule and the schedule that breaks it."""
 
     rule: str
@@ -75,19 +75,19 @@ def _draw_knobs(stream: Stream) -> Knobs:
     )
 
 
-def try_schedule(schedule: Schedule) -> tuple[Outcome | None, Found | None]:
+def try_schedule(schedule: Schedule) -> tuple[Outcome | None, Failure | None]:
     """Run a schedule. Return (outcome, None) if it passes, (None, violation) if it fails, and (None, None) if it is abandoned."""
     try:
         return run_schedule(schedule), None
     except Undecided:
         return None, None
     except Broken as broken:
-        return None, Found(broken.rule, str(broken), schedule)
+        return None, Failure(broken.rule, str(broken), schedule)
     except Exception as failed:  # an assertion of the members, or any other exception
-        return None, Found(type(failed).__name__, str(failed), schedule)
+        return None, Failure(type(failed).__name__, str(failed), schedule)
 
 
-def shrink(found: Found, runs_max: int = RUNS_MAX) -> Found:
+def shrink(found: Failure, runs_max: int = RUNS_MAX) -> Failure:
     """Return the smallest schedule that was found to break the same rule, within ``runs_max`` runs."""
     runs = 0
     tried = {found.schedule}
@@ -111,7 +111,7 @@ def shrink(found: Found, runs_max: int = RUNS_MAX) -> Found:
     return found
 
 
-def _drop_steps(found: Found, is_broken: Callable[[Schedule], bool]) -> None:
+def _drop_steps(found: Failure, is_broken: Callable[[Schedule], bool]) -> None:
     """Remove halves, then quarters and finally single steps, as long as the rule stays broken."""
     schedule = found.schedule
     size = max(len(schedule.steps) // 2, 1)

@@ -42,7 +42,7 @@ def operation_of(server: ApiServer, call: Call, operation: str, body: Object) ->
 
 def run_admission(server: ApiServer, call: Call, admission: Generator[Any, Any, Any]) -> Any:
     """Return the result of an admission generator, which runs only once even if the request restarts. Raises ApiError, Suspended."""
-    return call.run_once(server.go_on, admission, None)
+    return call.run_once(server.run_handler, admission, None)
 
 
 def admit_body(server: ApiServer, call: Call, operation: str, body: Object) -> Object:

@@ -23,10 +23,9 @@ from kubesim.api.limits import BODY_BYTES_MAX
 from kubesim.apiserver.registry import no_such_resource
 from kubesim.apiserver.requests import Suspended
 from kubesim.apiserver.server import ApiServer
-from kubesim.faults.interceptor import Attempt
+from kubesim.faults.interceptor import RequestInfo
 from kubesim.process.loop import SteppedLoop
 from kubesim.server.apiserver.admitting import CONNECTIONS, admit_connection
-from kubesim.server.apiserver.answers import DroppedConnection, Response, text_response
 from kubesim.server.apiserver.audit import Audit
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac, forbidden_message
 from kubesim.server.apiserver.auth.reviews import Reviews
@@ -42,12 +41,13 @@ from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.server.apiserver.encoding.representations import check_include
 from kubesim.server.apiserver.encoding.warning_headers import warning_headers
 from kubesim.server.apiserver.exec.containers import Containers
-from kubesim.server.apiserver.exec.streams import PROTOCOLS, SUBRESOURCES, StreamingResponse, Streams, no_forwarding
-from kubesim.server.apiserver.faults import Faults, attempt_of, too_old
+from kubesim.server.apiserver.exec.streams import PROTOCOLS, SUBRESOURCES, StreamingResponse, StreamingSubresources, no_forwarding
+from kubesim.server.apiserver.faults import Faults, request_info_of, too_old
 from kubesim.server.apiserver.metrics import RequestMetrics, labels_of, metrics_text
 from kubesim.server.apiserver.operations import Operations
 from kubesim.server.apiserver.outbound.forwarding import forward, forward_socket
-from kubesim.server.apiserver.pages import VERSION, Pages
+from kubesim.server.apiserver.pages import VERSION, NonResourceHandler
+from kubesim.server.apiserver.responses import DroppedConnection, Response, text_response
 from kubesim.server.apiserver.socket_watch import SocketWatch
 from kubesim.server.apiserver.storage.journal import Journal
 from kubesim.server.apiserver.storage.remote import ExternalEtcd
@@ -82,9 +82,9 @@ class App:
         self.routes = routes
         self.authenticator = authenticator
         self.authorizer = authorizer
-        self.pages: Pages  # handles non-resource URLs, such as /version and discovery
+        self.pages: NonResourceHandler  # handles non-resource URLs, such as /version and discovery
         self.reviews: Reviews  # handles access reviews and tokens
-        self.channels = Streams(Containers(server, None), wake, lambda: self.is_stopping)  # handles logs, exec and attach
+        self.streaming = StreamingSubresources(Containers(server, None), wake, lambda: self.is_stopping)  # handles logs, exec and attach
         self.encoder = Encoder(server.registry.by_type)
         server.audit.append(self.encoder.invalidate)  # ``server.audit`` is the list of callbacks that run after each write
         self.operations = Operations(server, self.encoder, authorizer)
@@ -96,7 +96,7 @@ class App:
         self.remote: ExternalEtcd | None = None  # set when using an external etcd
         self.faults: Faults | None = None
         # Called with the outcome of each resource request that was handled, but only while ``faults.is_armed``.
-        self.on_response: Callable[[Attempt, ApiError | None], object] = lambda attempt, error: None
+        self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda attempt, error: None
         self.control: Control | None = None  # handles the test endpoints under /kubesim/
         self.audit: Audit | None = None
         self.startup_warnings: list[str] = []  # sent with the first resource request
@@ -259,7 +259,7 @@ class App:
         """Handle a request under the injected faults that match it. They may delay it, fail it or drop its connection."""
         assert self.faults is not None
         self.admit(call)
-        attempt = attempt_of(call)
+        attempt = request_info_of(call)
         hit = self.faults.hit(attempt)  # the combined effect of the matching faults
         if hit.delay_ns:
             await self._sleep_on_cluster_clock(hit.delay_ns)
@@ -327,9 +327,9 @@ class App:
             return self._open_watch(call)
         if target.subresource in SUBRESOURCES:
             if target.subresource == "log":
-                return self.channels.log(call)
+                return self.streaming.log(call)
             admit_connection(self.server, call)
-            raise self.channels.error_without_upgrade(call)
+            raise self.streaming.error_without_upgrade(call)
         return self.operations.execute(call)
 
     def _not_found(self, call: Call) -> Response:
@@ -489,7 +489,7 @@ class App:
             return
         self._audit_start(call)
         await send({"type": "websocket.accept", "subprotocol": protocol})
-        await self.channels.serve(call, options, receive, send)
+        await self.streaming.serve(call, options, receive, send)
         self._audit_response(call, 101)
 
     def _admit_container_connection(self, call: Call, is_translated: bool) -> dict[str, Any]:
@@ -501,7 +501,7 @@ class App:
         options = admit_connection(self.server, call)
         if call.target.subresource not in ("exec", "attach"):
             raise no_forwarding()
-        self.channels.check(call, options, is_translated)
+        self.streaming.check(call, options, is_translated)
         return options
 
     # -- watches --
@@ -526,7 +526,7 @@ class App:
         if isinstance(view, WebhookView):
             stream.convert_with(view)
         if self.faults is not None:
-            stream.apply_faults(self.faults.on_watch(attempt_of(call)))
+            stream.apply_faults(self.faults.on_watch(request_info_of(call)))
         return stream
 
     async def _send_watch(self, call: Call, stream: WatchStream, receive: Receive, send: Send) -> None:

@@ -99,7 +99,7 @@ def _parse_rule(rule: Object, policy: Object) -> Rule:
     )
 
 
-def fits(rule: Rule, call: Call) -> bool:
+def rule_matches(rule: Rule, call: Call) -> bool:
     """Whether a rule matches a request."""
     target, user = call.target, call.authenticated
     if rule.users and user.name not in rule.users:
@@ -150,7 +150,7 @@ class Audit:
 
     def received(self, call: Call) -> Record:
         """Start auditing an authenticated request (stage RequestReceived)."""
-        rule = next((rule for rule in self._policy.rules if fits(rule, call)), None)
+        rule = next((rule for rule in self._policy.rules if rule_matches(rule, call)), None)
         if rule is None or rule.level == NONE:
             return Record(NONE, frozenset(), False, {})
         target, now = call.target, format_micro_time(self._now_ns())

@@ -16,7 +16,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.bootstrap import bootstrap_requests as common_requests
 from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.server import ApiServer
-from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.auth.certificates import FRONT_PROXY
 from kubesim.server.apiserver.auth.policy import USER, policy_requests
@@ -103,10 +103,12 @@ def bootstrap(server: ApiServer, requests: Iterable[Request]) -> list[str]:
     return failures
 
 
-def keep_service(server: ApiServer, service_cidr: str, address: str, port: int) -> None:
+def maintain_kubernetes_service(server: ApiServer, service_cidr: str, address: str, port: int) -> None:
     """Every ten seconds, recreate the ``kubernetes`` Service and its endpoints if they were deleted."""
     # PRIORITY_STANDING marks a background timer, which does not keep the simulation from being idle.
-    server.kernel.after(SERVICE_CHECK_INTERVAL_NS, keep_service, server, service_cidr, address, port, priority=PRIORITY_STANDING)
+    server.kernel.after(
+        SERVICE_CHECK_INTERVAL_NS, maintain_kubernetes_service, server, service_cidr, address, port, priority=PRIORITY_BACKGROUND
+    )
     services = (request for request in common_requests(service_cidr) if request.resource == "services")
     for request in (*services, *network_requests(service_cidr, address, port)):
         if is_missing(server, request):

@@ -17,14 +17,14 @@ import orjson
 
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.apiserver.server import ApiServer
-from kubesim.cluster.conditions import holds, parse_condition
+from kubesim.cluster.conditions import is_in_state, parse_condition
 from kubesim.cluster.durations import duration_ns, unit_warning
 from kubesim.cluster.names import resource_of
 from kubesim.drive.guest import Guest
 from kubesim.drive.stepped import Stepped
 from kubesim.kernel.time import DAY, format_micro_time
-from kubesim.server.apiserver.answers import Response
 from kubesim.server.apiserver.call import Call
+from kubesim.server.apiserver.responses import Response
 from kubesim.server.apiserver.served_faults import ServedFaults
 
 PREFIX = "/kubesim/"
@@ -37,7 +37,7 @@ def condition(server: ApiServer, text: str) -> Callable[[], bool]:
     kind, namespace, name, state = parse_condition(text)
     resource = resource_of(server, kind)
     object_namespace = namespace if resource.namespaced else ""
-    return lambda: holds(state, server.peek(resource.name, object_namespace, name))
+    return lambda: is_in_state(state, server.peek(resource.name, object_namespace, name))
 
 
 class Control:

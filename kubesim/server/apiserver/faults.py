@@ -4,17 +4,17 @@ This module also re-exports some names of ``kubesim.faults``, for backward compa
 """
 
 from kubesim.faults.api import KINDS, Fault
-from kubesim.faults.interceptor import Attempt, Faults, WatchFaults, too_old
+from kubesim.faults.interceptor import Faults, RequestInfo, WatchFaults, too_old
 from kubesim.server.apiserver.call import Call
 
-__all__ = ["KINDS", "Fault", "Faults", "WatchFaults", "attempt_of", "too_old"]
+__all__ = ["KINDS", "Fault", "Faults", "WatchFaults", "request_info_of", "too_old"]
 
 
-def attempt_of(call: Call) -> Attempt:
+def request_info_of(call: Call) -> RequestInfo:
     """Extract the verb, object, user and other fields that faults match on from an authenticated HTTP request."""
     target = call.target
     resource = f"{target.resource}.{target.group}" if target.group else target.resource
     agent, version = call.headers.get("user-agent", ""), call.query.get("resourceVersion", "")
     if not version and call.query.get("sendInitialEvents") == "true":  # a WatchList; client-go's equivalent LIST would send "0"
         version = "0"
-    return Attempt(target.verb, resource, target.namespace, target.name, call.user.name, target.subresource, agent, version)
+    return RequestInfo(target.verb, resource, target.namespace, target.name, call.user.name, target.subresource, agent, version)

@@ -4,7 +4,7 @@ The list of checks is upstream's (pkg/controlplane, apiserver/pkg/server/healthz
 others cover work that this server either finishes before it listens or does not do at all.
 """
 
-from kubesim.server.apiserver.answers import Response, text_response
+from kubesim.server.apiserver.responses import Response, text_response
 
 _HOOK_NAMES = (
     "start-apiserver-admission-initializer", "generic-apiserver-start-informers", "priority-and-fairness-config-consumer",

@@ -10,7 +10,7 @@ import hashlib
 
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
-from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import SECOND, format_micro_time
 from kubesim.types import Object
 
@@ -30,7 +30,7 @@ class IdentityLease:
 
     def renew(self) -> None:
         """Write the Lease and schedule the next renewal in ten seconds."""
-        self._server.kernel.after(RENEW_NS, self.renew, priority=PRIORITY_STANDING)  # a background timer, which idle detection ignores
+        self._server.kernel.after(RENEW_NS, self.renew, priority=PRIORITY_BACKGROUND)  # a background timer, which idle detection ignores
         old = self._server.peek(RESOURCE, NAMESPACE, self.name)
         now = format_micro_time(self._server.kernel.now_ns)
         spec = {"holderIdentity": self._holder, "leaseDurationSeconds": DURATION_SECONDS, "renewTime": now}

@@ -19,12 +19,11 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.table import age_cell, name_cell
 from kubesim.api.views import View, view_of
 from kubesim.apiserver import options as request_options
-from kubesim.apiserver.metadata import stamped
+from kubesim.apiserver.metadata import stored_object
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.verbs.patch import patched
-from kubesim.server.apiserver.answers import Response
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Rbac
 from kubesim.server.apiserver.auth.writes import WriteAuthorizer
 from kubesim.server.apiserver.call import Call
@@ -32,6 +31,7 @@ from kubesim.server.apiserver.discovery.custom_routes import WebhookView
 from kubesim.server.apiserver.encoding import bodies, representations
 from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.server.apiserver.encoding.media import JSON, PARTIAL, TABLE, ResponseFormat
+from kubesim.server.apiserver.responses import Response
 from kubesim.types import Object
 
 BINDINGS = "bindings"
@@ -81,7 +81,7 @@ class Operations:
             found = self.server.store.get(resource.key(_namespace(resource, target), target.name), call.read_at)
             if found is None:
                 raise not_found(resource.name, target.name)
-            obj = stamped(found)
+            obj = stored_object(found)
         else:
             obj = self.server.call(self._request(call, resource, "get", None, call.query))
         if target.subresource not in ("", "status"):
@@ -102,7 +102,7 @@ class Operations:
         fmt = call.response_format
         stored = result
         if view is not None:
-            result = view.shown_list(result)
+            result = view.list_to_served(result)
         if not fmt.transform:
             if fmt.media == JSON and view is None:
                 return Response(200, self.encoder.list_json(result, kind))
@@ -206,7 +206,7 @@ class Operations:
         decoded = bodies.decode_patch(call, type_)
         body = decoded.value
         options["duplicates"] = decoded.duplicates
-        if view is not None and view.takes(type_) and isinstance(body, dict) and body.get("apiVersion") == view.kind.api_version:
+        if view is not None and view.accepts_patch(type_) and isinstance(body, dict) and body.get("apiVersion") == view.kind.api_version:
             body = view.stored(body)
         old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)
         existed = old is not None
@@ -215,7 +215,7 @@ class Operations:
         # Some permission checks need the patched object. If so, a dry run computes it.
         dry_run = self._request(call, resource, "patch", body, {**options, "dryRun": True})
         self.writes.check_content(call, resource.name, lambda: call.run_once(self.server.call, dry_run), old)
-        if view is not None and old is not None and not view.takes(type_):
+        if view is not None and old is not None and not view.accepts_patch(type_):
             # The patch does not apply to the stored version: patch the object in the requested version, and update it with the result.
             patch_request = self._request(call, resource, "patch", body, dict(options))
             body = view.stored(patched(Resource(view.kind, ""), patch_request, view.shown(old)))

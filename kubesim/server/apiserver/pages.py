@@ -8,7 +8,6 @@ import orjson
 
 from kubesim.apiserver.registry import no_such_method
 from kubesim.server.apiserver import health
-from kubesim.server.apiserver.answers import Response, text_response
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.discovery import documents as discovery
 from kubesim.server.apiserver.discovery.routes import Routes
@@ -25,6 +24,7 @@ from kubesim.server.apiserver.encoding.media import (
     not_acceptable,
     parse_accept,
 )
+from kubesim.server.apiserver.responses import Response, text_response
 
 VERSION = {
     "major": "1",
@@ -45,7 +45,7 @@ GET_ONLY_PATHS = frozenset(("/version", "/api", "/api/v1", "/.well-known/openid-
 AGGREGATED_PARAMETERS = f"g={DISCOVERY_GROUP};v=v2;as={DISCOVERY_LIST}"
 
 
-class Pages:
+class NonResourceHandler:
     """Handles the requests that name no resource.
 
     ``failing`` returns the health checks that fail, with their reasons, and ``metrics`` returns the text of /metrics. ``openapi`` serves

@@ -24,9 +24,9 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KindRegistry
 from kubesim.api.kinds.parts.privileged import forbid_privileged
 from kubesim.api.meta import name_of
-from kubesim.api.problems import folded
+from kubesim.api.problems import deduplicate_warnings
 from kubesim.apiserver.bootstrap import bootstrap_requests
-from kubesim.apiserver.outside import Callables
+from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
@@ -59,7 +59,7 @@ from kubesim.server.apiserver.auth.rbac import AlwaysAllow, AlwaysDeny, Rbac
 from kubesim.server.apiserver.auth.reviews import Reviews
 from kubesim.server.apiserver.auth.signing import CertificateAuthority
 from kubesim.server.apiserver.auth.users import Authenticator, User, read_token_file
-from kubesim.server.apiserver.bootstrap import USER, bootstrap, is_missing, keep_service
+from kubesim.server.apiserver.bootstrap import USER, bootstrap, is_missing, maintain_kubernetes_service
 from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_requests
 from kubesim.server.apiserver.control import Control
 from kubesim.server.apiserver.discovery.aggregation import CustomServices
@@ -68,7 +68,7 @@ from kubesim.server.apiserver.discovery.groups import Groups
 from kubesim.server.apiserver.discovery.openapi import OpenApi
 from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.exec.containers import Containers
-from kubesim.server.apiserver.exec.streams import Streams
+from kubesim.server.apiserver.exec.streams import StreamingSubresources
 from kubesim.server.apiserver.faults import Faults
 from kubesim.server.apiserver.files import CannotStart, ServerFiles, file_errors
 from kubesim.server.apiserver.flags import BadFlags, Flags
@@ -76,8 +76,8 @@ from kubesim.server.apiserver.flow_control import FlowSchemaStatus
 from kubesim.server.apiserver.identity import IdentityLease
 from kubesim.server.apiserver.listener import BACKLOG, Listener
 from kubesim.server.apiserver.outbound.dialer import Dialer
-from kubesim.server.apiserver.outbound.hooks import HttpHooks
-from kubesim.server.apiserver.pages import Pages
+from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
+from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.served_faults import ServedFaults
 from kubesim.server.apiserver.storage.journal import SavedState
 from kubesim.server.apiserver.storage.remote import ExternalEtcd, RemoteServer
@@ -190,13 +190,13 @@ class Process:
         is_stepped = flags.time == "stepped"
         if remote is None:
             if saved is None and snapshot is None:  # a new cluster: let it boot, then move its clock to the time at which serving starts
-                virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_quiet=True)
+                virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_idle=True)
                 kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
             self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
         try:
             warnings = list(config.all_warnings())
             Applier(server, kubelets).apply(manifest, warnings)
-            _warn(folded(warnings))
+            _warn(deduplicate_warnings(warnings))
         except (ApiError, ValueError) as error:
             raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
         self._start_outbound(server, kubelets is not None)
@@ -247,7 +247,7 @@ class Process:
         }  # fmt: skip
         server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
         server.admission.disabled = flags.disabled_plugins()
-        server.dynamic.changed()
+        server.dynamic.mark_stale()
         if "kubelet" in flags.chosen_components():
             server.outside.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
         if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
@@ -256,7 +256,7 @@ class Process:
         if service_cidr is not None and flags.service_cluster_ip_range not in (ranges := service_cidr["spec"]["cidrs"]):
             _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
         IdentityLease(server, HOST if remote is None else f"{HOST}-{self.socket.getsockname()[1]}", USER).renew()
-        keep_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
+        maintain_kubernetes_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
         return server
 
     def _start_components(self, config: ClusterConfig, etcd: LocalEtcd, server: ApiServer, authorizer: Authorizer) -> Kubelets | None:
@@ -305,9 +305,9 @@ class Process:
         flags = self.flags
         pods = None  # Python functions that respond in place of simulated Pods, such as metrics-server
         if runs_kubelets:
-            pods = Callables(server.kernel)
+            pods = FunctionWebhooks(server.kernel)
             pods.register(metrics_api.PATH, metrics_api.MetricsApi(server, self.cluster_parts[1].usage if self.cluster_parts else None))
-        hooks = server.outside = HttpHooks(server, self.guest.wake, self.certificates.pair_files(certificates.FRONT_PROXY), pods)
+        hooks = server.outside = HttpOutboundClient(server, self.guest.wake, self.certificates.pair_files(certificates.FRONT_PROXY), pods)
         reserved = (flags.service_cluster_ip_range, Flags().advertise_address)
         hooks.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
 
@@ -349,9 +349,9 @@ class Process:
         self.guest.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
         app.operations.writes.disabled_plugins = flags.disabled_plugins()
-        app.channels = Streams(Containers(server, kubelets), self.guest.wake, lambda: app.is_stopping)
+        app.streaming = StreamingSubresources(Containers(server, kubelets), self.guest.wake, lambda: app.is_stopping)
         server_address = f"{flags.advertise_address}:{flags.advertise_port}"
-        app.pages = Pages(routes, app.encoder, server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
+        app.pages = NonResourceHandler(routes, app.encoder, server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
         app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
 
     async def _connect_to_etcd(self) -> ExternalEtcd:

@@ -52,7 +52,7 @@ class ServedFaults:
             self._inject(read_scenario(path, self._injector().target, self._allowed_kinds, self.warn))
 
     def _inject(self, faults: list[Fault]) -> list[Any]:
-        self.api.check_room(sum(fault.kind.name in api.KINDS and not fault.at_ns for fault in faults))
+        self.api.check_limit(sum(fault.kind.name in api.KINDS and not fault.at_ns for fault in faults))
         return [self._injector().schedule(fault) if fault.at_ns else self._begin(fault) for fault in faults]
 
     def _begin(self, fault: Fault) -> Any:

@@ -21,7 +21,7 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.verbs.read import UINT64_MAX
-from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.discovery.custom_routes import WebhookView
 from kubesim.server.apiserver.encoding import protobuf, representations
@@ -179,7 +179,7 @@ class WatchStream:
         """List the Leases periodically. kubesim renews Node Leases only when they are read, so a watch alone would see no renewals."""
         if not self.is_over:
             self._server.submit(Request("list", LEASES, namespace), lambda outcome: None)
-            self._server.kernel.after(LEASE_POLL_NS, self._poll_leases, namespace, priority=PRIORITY_STANDING)
+            self._server.kernel.after(LEASE_POLL_NS, self._poll_leases, namespace, priority=PRIORITY_BACKGROUND)
 
     def _start_with_initial_events(self, selection: dict[str, str], marks_end: bool, read_at: int) -> None:
         """Queue an ADDED event for each object, and watch from there. ``marks_end`` adds the annotated bookmark."""
@@ -232,7 +232,7 @@ class WatchStream:
 
     def end_after(self, seconds: float) -> None:
         """End the stream after a duration on the cluster's clock, once the events pending by then are sent."""
-        self._end_timer = self._server.kernel.after(round(min(seconds, 1e9) * SECOND), self._time_out, priority=PRIORITY_STANDING)
+        self._end_timer = self._server.kernel.after(round(min(seconds, 1e9) * SECOND), self._time_out, priority=PRIORITY_BACKGROUND)
 
     def _time_out(self) -> None:
         self._is_timed_out = True

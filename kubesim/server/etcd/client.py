@@ -81,10 +81,10 @@ class _Connection(asyncio.Protocol):
         self.http.begin()
 
     def data_received(self, data: bytes) -> None:
-        """Process bytes. Close the connection once it has ended, or has no streams and can open no more (``is_spent``)."""
+        """Process bytes. Close the connection once it has ended, or has no streams and can open no more (``is_exhausted``)."""
         self.has_received = True
         self.http.receive(data)
-        if self.http.is_over or (self.http.is_spent and not self.http.streams):
+        if self.http.is_over or (self.http.is_exhausted and not self.http.streams):
             self.transport.close()
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -160,7 +160,7 @@ class RemoteEtcd:
 
     async def _get_connection(self) -> _Connection:
         """Return the connection, opening one if needed. Raises ConnectionRefused if no endpoint accepts it."""
-        if self._current is not None and not self._current.http.is_spent:
+        if self._current is not None and not self._current.http.is_exhausted:
             return self._current
         if self._current is not None:
             self._switch_from(self._current)
@@ -168,7 +168,7 @@ class RemoteEtcd:
             self._connect_task = asyncio.get_running_loop().create_task(self._connect())
             self._connect_task.add_done_callback(self._on_connect_done)
         connection = await asyncio.shield(self._connect_task)
-        if connection.http.is_spent:
+        if connection.http.is_exhausted:
             raise ConnectionRefused
         return connection
 

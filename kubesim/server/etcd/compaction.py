@@ -27,11 +27,11 @@ class Compactor:
         self._last_target = 0
         interval_ns = max(min(retention, HOUR) // CHECKS_PER_PERIOD, 1) if mode == PERIODIC else REVISION_INTERVAL_NS
         self._interval_ns = interval_ns
-        context.member.after_standing(interval_ns, self._check)
+        context.member.after_background(interval_ns, self._check)
 
     def _check(self) -> None:
         member = self._context.member
-        member.after_standing(self._interval_ns, self._check)
+        member.after_background(self._interval_ns, self._check)
         revision = self._context.state.store.revision
         if self._mode == PERIODIC:
             target = self._periodic_target(member.clock.now_ns, revision)

@@ -12,7 +12,7 @@ import orjson
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.api.exchange import Exchange, LeaderMonitor, open_exchange
 from kubesim.etcd.wire.codec import Fields, encode
-from kubesim.etcd.wire.json_text import JsonError, concatenated, from_json, to_json
+from kubesim.etcd.wire.json_text import JsonError, from_json, parse_json_stream, to_json
 from kubesim.etcd.wire.schema import Method
 from kubesim.server.etcd.errors import HTTP_STATUS, code_and_message, too_large
 
@@ -126,7 +126,7 @@ class StreamingCall:
         text = self._unparsed + data.decode("utf-8", "replace")
         consumed = 0
         try:
-            for message, end in concatenated(self._method.request, text):
+            for message, end in parse_json_stream(self._method.request, text):
                 consumed = end
                 size, size_max = len(encode(self._method.request, message)), self._context.settings.message_bytes_max
                 if size > size_max:

@@ -121,7 +121,7 @@ class GrpcCall:
         data = packed(encode(self._method.response, message))
         if not self._method.has_response_stream:
             self._is_over = True
-            self._stream.answer(HEADERS, data, TRAILERS_OK)
+            self._stream.send_response(HEADERS, data, TRAILERS_OK)
             return
         if not self._has_sent_headers:
             self._has_sent_headers = True

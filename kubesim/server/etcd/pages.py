@@ -30,7 +30,7 @@ def health(context: Context, query: str, respond: Respond) -> None:
         body = orjson.dumps({"health": "false" if reason else "true", "reason": reason})
         respond(503 if reason else 200, body, JSON)
 
-    for kind, _ in context.state.alarms.listed():
+    for kind, _ in context.state.alarms.list_active():
         if kind not in excluded:
             report(f"ALARM {kind}")
             return
@@ -53,7 +53,7 @@ def livez(context: Context, query: str, respond: Respond) -> None:
 
 def readyz(context: Context, query: str, respond: Respond) -> None:
     """Report whether the member is ready for requests."""
-    corrupt = any(kind == "CORRUPT" for kind, _ in context.state.alarms.listed())
+    corrupt = any(kind == "CORRUPT" for kind, _ in context.state.alarms.list_active())
     checks = [("data_corruption", "alarm activated: CORRUPT" if corrupt else ""), ("serializable_read", "")]
 
     def report(error: Exception | None) -> None:

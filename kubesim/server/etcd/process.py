@@ -120,8 +120,8 @@ class Process:
         self.member = Member(self.clock.kernel, own_info._replace(name=flags.name), self._disk, self._send, flags.member_settings())  # type: ignore[arg-type]
         # A proposal's number includes the epoch, and must not repeat one from before a restart.
         self.member.epoch = int(time.time()) & 0xFFFFFFFF
-        self.member.defer = self.clock.soon
-        self.clock.work.append(self.member.end_turn)
+        self.member.schedule_batch = self.clock.soon
+        self.clock.work.append(self.member.process_batch)
         service = Service(self.member, flags.initial_cluster_token, flags.advertised_client_urls())
         self.context = Context(self.member, service, flags.api_settings(), cluster_id)
         self._disk.on_trouble = self._on_disk_error
@@ -156,7 +156,7 @@ class Process:
         client_urls = service.client_urls
         deadline = time.monotonic() + READY_SECONDS_MAX
         self.clock.wake()
-        member.enter(service.publish)
+        member.call_in_process(service.publish)
         while not self.stopped.is_set() and time.monotonic() < deadline:
             info = member.members.by_id.get(member.member_id)
             if info is not None and (info.name, info.client_urls) == (member.name, client_urls) and self._knows_leader():
@@ -166,7 +166,7 @@ class Process:
     def _knows_leader(self) -> bool:
         """Return whether there is a leader. Published attributes do not prove that, since they may predate a restart."""
         member = self.member
-        return member.begun_term == member.node.raft.term if member.is_leader else member.node.raft.lead != NONE
+        return member.established_term == member.node.raft.term if member.is_leader else member.node.raft.lead != NONE
 
     def _known_members(self) -> list[MemberInfo]:
         return list(self.member.members.by_id.values())
@@ -180,12 +180,12 @@ class Process:
 
     def _on_peer_refused(self, host: str) -> None:
         self.clock.wake()
-        self.member.lost(host)
+        self.member.report_member_down(host)
 
     def _sync_peer_connections(self) -> None:
         """Connect to the current members and disconnect from former ones. This repeats every five heartbeats."""
         self.peers.keep({info.host for info in self.member.members.by_id.values()})
-        self.member.after_standing(self.member.settings.heartbeat_ns * 5, self._sync_peer_connections)
+        self.member.after_background(self.member.settings.heartbeat_ns * 5, self._sync_peer_connections)
 
     def _on_disk_error(self, error: OSError | None) -> None:
         """Refuse writes while the log cannot be written. ``error`` is None when the disk works again."""

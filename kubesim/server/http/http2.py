@@ -160,7 +160,7 @@ class Stream:
             connection.write(frame(RST_STREAM, 0, self.number, _U32.pack(NO_ERROR)))
         self.close()
 
-    def answer(self, headers: bytes, data: bytes, trailers: bytes) -> None:
+    def send_response(self, headers: bytes, data: bytes, trailers: bytes) -> None:
         """Send a complete response, in one write if the flow control windows allow it."""
         connection = self._connection
         number = self.number

@@ -94,7 +94,7 @@ class ClientConnection(Connection):
         super().begin()
 
     @property
-    def is_spent(self) -> bool:
+    def is_exhausted(self) -> bool:
         """Whether no more streams can be opened."""
         return self.is_over or self._is_draining or self._next_number > STREAM_ID_MAX
 

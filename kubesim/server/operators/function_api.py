@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.process import Process, ProcessError
-from kubesim.process.current import outside
+from kubesim.process.current import outside_process
 from kubesim.process.server_loop import ServerLoop
 from kubesim.server.operators import cluster_dns
 from kubesim.server.operators.endpoint import reused_endpoint
@@ -44,7 +44,7 @@ class FunctionApi:
     def on_connect(self, port: int) -> None:
         """Start the server if the function is about to connect to its port. Raises ProcessError if it cannot be started."""
         if port == self._endpoint.port and self._gateway is None:
-            with outside():
+            with outside_process():
                 self._gateway = self._start()
 
     def accept_helpers(self) -> None:
@@ -76,5 +76,5 @@ class FunctionApi:
 
     def close(self) -> None:
         """Stop the server, and return the port to the pool."""
-        with outside():
+        with outside_process():
             self._resources.close()

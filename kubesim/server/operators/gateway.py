@@ -25,8 +25,8 @@ from kubesim.server.apiserver.discovery.groups import Groups
 from kubesim.server.apiserver.discovery.openapi import OpenApi
 from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.exec.containers import Containers
-from kubesim.server.apiserver.exec.streams import Streams
-from kubesim.server.apiserver.pages import Pages
+from kubesim.server.apiserver.exec.streams import StreamingSubresources
+from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.protocol import Protocol, configuration
 from kubesim.server.operators.endpoint import Endpoint
 
@@ -44,8 +44,8 @@ def application(supervisor: Supervisor) -> App:
     # ``bool`` serves as a callback that does nothing.
     app = App(server, bool, routes, Authenticator({}, anonymous=False), AlwaysAllow())
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
-    app.channels = Streams(Containers(server, supervisor.plane.kubelets), bool, bool)
-    app.pages = Pages(routes, app.encoder, "", app.failing_checks, app.metrics, OpenApi(routes), issuer)
+    app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), bool, bool)
+    app.pages = NonResourceHandler(routes, app.encoder, "", app.failing_checks, app.metrics, OpenApi(routes), issuer)
     app.reviews = Reviews(server, app.encoder, app.authenticator, app.authorizer, issuer)
     return app
 

@@ -95,7 +95,7 @@ def _is_enabled_for(thread: ProcessThread, real: Function, logger: logging.Logge
 def _spawn(thread: ProcessThread, real: Function, scheduler: Any, coro: Any, **options: Any) -> Any:
     """Schedule a coroutine. If the operator was killed, close it at clean-up, so that Python does not warn that it was never awaited."""
     if thread.runtime.is_dead:
-        thread.runtime.leftovers.callback(_close_if_unstarted, coro)
+        thread.runtime.cleanups.callback(_close_if_unstarted, coro)
     return real(scheduler, coro, **options)
 
 

@@ -98,9 +98,9 @@ class KopfRuntime(Runtime):
         with self.environment.turn():
             super().run_round(timeout)
 
-    def on_silence(self, thread: ProcessThread) -> bool:
+    def should_stop_waiting(self, thread: ProcessThread) -> bool:
         """Return whether to stop waiting for a busy ``thread``. A stalled synchronous handler is detached: later rounds skip it too."""
-        if super().on_silence(thread):
+        if super().should_stop_waiting(thread):
             return True
         thread.is_detached = thread is not self.main and self.is_stalled()
         return thread.is_detached
@@ -133,7 +133,7 @@ class KopfRuntime(Runtime):
         with self.environment.turn():
             super().close()
         self.environment.close()
-        for each in self.free_threads:
+        for each in self.unmanaged_threads:
             if each.is_alive() and self._runs_operator_code(each):
                 interrupt(each)
                 each.join(EXIT_SECONDS)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from kubesim.cluster.custom.contract import EXITS_MAX, RESTART_NS, Controller, HotLoop, OperatorError
 from kubesim.cluster.custom.supervisor import Supervisor
-from kubesim.kernel.loop import PRIORITY_LATE, PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_LATE
 from kubesim.kernel.wake import Wakeup
 from kubesim.server.operators.gateway import Gateway
 
@@ -57,7 +57,7 @@ class Operator(Controller):
         """Replace the operator's single timer, or cancel it if ``time_ns`` is None. The timer does not keep the cluster from being idle."""
         if self._timer is not None:
             self.kernel.cancel(self._timer)
-        self._timer = None if time_ns is None else self.kernel.at(max(time_ns, self.kernel.now_ns), function, priority=PRIORITY_STANDING)
+        self._timer = None if time_ns is None else self.kernel.at(max(time_ns, self.kernel.now_ns), function, priority=PRIORITY_BACKGROUND)
 
     def on_exit(self, how: str) -> None:
         """Handle an exit of the operator: restart it if a fault may have caused the exit, as a Deployment would.

@@ -58,7 +58,7 @@ class ServedKopf(KopfOperator):
         runtime = super()._new_runtime()
         runtime.is_stalled = self._is_stalled
         if not self.is_in_lockstep:
-            runtime.silence_seconds = 0.001
+            runtime.poll_seconds = 0.001
         return runtime
 
     def _settings(self) -> kopf.OperatorSettings:

@@ -11,11 +11,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from kubesim.apiserver.outside import DEADLINE, Done, Question, Reply
+from kubesim.apiserver.outbound import DEADLINE, Done, OutboundRequest, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.process.process_loop import ProcessLoop
-from kubesim.server.apiserver.outbound.chain import Interposed
-from kubesim.server.apiserver.outbound.dialer import Connection, Refused
+from kubesim.server.apiserver.outbound.chain import OutboundInterceptor
+from kubesim.server.apiserver.outbound.dialer import Connection, DialRefused
 from kubesim.server.apiserver.outbound.hooks import post, prepare
 from kubesim.server.operators.kopf_runtime import KopfRuntime
 
@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from kubesim.server.operators.kopf_operator import KopfOperator
 
 
-class OperatorWebhooks(Interposed):
+class OperatorWebhooks(OutboundInterceptor):
     """Handles the webhook calls that are addressed to a port of the operator, and passes all other calls on to ``others``."""
 
     def __init__(self, server: ApiServer, operator: "KopfOperator") -> None:
         super().__init__(server)
         self._operator = operator
 
-    def _operator_port(self, request: Question) -> int | None:
+    def _operator_port(self, request: OutboundRequest) -> int | None:
         """Return the port of the operator that ``request`` is addressed to, or None."""
         runtime = self._operator.runtime
         if runtime is None or runtime.is_dead or not runtime.listeners or self.others.knows(request):
@@ -42,7 +42,7 @@ class OperatorWebhooks(Interposed):
             ports = [each.get("targetPort") for each in service["spec"].get("ports", ()) if each["port"] == service_port]
         return next((port for port in ports if port in runtime.listeners), None)
 
-    def ask(self, request: Question) -> Reply | None:
+    def ask(self, request: OutboundRequest) -> Reply | None:
         """Send ``request``, run the operator until it has replied, and return the reply.
 
         Return None if waiting here would keep the operator's own requests from being served. The caller must then use ``ask_later``.
@@ -70,7 +70,7 @@ class OperatorWebhooks(Interposed):
                 runtime.skip_to_next_timer(end_ns)
         return replies[0] if replies else Reply(failure=DEADLINE)
 
-    def ask_later(self, request: Question, done: Done) -> None:
+    def ask_later(self, request: OutboundRequest, done: Done) -> None:
         """Send ``request`` without waiting. ``done`` gets the reply, or a failure once the request's timeout has passed."""
         port, operator = self._operator_port(request), self._operator
         if port is None or operator.runtime is None:
@@ -88,7 +88,7 @@ class OperatorWebhooks(Interposed):
         timer = operator.kernel.after(request.timeout_ns, finish, Reply(failure=DEADLINE))
         self._send(operator.runtime, request, port, lambda reply: operator.gateway.loop.call_soon_threadsafe(finish, reply))
 
-    def _send(self, runtime: KopfRuntime, request: Question, port: int, done: Done) -> None:
+    def _send(self, runtime: KopfRuntime, request: OutboundRequest, port: int, done: Done) -> None:
         async def call() -> None:
             dial = partial(_connect, runtime.loop, port)
             done(await post(request, lambda: prepare(request, ("", port), dial, checks_time=False)))
@@ -101,7 +101,7 @@ async def _connect(
     loop: ProcessLoop, operator_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None
 ) -> Connection:
     if host or port != operator_port:
-        raise Refused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
+        raise DialRefused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
     client_socket, server_socket = socket.socketpair()
     factory, server_context = loop.runtime.listeners[port]
     accepted = loop.spawn(loop.connect_accepted_socket(factory, server_socket, ssl=server_context))

@@ -12,7 +12,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.cluster.custom.contract import OperatorError
 from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.cluster.custom.supervisor import Supervisor
-from kubesim.faults.interceptor import Attempt
+from kubesim.faults.interceptor import RequestInfo
 from kubesim.kernel.time import MILLISECOND
 from kubesim.process.loop import SteppedLoop
 from kubesim.server.operators.endpoint import Endpoint
@@ -210,7 +210,7 @@ class ProcessOperator(Operator, ExternalProgram):
         if self.is_up and hasattr(self, "clock"):
             self.clock.on_change(is_external)
 
-    def _on_attempt(self, attempt: Attempt, fault: str) -> None:
+    def _on_attempt(self, attempt: RequestInfo, fault: str) -> None:
         if attempt.user != self.name:
             if attempt.resource == LEASES and self.leases.note_other_candidate(attempt.namespace, attempt.name):
                 self.wakeup.set()

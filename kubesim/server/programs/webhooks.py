@@ -14,12 +14,12 @@ from urllib.parse import urlsplit
 
 from kubesim.api.crd.conversion import client_of
 from kubesim.apiserver.dynamic.simulated import ADDRESS
-from kubesim.apiserver.dynamic.webhooks import posted
-from kubesim.apiserver.outside import DEADLINE, Done, Question, Reply
+from kubesim.apiserver.dynamic.webhooks import webhook_request
+from kubesim.apiserver.outbound import DEADLINE, Done, OutboundRequest, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
-from kubesim.server.apiserver.outbound.chain import Interposed
-from kubesim.server.apiserver.outbound.dialer import Connection, Refused, is_loopback
+from kubesim.server.apiserver.outbound.chain import OutboundInterceptor
+from kubesim.server.apiserver.outbound.dialer import Connection, DialRefused, is_loopback
 from kubesim.server.apiserver.outbound.hooks import post, prepare
 from kubesim.server.operators.endpoint import HOST
 
@@ -31,15 +31,15 @@ CERT_DIR = Path("k8s-webhook-server", "serving-certs")  # its default too, below
 CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistration.k8s.io" for kind in ("mutating", "validating"))
 
 
-def configured_webhooks(server: ApiServer) -> Iterator[Question]:
+def configured_webhooks(server: ApiServer) -> Iterator[OutboundRequest]:
     """Yield a request without a body for each admission and conversion webhook in the cluster that no Python function handles."""
     hooks = (hook for resource in CONFIGURATIONS for each in server.peek_all(resource) for hook in each.get("webhooks") or ())
     conversions = filter(None, map(client_of, server.peek_all("customresourcedefinitions.apiextensions.k8s.io")))
-    questions = (posted(client, {}, 0) for client in (*(hook["clientConfig"] for hook in hooks), *conversions))
+    questions = (webhook_request(client, {}, 0) for client in (*(hook["clientConfig"] for hook in hooks), *conversions))
     return (request for request in questions if not server.outside.functions.knows(request))
 
 
-def local_port(server: ApiServer, request: Question) -> int | None:
+def local_port(server: ApiServer, request: OutboundRequest) -> int | None:
     """The port on this machine that a call is meant for; None if it is for another machine."""
     if request.service is None:
         url = urlsplit(request.url)
@@ -62,7 +62,7 @@ def _named_port(server: ApiServer, namespace: str, name: str) -> int:
     return next((port["containerPort"] for port in ports if port.get("name") == name), DEFAULT_PORT)
 
 
-class ProgramWebhooks(Interposed):
+class ProgramWebhooks(OutboundInterceptor):
     """The apiserver's webhook client for the calls that lead to a port of the program.
 
     Attributes:
@@ -75,12 +75,12 @@ class ProgramWebhooks(Interposed):
         self._operator = operator
         self.functions.simulated.programs.append(self.serves)
 
-    def serves(self, request: Question) -> bool:
+    def serves(self, request: OutboundRequest) -> bool:
         """Whether a call is for the program, also while that is down."""
         port = None if request.user is not None or self.others.knows(request) else local_port(self._server, request)
         return port is not None and self._operator.listens_on(port)
 
-    def ask(self, request: Question) -> Reply | None:
+    def ask(self, request: OutboundRequest) -> Reply | None:
         """Call a webhook, and run the program until it has responded.
 
         Return None while a request of the program is being handled, since blocking would stall its other requests. The apiserver then uses
@@ -104,7 +104,7 @@ class ProgramWebhooks(Interposed):
         operator.wakeup.set()
         return replies[0] if replies else Reply(failure=DEADLINE)
 
-    def ask_later(self, request: Question, done: Done) -> None:
+    def ask_later(self, request: OutboundRequest, done: Done) -> None:
         """Start a webhook call. ``done`` is called with the response, or with a failure when the call times out."""
         operator = self._operator
         if not self.serves(request):
@@ -137,7 +137,7 @@ class ProgramWebhooks(Interposed):
         folder.mkdir(parents=True, exist_ok=True)
         for name in ("tls.crt", "tls.key"):
             (folder / name).write_bytes((home / "server.pem").read_bytes())
-        is_needed = any(not each.authority.strip() for each in configured_webhooks(self._server))
+        is_needed = any(not each.ca_bundle.strip() for each in configured_webhooks(self._server))
         has_own = Path(tempfile.gettempdir(), CERT_DIR, "tls.crt").exists()
         return {"KUBESIM_CERT_DIR": str(folder)} | ({"TMPDIR": str(home / "tmp")} if is_needed and not has_own else {})
 
@@ -147,12 +147,12 @@ class ProgramWebhooks(Interposed):
             return {}
         return {"webhooks-not-called": f"{self._operator.name} listens on port {DEFAULT_PORT}, but no webhook of the scenario leads there"}
 
-    def _connection_refused(self, request: Question) -> Reply:
+    def _connection_refused(self, request: OutboundRequest) -> Reply:
         return Reply(failure=f"dial tcp {HOST}:{local_port(self._server, request)}: connect: connection refused")
 
-    def _send(self, request: Question, done: Done) -> asyncio.Task[None]:
+    def _send(self, request: OutboundRequest, done: Done) -> asyncio.Task[None]:
         port = local_port(self._server, request) or 0
-        if not request.authority.strip():  # in a real cluster, cert-manager or the program itself would fill in the caBundle
+        if not request.ca_bundle.strip():  # in a real cluster, cert-manager or the program itself would fill in the caBundle
             request = request._replace(is_insecure=True)
 
         async def call() -> None:
@@ -174,5 +174,5 @@ class ProgramWebhooks(Interposed):
 
 async def _connect(own_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None) -> Connection:
     if host or port != own_port:
-        raise Refused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
+        raise DialRefused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
     return await asyncio.open_connection(HOST, port, ssl=context, server_hostname=name)

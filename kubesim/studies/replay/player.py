@@ -148,7 +148,7 @@ class Player(Feed):
     def warnings(self, until_ns: int | None) -> Iterator[str]:
         """Yield warnings if the run hit its time limit, or if the scheduler had to override the nodes chosen for a gang."""
         is_late = max(self.kernel.next_time() - self.origin_ns, self.now_ns) >= TIMEOUT_NS
-        if until_ns is None and is_late and not self.done and not self.kernel.quiet:
+        if until_ns is None and is_late and not self.done and not self.kernel.is_idle:
             yield f"the run stopped at its limit of 100 years, and {counted(self.trace.job_count - self.ended_count, 'job')} had not ended"
         if self.offers.dead_end_count:
             times = counted(self.offers.dead_end_count, "time")
@@ -180,10 +180,10 @@ class Player(Feed):
         end_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
         self.stops_when_done = True
         next_ns = kernel.next_time()
-        if self.done or (kernel.quiet and next_ns != kernel.now_ns) or next_ns > end_ns:
+        if self.done or (kernel.is_idle and next_ns != kernel.now_ns) or next_ns > end_ns:
             return False
         kernel.stopped()  # reading the stop flag clears it
-        kernel.drain(end_ns, until_quiet=True)
+        kernel.drain(end_ns, until_idle=True)
         kernel.stopped()
         return True
 

@@ -60,7 +60,7 @@ class StallDetector:
         first = int(trace.first_pod_J[job])
         self._player.pods.endless.update(range(first, first + trace.size_J[job]) if trace.gang_J[job] else [pod])
         if not self._first_stalled_job:
-            self._first_stalled_job = f"{trace.place(job)}: job {trace.job_name(job)} takes {format_duration(self._run_ns(pod))}"
+            self._first_stalled_job = f"{trace.location(job)}: job {trace.job_name(job)} takes {format_duration(self._run_ns(pod))}"
 
     def warnings(self) -> Iterator[str]:
         """Yield a warning about stalled Pods, and one about pending Pods for which the autoscaler cannot provide a node."""

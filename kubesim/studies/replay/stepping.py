@@ -155,7 +155,7 @@ class SteppedReplay(Branching):
     def _advance(self) -> Decision | JobDecision | None:
         decision = self._decisions.advance()
         if decision is None and self._run.until_ns is not None:
-            self._is_truncated = not self._player.done and not self._player.kernel.quiet
+            self._is_truncated = not self._player.done and not self._player.kernel.is_idle
             self._player.run(self._run.until_ns)
         return decision
 

@@ -81,7 +81,7 @@ class ClusterPlayer(Player):
         return tabulate(self._recorder, self.kernel.now_ns, faults, notes, self.trace, self.origin_ns, scaling)
 
     def _location(self, pod: int) -> str:
-        return self.trace.place(self.trace.job_P[pod])
+        return self.trace.location(self.trace.job_P[pod])
 
     # ---- Pods ----------------------------------------------------------------------------------------------------------------
 
@@ -125,7 +125,7 @@ class ClusterPlayer(Player):
         namespace, name = _key(self.trace.pod(pod))
         if pod in self._refused and state == State.DELETED:
             self._refused.remove(pod)
-            self.settle(pod, state)
+            self.handle_end(pod, state)
             return
         with suppress(ApiError):  # it is gone already
             if state == State.DELETED:
@@ -140,7 +140,7 @@ class ClusterPlayer(Player):
         if pod is not None:
             with suppress(ApiError):  # a preempted Pod is gone already
                 self._send(delete("pods", outcome.namespace, outcome.name, gracePeriodSeconds=0))
-            self.settle(pod, STATE_BY_REASON.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED))
+            self.handle_end(pod, STATE_BY_REASON.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED))
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Run the player's callbacks for a write that the apiserver has stored."""

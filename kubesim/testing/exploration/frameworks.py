@@ -5,8 +5,8 @@
 
 from typing import Any
 
-from kubesim.cluster.custom.progress import BOOKKEEPING
-from kubesim.faults.interceptor import Attempt
+from kubesim.cluster.custom.progress import IGNORED_METADATA
+from kubesim.faults.interceptor import RequestInfo
 from kubesim.types import Object
 
 KOPF_AGENT = "kopf/"
@@ -18,7 +18,7 @@ EXPLANATIONS = {
 }
 
 
-def is_kopf(attempt: Attempt) -> bool:
+def is_kopf(attempt: RequestInfo) -> bool:
     """Whether kopf itself sent a request, and not a handler's client."""
     return attempt.agent.startswith(KOPF_AGENT)
 
@@ -34,7 +34,7 @@ def is_bookkeeping(before: Object, after: Object) -> bool:
 
 
 def _without_bookkeeping(obj: Object) -> Object:
-    metadata = {key: value for key, value in obj["metadata"].items() if key not in (*BOOKKEEPING, "finalizers")}
+    metadata = {key: value for key, value in obj["metadata"].items() if key not in (*IGNORED_METADATA, "finalizers")}
     metadata["annotations"] = {key: value for key, value in metadata.get("annotations", {}).items() if not _is_progress(key, value)}
     status: Any = obj.get("status") or {}
     return {**obj, "metadata": metadata, "status": {**status, "kopf": None} if isinstance(status, dict) else status}
@@ -56,7 +56,7 @@ class SplitPatches:
         # By object and user: the request number of the object's patch, and whether a fault hit it, so that the next patch is a retry.
         self._patches: dict[tuple[str, ...], tuple[int | None, bool]] = {}
 
-    def on_patch(self, attempt: Attempt, number: int, is_hit: bool) -> None:
+    def on_patch(self, attempt: RequestInfo, number: int, is_hit: bool) -> None:
         """Record one of kopf's patches, which is request ``number`` of the run. ``is_hit`` is true if a fault was injected into it."""
         key = attempt[1:5]  # resource, namespace, name and user
         first, is_retry = self._patches.pop(key, (None, False))

@@ -13,7 +13,7 @@ from kubesim.cluster.custom.contract import Controller
 from kubesim.cluster.custom.progress import NOISE
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.faults.api import WRITES
-from kubesim.faults.interceptor import Attempt
+from kubesim.faults.interceptor import RequestInfo
 from kubesim.kernel.time import MINUTE
 from kubesim.testing.exploration import frameworks
 from kubesim.testing.exploration.report import Finding
@@ -48,11 +48,11 @@ class HealthCheck:
     def __init__(self, cluster: Cluster, trace: Trace) -> None:
         self._cluster = cluster
         self._trace = trace
-        self._refused: dict[Attempt, _FailureStreak] = {}
+        self._refused: dict[RequestInfo, _FailureStreak] = {}
         self._writers: set[str] = set()  # controllers with a successful write from their own code
         cluster.supervisor.response_observers.append(self._on_response)
 
-    def _on_response(self, attempt: Attempt, error: ApiError | None) -> None:
+    def _on_response(self, attempt: RequestInfo, error: ApiError | None) -> None:
         if attempt.verb not in WRITES or attempt.resource in NOISE:
             return
         if error is None:
@@ -63,7 +63,7 @@ class HealthCheck:
             now_ns = self._cluster.kernel.now_ns
             self._refused.setdefault(attempt, _FailureStreak(now_ns)).add(now_ns, f"{error.code} {error}")
 
-    def _is_routine(self, attempt: Attempt, error: ApiError) -> bool:
+    def _is_routine(self, attempt: RequestInfo, error: ApiError) -> bool:
         """Whether a correct controller can get this error too, because the cluster changes while it works."""
         server = self._cluster.apiserver
         if error.code == 404 and attempt.verb != "create" and attempt.resource in server.registry.by_name:

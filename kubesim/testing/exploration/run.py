@@ -19,8 +19,8 @@ from kubesim.cluster.custom.contract import Controller, OperatorError
 from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.cluster.custom.progress import NOISE
 from kubesim.faults.api import Fault
-from kubesim.faults.contract import End
-from kubesim.faults.interceptor import CATCH_UP_NS, Attempt
+from kubesim.faults.contract import Undo
+from kubesim.faults.interceptor import CATCH_UP_NS, RequestInfo
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE, SECOND
 from kubesim.process import in_process
@@ -133,7 +133,7 @@ class Run:
         self._supervisor.shuffles_work = setup.shuffles_work
         self._supervisor.restarts_functions = True
         self._supervisor.progress.relevant = setup.ignore.fields
-        self._end_suspension: End | None = None
+        self._end_suspension: Undo | None = None
         self._prepare()
         self.trace = Trace(cluster, {each.kind for each in plan})
         cluster.apiserver.audit.append(self._on_write)
@@ -141,7 +141,7 @@ class Run:
 
     def _prepare(self) -> None:
         for _ in range(self.setup.variation):
-            self._supervisor.touch(Attempt("patch", "namespaces", "", "kube-public", ""))
+            self._supervisor.touch(RequestInfo("patch", "namespaces", "", "kube-public", ""))
             Cluster.run_for(self.cluster, Nanoseconds(VARIATION_NS))
         self._reseed_uids(self.setup.config.seed, "start")
         self._supervisor.faults.add(  # add the later fault first, so that it also counts the request that the earlier one fails
@@ -282,7 +282,7 @@ class Run:
         first_unseen = self.trace.revisions[-fault.lag :][0]
         return self.cluster.parts.store.revision - first_unseen + 1
 
-    def _on_attempt(self, attempt: Attempt, kind: str) -> None:
+    def _on_attempt(self, attempt: RequestInfo, kind: str) -> None:
         for each in self.plan:
             if each.through and each.kind == kind:
                 if each.verb == "watch":

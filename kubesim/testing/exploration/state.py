@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from kubesim.api import meta
-from kubesim.cluster.custom.progress import TIME
+from kubesim.cluster.custom.progress import TIMESTAMP
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.trace import Trace, display_name
@@ -33,7 +33,7 @@ TEMPLATE_HASHING_CONTROLLERS = ("deployment-controller", "statefulset-controller
 RANDOM_CHARS_MIN = 5  # a shorter random part of a name would be found in other text too
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 _GENERATED = re.compile(
-    rf"(?P<time>{TIME.pattern})|[0-9a-f]{{8}}(?:-[0-9a-f]{{4}}){{3}}-[0-9a-f]{{12}}|\b\d+\.\d+\.\d+\.\d+\b"
+    rf"(?P<time>{TIMESTAMP.pattern})|[0-9a-f]{{8}}(?:-[0-9a-f]{{4}}){{3}}-[0-9a-f]{{12}}|\b\d+\.\d+\.\d+\.\d+\b"
     r"|(?<=kube-api-access-)(?P<volume>\w{5})"
 )
 Fields = tuple[tuple[str, str], ...]

@@ -12,7 +12,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import USER, Cluster
 from kubesim.cluster.custom.progress import NOISE
 from kubesim.faults.api import LOST_ANSWER, READS, WRITES
-from kubesim.faults.interceptor import Attempt
+from kubesim.faults.interceptor import RequestInfo
 from kubesim.kernel.time import SECOND
 from kubesim.testing.exploration import frameworks
 from kubesim.types import Object
@@ -21,7 +21,7 @@ from kubesim.types import Object
 class FaultPoint(NamedTuple):
     """A request or a watch event of a controller, at which a fault can be injected."""
 
-    attempt: Attempt
+    attempt: RequestInfo
     after: int  # the number of earlier points with the same user, verb and resource
     events: int  # earlier events of the same user and resource
     step: int
@@ -96,7 +96,7 @@ class Trace:
         self._cluster = cluster
         self._progress = cluster.supervisor.progress  # counts the writes that really change the cluster
         self._progress_count = -1
-        self._attempted: dict[Attempt, int] = {}  # the progress count when each attempt was last seen
+        self._attempted: dict[RequestInfo, int] = {}  # the progress count when each attempt was last seen
         self._repeats: dict[
             tuple[str, str], FaultPoint
         ] = {}  # by user and resource: the last write request, if it was left out of ``points``
@@ -121,7 +121,7 @@ class Trace:
         """The writes of the controllers."""
         return [write for write in self.writes if write.user != USER]
 
-    def on_attempt(self, attempt: Attempt, fault: str) -> None:
+    def on_attempt(self, attempt: RequestInfo, fault: str) -> None:
         """Record a request or an event of a controller."""
         verb, resource, _, name, user = attempt[:5]
         if attempt.version == "0" and verb in ("list", "watch"):
@@ -148,7 +148,7 @@ class Trace:
                 self._repeats[user, resource] = point
         self.counts[user, verb, resource] += 1
 
-    def _is_new(self, attempt: Attempt) -> bool:
+    def _is_new(self, attempt: RequestInfo) -> bool:
         """Return whether the cluster has changed since the same request was last made. An event right after a change is always new."""
         is_recent = attempt.verb == "event" and self._cluster.kernel.now_ns - self._progress.time_ns < SECOND // 10
         before, self._attempted[attempt] = self._attempted.get(attempt), self._progress.count
@@ -194,7 +194,7 @@ class Trace:
         return True
 
 
-def _accepts_fault(attempt: Attempt) -> bool:
+def _accepts_fault(attempt: RequestInfo) -> bool:
     """Whether to inject faults at this request. Lists that fill a cache are skipped: the framework retries them itself."""
     is_own_read = attempt.verb in READS and attempt.version != "0" and not frameworks.is_kopf(attempt)
     return attempt.resource not in NOISE and (is_own_read or attempt.verb in (*WRITES, "event"))

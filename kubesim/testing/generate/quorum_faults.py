@@ -45,7 +45,7 @@ def _allowed_kinds(kinds: Collection[str] | None) -> Names:
 def _long_seconds(quorum: Quorum) -> int:
     """Return a duration that outlasts the existing leases, ignoring those with a TTL above ``LONG_SECONDS_MAX``."""
     environment = quorum._environment
-    leases = (lease for address in environment.places for lease in environment.etcd.member(address).state.leases.by_id.values())
+    leases = (lease for address in environment.member_addresses for lease in environment.etcd.member(address).state.leases.by_id.values())
     longest = max((lease.ttl_seconds for lease in leases if lease.ttl_seconds <= LONG_SECONDS_MAX), default=0)
     return max(longest + BEYOND_LEASE_SECONDS, LONG_SECONDS_MIN)
 

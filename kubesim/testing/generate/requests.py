@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from kubesim.cluster.custom.progress import NOISE
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.faults import api
-from kubesim.faults.interceptor import Attempt
+from kubesim.faults.interceptor import RequestInfo
 from kubesim.kernel.time import SECOND
 from kubesim.testing.exploration.candidates import LONG_SECONDS, SHORT_SECONDS
 from kubesim.testing.exploration.frameworks import KOPF_AGENT
@@ -80,7 +80,7 @@ class RequestFaults:
                 self._faults.observers.append(self._on_attempt)
         self._armed += self._faults.add([fault])
 
-    def _on_attempt(self, attempt: Attempt, kind: str) -> None:
+    def _on_attempt(self, attempt: RequestInfo, kind: str) -> None:
         """After a ``stale_cache`` fault has hit, delay the controller's next watch event for the same resource."""
         for fault in [each for each in self._stale_cache_faults if each.hits]:
             self._stale_cache_faults.remove(fault)

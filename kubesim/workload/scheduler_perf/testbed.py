@@ -145,7 +145,7 @@ class Testbed:
         """Run until no pending Pod matches ``is_awaited``, the simulation is idle, or upstream's timeout has passed."""
         deadline_ns = self.kernel.now_ns + TIMEOUT_NS
         self.sleep()
-        while any(map(is_awaited, self.pending.values())) and not self.kernel.quiet and self.kernel.now_ns < deadline_ns:
+        while any(map(is_awaited, self.pending.values())) and not self.kernel.is_idle and self.kernel.now_ns < deadline_ns:
             self.kernel.run_due(self.kernel.next_time() + POLL_NS)
 
 

@@ -30,7 +30,7 @@ class Work(NamedTuple):
     gpu_milli_J: Amounts
     duration_ns_J: Amounts
 
-    def tally(self, reason: str, jobs: NDArray[np.intp] | NDArray[np.bool_] | slice = slice(None)) -> WorkTotals:
+    def totals(self, reason: str, jobs: NDArray[np.intp] | NDArray[np.bool_] | slice = slice(None)) -> WorkTotals:
         """Return the totals of the jobs that ``jobs`` selects, by default of all."""
         hours_J = np.maximum(self.duration_ns_J[jobs], 0) / HOUR
         cores, gpus = (_total(hours_J * amount_J[jobs]) / 1000 for amount_J in (self.millicores_J, self.gpu_milli_J))

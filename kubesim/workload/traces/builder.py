@@ -73,7 +73,7 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         resources=tuple(amounts),
         requests_PR=np.stack(requests_RP, axis=1),
         others=frame.others,
-        read=add_totals("", [work.tally(""), *skipped]),
+        read=add_totals("", [work.totals(""), *skipped]),
         left_out=(*skipped, *selected.left_out),
     )
 
@@ -181,11 +181,11 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
         keys = [(namespaces[template], name) for template, name in zip(template_J.tolist(), names)]
         for row, key in enumerate(keys):
             if rows.setdefault(key, row) != row:
-                raise frame.row(row).error("name", f"a name that differs from the one at {frame.place(rows[key])}")
+                raise frame.row(row).error("name", f"a name that differs from the one at {frame.location(rows[key])}")
         for row, (namespace, name) in enumerate(keys if has_suffixes else ()):
             job, _, index = name.rpartition(".")
             if index.isdecimal() and (other := rows.get((namespace, job))) is not None and size_J[other] > max(int(index), 1):
-                raise frame.row(row).error("name", f"a name that differs from those of the Pods of {frame.place(other)}")
+                raise frame.row(row).error("name", f"a name that differs from those of the Pods of {frame.location(other)}")
     return np.array(names, bytes)
 
 
@@ -227,7 +227,7 @@ def _skipped_totals(skipped: SkippedRows, context: ReadContext) -> WorkTotals:
             seconds = values.seconds(frame, "end") - values.seconds(frame, "start" if "start" in frame else "arrival")
         size_J = np.nan_to_num(np.maximum(frame.numbers("instances"), 0)) if "instances" in frame else np.ones(len(frame))
         gpu_milli_J = np.nan_to_num(frame.numbers("gpu")) * WHOLE
-        return _work(frame, values.amounts(frame, "cpu"), gpu_milli_J, size_J, np.nan_to_num(seconds) * SECOND).tally(skipped.reason)
+        return _work(frame, values.amounts(frame, "cpu"), gpu_milli_J, size_J, np.nan_to_num(seconds) * SECOND).totals(skipped.reason)
     except ValueError:
         return WorkTotals(skipped.reason, skipped.rows, None, None)
 

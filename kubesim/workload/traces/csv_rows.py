@@ -34,7 +34,7 @@ class Column(NamedTuple):
 class Row:
     """The non-empty cells of a row, by field."""
 
-    place: str  # "file:line", for messages
+    location: str  # "file:line", for messages
     cells: dict[str, str]
     headers: Mapping[str, tuple[str, str]]  # field -> (the header as written, its unit)
     decimal_mark: str  # "" when the file does not show which it uses
@@ -43,7 +43,7 @@ class Row:
     def error(self, field: str, expected: str) -> ValueError:
         """Return the error for a bad cell."""
         header = self.headers[field][0] if field in self.headers else field
-        return ValueError(f"{self.place}: {header}: {self.cells.get(field, '')!r:.80}; expected {expected}")
+        return ValueError(f"{self.location}: {header}: {self.cells.get(field, '')!r:.80}; expected {expected}")
 
     def number(self, field: str, text: str | None = None) -> Decimal | None:
         """Return the number in a cell (or in ``text``, a part of it), or None if it is not a number. Raises ValueError if ambiguous."""

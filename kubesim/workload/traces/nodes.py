@@ -20,7 +20,7 @@ def nodes_from_frame(frame: Frame) -> list[Object]:
     first_rows: dict[str, int] = {}
     for row, (name, code, count) in enumerate(zip(names, codes.tolist(), counts)):
         if first_rows.setdefault(name, row) != row:
-            raise frame.row(row).error("name", f"a name that differs from the one at {frame.place(first_rows[name])}")
+            raise frame.row(row).error("name", f"a name that differs from the one at {frame.location(first_rows[name])}")
         if len(nodes) + count > NODES_MAX:
             trace_cells.integer(frame.row(row), "count", 0, NODES_MAX - len(nodes), default=1)  # raises the error for this cell
         nodes += [node_factories[code](name)] if count == 1 else from_count(count, templates[code], f"{name}-")

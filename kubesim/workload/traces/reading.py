@@ -114,7 +114,7 @@ def _select_jobs(trace: Trace, selection: Selection) -> Trace:
         raise ValueError("warm_start needs a trace that was read from a table, and this one has Pod objects")
     work = trace.work()
     selected = select(selection, Times(*(getattr(trace, name) for name in Times._fields)), trace.size_J, work, 0, trace.source)
-    totals = {"read": trace.read or work.tally(""), "left_out": (*trace.left_out, *selected.left_out)}
+    totals = {"read": trace.read or work.totals(""), "left_out": (*trace.left_out, *selected.left_out)}
     return trace.take(selected.jobs).with_times(**selected.times._asdict(), **totals)
 
 

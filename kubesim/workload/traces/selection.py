@@ -56,10 +56,10 @@ def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_
         earlier = _unfinished(times, jobs, from_ns) if selection.warm_start else jobs[:0]
         jobs = np.concatenate([earlier, jobs[is_inside_J[jobs]]])
         is_inside_J[earlier] = True
-        left_out.append(work.tally("jobs outside the window", ~is_inside_J))
+        left_out.append(work.totals("jobs outside the window", ~is_inside_J))
     if selection.limit is not None:
         is_within = size_J[jobs].cumsum() - size_J[jobs] < selection.limit
-        left_out.append(work.tally("jobs past the limit", jobs[~is_within]))
+        left_out.append(work.totals("jobs past the limit", jobs[~is_within]))
         jobs = jobs[is_within]
     selected_times = Times(*(each[jobs] for each in times))
     left_out = [each for each in left_out if each.rows]
@@ -67,7 +67,7 @@ def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_
         selected_times, done_ns_K = _remaining_at(selected_times, from_ns)
         if done_ns_K.any():
             done = Work(work.millicores_J[jobs], work.gpu_milli_J[jobs], done_ns_K)
-            left_out.append(done.tally("work done before the window")._replace(rows=0))
+            left_out.append(done.totals("work done before the window")._replace(rows=0))
     return SelectedJobs(jobs, selected_times._replace(arrival_ns_J=np.maximum(selected_times.arrival_ns_J - from_ns, 0)), left_out)
 
 

@@ -166,7 +166,7 @@ class Trace:
         except ValueError:
             return self.others.texts(header)[self.row_J]
 
-    def place(self, job: int) -> str:
+    def location(self, job: int) -> str:
         """Return the file and line of a job."""
         return f"{self.source}:{self.line_J[job]}"
 

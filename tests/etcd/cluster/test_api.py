@@ -76,7 +76,7 @@ def test_a_lease_is_renewed_for_who_may_write_its_keys(world, token: str | None,
         state.auth.add_user(name, "")
         state.auth.add_role(name)
         state.auth.grant_role(name, name)
-        state.tokens.give(f"{name}'s", name, now_ns)
+        state.tokens.add(f"{name}'s", name, now_ns)
     state.auth.grant_permission("ann", Permission(b"hers", b"", WRITE))
     state.auth.enable()
     answers: list[Any] = []

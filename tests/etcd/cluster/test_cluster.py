@@ -56,12 +56,12 @@ def test_a_leader_that_is_known_to_be_gone_is_replaced_sooner(world) -> None:
         w = world(3, seed)
         gone, others = w.leader, w.followers
         w.ask("put", b"a", 1)
-        w.cluster.member(others[0]).lost(others[1])  # not the leader: nothing happens
+        w.cluster.member(others[0]).report_member_down(others[1])  # not the leader: nothing happens
         w.run(0.2)
         assert w.leader == gone
         w.cluster.kill(gone)
         for host in others:
-            w.cluster.member(host).lost(gone)
+            w.cluster.member(host).report_member_down(gone)
         w.run(0.6)
         assert w.cluster.leader is not None, f"seed {seed}"
         assert w.ask("get", b"a").value == 1
@@ -71,7 +71,7 @@ def test_a_leader_that_is_taken_for_gone_is_followed_again_or_replaced(world) ->
     w = world(3)
     for _ in range(5):
         for host in w.followers:
-            w.cluster.member(host).lost(w.leader)
+            w.cluster.member(host).report_member_down(w.leader)
         w.ask("put", b"a", 1)
         w.run(2)
     assert w.ask("put", b"a", 2) == 7

@@ -4,16 +4,16 @@ from typing import Any
 
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.errors import LeaseNotFound
-from kubesim.etcd.gathering import GATHERED_MAX, Gathering
 from kubesim.etcd.unavailable import DeadlineExceeded
+from kubesim.etcd.write_batcher import BATCH_WRITES_MAX, WriteBatcher
 from kubesim.kernel import Kernel, Network
 from kubesim.kernel.time import SECOND
 
 
-def gathered(seed: int = 1) -> tuple[Kernel, EtcdCluster, Gathering]:
+def gathered(seed: int = 1) -> tuple[Kernel, EtcdCluster, WriteBatcher]:
     kernel = Kernel(seed=seed)
     cluster = EtcdCluster(kernel, Network(kernel), member_count=3)
-    gathering = Gathering(kernel, cluster.client("app"))
+    gathering = WriteBatcher(kernel, cluster.client("app"))
     kernel.run_due(kernel.now_ns + 3 * SECOND)
     return kernel, cluster, gathering
 
@@ -53,10 +53,10 @@ def test_a_request_of_many_writes_gets_the_answers_to_its_own() -> None:
 def test_many_are_several_entries_and_all_are_answered() -> None:
     kernel, _, gathering = gathered()
     answers: list[int] = []
-    for number in range(2 * GATHERED_MAX + 1):
+    for number in range(2 * BATCH_WRITES_MAX + 1):
         gathering.submit(("put_if", b"%d" % number, number, 0), lambda answer, error: answers.append(answer))
     kernel.run_due(kernel.now_ns + SECOND)
-    assert sorted(answers) == list(range(2, 2 * GATHERED_MAX + 3))
+    assert sorted(answers) == list(range(2, 2 * BATCH_WRITES_MAX + 3))
 
 
 def test_without_a_quorum_each_is_told_and_what_has_ended_sends_nothing() -> None:

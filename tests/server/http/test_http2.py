@@ -93,7 +93,7 @@ def test_an_answer_leaves_in_one_write() -> None:
     bench = Bench()
     handler = bench.request()
     assert handler.events == ["end"]
-    handler.stream.answer(OK, b"body", TRAILERS)
+    handler.stream.send_response(OK, b"body", TRAILERS)
     ended = END_HEADERS | END_STREAM
     assert bench.take() == [(HEADERS, END_HEADERS, 1, OK), (DATA, 0, 1, b"body"), (HEADERS, ended, 1, TRAILERS)]
     assert bench.connection.streams == {}
@@ -104,7 +104,7 @@ def test_what_the_windows_do_not_allow_waits() -> None:
     bench = Bench()
     handler = bench.request()
     body = bytes(range(256)) * 400
-    handler.stream.answer(OK, body, TRAILERS)
+    handler.stream.send_response(OK, body, TRAILERS)
     first = b"".join(payload for kind, _, _, payload in bench.take() if kind == DATA)
     assert first == body[:WINDOW_DEFAULT]
     bench.connection.receive(window(1, 10_000))

@@ -35,7 +35,7 @@ class Echo:
         self.body += data
 
     def end_of_request(self) -> None:
-        self.stream.answer(HEADERS, self.body, TRAILERS)
+        self.stream.send_response(HEADERS, self.body, TRAILERS)
 
     def reset(self) -> None:
         self.body = b""
@@ -128,7 +128,7 @@ def test_what_is_under_way_is_told_of_the_end() -> None:
     pair.server.go_away()
     pair.pump()
     assert asker.told == ["reset"]
-    assert pair.client.is_spent
+    assert pair.client.is_exhausted
 
 
 def test_a_stream_that_is_given_up_is_forgotten_on_both_sides() -> None:
@@ -139,7 +139,7 @@ def test_a_stream_that_is_given_up_is_forgotten_on_both_sides() -> None:
     stream.reset(CANCEL)
     pair.pump()
     assert not pair.client.streams and not pair.server.streams
-    pair.handlers[0].stream.answer(HEADERS, b"late", TRAILERS)
+    pair.handlers[0].stream.send_response(HEADERS, b"late", TRAILERS)
     pair.pump()
     assert (asker.body, asker.told) == (b"", [])
 
@@ -157,7 +157,7 @@ def test_a_graceful_goaway_lets_accepted_streams_finish_and_refuses_later_ones()
     pair.pump()
     (accepted, first), (later, second) = pair.ask(b"one"), pair.ask(b"two")
     pair.client.receive(frame(GOAWAY, 0, 0, (2**31 - 1).to_bytes(4) + bytes(4)))
-    assert pair.client.is_spent and first.told == second.told == []
+    assert pair.client.is_exhausted and first.told == second.told == []
     pair.client.receive(frame(GOAWAY, 0, 0, accepted.number.to_bytes(4) + bytes(4)))
     pair.pump()
     assert (first.body, first.told, accepted.was_refused) == (b"one", ["end"], False)

@@ -10,10 +10,10 @@ from kubesim.api.kinds.parts.admission_rules import FAILURE_POLICIES, default_ma
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.policy_expressions import Environment, condition_errors, variable_errors
-from kubesim.api.kinds.parts.shape import change, get_in
 from kubesim.api.selectors import as_go_prints
 from kubesim.types import Object
 
@@ -92,7 +92,7 @@ PARAMETER_KIND = Column("ParamKind", "string", _kind_cell)
 
 def default_binding(binding: Object) -> Object:
     """Default a binding's ``matchResources``, if it has any."""
-    return change(binding, "spec", lambda spec: change(spec, "matchResources", default_match))
+    return map_field(binding, "spec", lambda spec: map_field(spec, "matchResources", default_match))
 
 
 def binding_errors(binding: Object) -> list[FieldError]:

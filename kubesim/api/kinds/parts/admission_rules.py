@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.policy_expressions import condition_errors
-from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.api.kinds.parts.webhook_clients import client_config_errors
 from kubesim.types import Object
 
@@ -24,18 +24,18 @@ _SELECTORS: Object = {"namespaceSelector": {}, "objectSelector": {}}
 
 def default_rules(values: Object, name: str) -> Object:
     """Default the ``scope`` of each rule in the list ``values[name]`` to "*"."""
-    return change_each(values, name, lambda rule: fill(rule, {"scope": "*"}))
+    return map_field_items(values, name, lambda rule: with_defaults(rule, {"scope": "*"}))
 
 
 def default_match(values: Object) -> Object:
     """Default MatchResources (or a webhook) to match everything."""
-    defaulted = fill(values, {"matchPolicy": "Equivalent", **_SELECTORS})
+    defaulted = with_defaults(values, {"matchPolicy": "Equivalent", **_SELECTORS})
     return default_rules(default_rules(defaulted, "resourceRules"), "excludeResourceRules")
 
 
 def default_policy_spec(spec: Object) -> Object:
     """Apply the defaults to the spec of a validating or mutating admission policy."""
-    return change(fill(spec, {"failurePolicy": "Fail"}), "matchConstraints", default_match)
+    return map_field(with_defaults(spec, {"failurePolicy": "Fail"}), "matchConstraints", default_match)
 
 
 def rule_errors(rule: Object, path: str) -> list[FieldError]:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kubesim.api.kinds.contract import Column
-from kubesim.api.kinds.parts.shape import get_in
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.table import UNKNOWN, container_images, container_names, human_duration, selector_text
 from kubesim.kernel.time import parse_time
 from kubesim.types import Object

@@ -9,8 +9,8 @@ from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.containers import canonical_resources
+from kubesim.api.kinds.parts.copy_on_write import map_field, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
-from kubesim.api.kinds.parts.shape import change, fill
 from kubesim.api.meta import annotations_of
 from kubesim.types import Object
 
@@ -29,8 +29,10 @@ def storage_class_cell(obj: Object, now_ns: int) -> str:
 
 def default_claim(claim: Object) -> Object:
     """Apply the defaults to the spec of a PersistentVolumeClaim."""
-    return change(
-        fill(claim, {"spec": {}}), "spec", lambda spec: change(fill(spec, {"volumeMode": "Filesystem"}), "resources", canonical_resources)
+    return map_field(
+        with_defaults(claim, {"spec": {}}),
+        "spec",
+        lambda spec: map_field(with_defaults(spec, {"volumeMode": "Filesystem"}), "resources", canonical_resources),
     )
 
 

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.api.kinds.parts.shape import Transform, change, change_each, fill, map_items
+from kubesim.api.kinds.parts.copy_on_write import Transform, map_field, map_field_items, map_items, with_defaults
 from kubesim.types import Object
 
 QUANTITY_CACHE_SIZE = 4096
@@ -22,16 +22,16 @@ _GRPC_DEFAULTS = {"service": ""}
 def default_template_container(container: Object) -> Object:
     """Apply the defaults to a container of a Pod template."""
     policy = "Always" if _tag_of(container.get("image", "")) == "latest" else "IfNotPresent"
-    defaulted = fill(container, {**_CONTAINER_DEFAULTS, "imagePullPolicy": policy})
+    defaulted = with_defaults(container, {**_CONTAINER_DEFAULTS, "imagePullPolicy": policy})
     for name, default in _DEFAULTERS:
         if name in defaulted:
-            defaulted = change(defaulted, name, default)
+            defaulted = map_field(defaulted, name, default)
     return defaulted
 
 
 def default_requests(container: Object) -> Object:
     """Default requests from limits. This applies to Pods, not to templates."""
-    return change(container, "resources", requests_from_limits)
+    return map_field(container, "resources", requests_from_limits)
 
 
 def _tag_of(image: str) -> str:
@@ -43,20 +43,22 @@ def _tag_of(image: str) -> str:
 
 
 def _default_env(variable: Object) -> Object:
-    return change(variable, "valueFrom", lambda source: change(source, "fieldRef", lambda reference: fill(reference, _FIELD_REF_DEFAULTS)))
+    return map_field(
+        variable, "valueFrom", lambda source: map_field(source, "fieldRef", lambda reference: with_defaults(reference, _FIELD_REF_DEFAULTS))
+    )
 
 
 def _default_handler(handler: Object) -> Object:
-    return change(handler, "httpGet", lambda get: fill(get, _HTTP_GET_DEFAULTS))
+    return map_field(handler, "httpGet", lambda get: with_defaults(get, _HTTP_GET_DEFAULTS))
 
 
 def _default_probe(probe: Object) -> Object:
-    defaulted = fill(_default_handler(probe), _PROBE_DEFAULTS)
-    return change(defaulted, "grpc", lambda grpc: fill(grpc, _GRPC_DEFAULTS))
+    defaulted = with_defaults(_default_handler(probe), _PROBE_DEFAULTS)
+    return map_field(defaulted, "grpc", lambda grpc: with_defaults(grpc, _GRPC_DEFAULTS))
 
 
 def _default_lifecycle(lifecycle: Object) -> Object:
-    return change(change(lifecycle, "postStart", _default_handler), "preStop", _default_handler)
+    return map_field(map_field(lifecycle, "postStart", _default_handler), "preStop", _default_handler)
 
 
 def _round_to_milli(text: Any) -> str:
@@ -82,7 +84,7 @@ def _rounded(text: Any) -> str:
 
 def canonical_resources(resources: Object) -> Object:
     """Convert the limits and requests to canonical quantities."""
-    return change_each(change_each(resources, "limits", _round_to_milli), "requests", _round_to_milli)
+    return map_field_items(map_field_items(resources, "limits", _round_to_milli), "requests", _round_to_milli)
 
 
 def canonical_amounts(amounts: Object) -> Object:
@@ -97,12 +99,12 @@ def requests_from_limits(resources: Object) -> Object:
     if not limits:
         return resources
     requests = resources.get("requests") or {}
-    defaulted = fill(requests, limits)
+    defaulted = with_defaults(requests, limits)
     return resources if defaulted is resources.get("requests") else {**resources, "requests": defaulted}
 
 
 _DEFAULTERS: tuple[tuple[str, Transform], ...] = (
-    ("ports", lambda ports: map_items(ports, lambda port: fill(port, _PORT_DEFAULTS))),
+    ("ports", lambda ports: map_items(ports, lambda port: with_defaults(port, _PORT_DEFAULTS))),
     ("env", lambda variables: map_items(variables, _default_env)),
     *((probe, _default_probe) for probe in ("livenessProbe", "readinessProbe", "startupProbe")),
     ("lifecycle", _default_lifecycle),

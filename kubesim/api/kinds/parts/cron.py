@@ -47,7 +47,9 @@ class Schedule(NamedTuple):
     days: frozenset[int]
     months: frozenset[int]
     weekdays: frozenset[int]
-    days_are_and: bool  # a date must match both ``days`` and ``weekdays``, not just one of them; true if either field is a star
+    both_day_fields_must_match: (
+        bool  # a date must match both ``days`` and ``weekdays``, not just one of them; true if either field is a star
+    )
     every_seconds: int = 0
 
 
@@ -71,7 +73,7 @@ def parse(text: str) -> Schedule:
         raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]")
     minutes, hours, days, months, weekdays = [_parse_field(part, *bounds) for part, bounds in zip(parts, _FIELDS)]
     _, _, any_day, _, any_weekday = [any(map(_is_star, part.split(","))) for part in parts]
-    return Schedule(minutes, hours, days, months, weekdays, days_are_and=any_day or any_weekday)
+    return Schedule(minutes, hours, days, months, weekdays, both_day_fields_must_match=any_day or any_weekday)
 
 
 def _duration_ns(text: str) -> int:

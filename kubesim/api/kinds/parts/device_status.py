@@ -6,11 +6,11 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import driver_name_errors, enum_errors, required_syntax_errors, syntax_errors
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.device_rules import configuration_errors, duplicate_key_errors
 from kubesim.api.kinds.parts.devices import reference_errors, request_names
 from kubesim.api.kinds.parts.metadata import immutable_errors
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
-from kubesim.api.kinds.parts.shape import get_in
 from kubesim.types import Object
 
 CONSUMERS_MAX = 256

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.api.kinds.parts.device_rules import (
     configuration_errors,
     duplicate_key_errors,
@@ -17,7 +18,6 @@ from kubesim.api.kinds.parts.device_rules import (
     toleration_errors,
 )
 from kubesim.api.kinds.parts.go_struct import GoField
-from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.types import Object
 
 REQUESTS_MAX, ALTERNATIVES_MAX = 32, 8
@@ -42,15 +42,15 @@ CLAIM_SPEC_LAYOUT = (GoField("devices", "Devices", {}, _DEVICES_LAYOUT),)
 
 def default_spec(spec: Object) -> Object:
     """Apply the defaults to a ResourceClaim spec. By default, a request is for exactly one device."""
-    return change(spec, "devices", lambda devices: change_each(devices, "requests", _default_request))
+    return map_field(spec, "devices", lambda devices: map_field_items(devices, "requests", _default_request))
 
 
 def _default_request(request: Object) -> Object:
-    return change_each(change(request, "exactly", _default_count), "firstAvailable", _default_count)
+    return map_field_items(map_field(request, "exactly", _default_count), "firstAvailable", _default_count)
 
 
 def _default_count(request: Object) -> Object:
-    request = change_each(request, "tolerations", lambda toleration: fill(toleration, {"operator": "Equal"}))
+    request = map_field_items(request, "tolerations", lambda toleration: with_defaults(toleration, {"operator": "Equal"}))
     mode = request.get("allocationMode") or "ExactCount"
     defaulted = request if request.get("allocationMode") else {**request, "allocationMode": mode}
     return defaulted if mode != "ExactCount" or defaulted.get("count") else {**defaulted, "count": 1}

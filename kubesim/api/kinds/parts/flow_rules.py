@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import required_syntax_errors, syntax_errors
-from kubesim.api.kinds.parts.shape import get_in
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.types import Object
 
 VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch")

@@ -10,9 +10,9 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.parts import job_indexes
 from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, negative_fields_errors, syntax_errors
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.api.kinds.parts.workload import pod_template_errors
 from kubesim.types import Object
 
@@ -34,10 +34,10 @@ def default_job_spec(spec: Object) -> Object:
     """Apply the defaults to a Job's spec. If neither completions nor parallelism is set, both become 1."""
     defaulted = spec
     if spec.get("completions") is None and spec.get("parallelism") is None:
-        defaulted = fill(defaulted, {"completions": 1})
+        defaulted = with_defaults(defaulted, {"completions": 1})
     backoff_limit = 2**31 - 1 if spec.get("backoffLimitPerIndex") is not None else 6
     replacement = "Failed" if spec.get("podFailurePolicy") is not None else "TerminatingOrFailed"
-    defaulted = fill(
+    defaulted = with_defaults(
         defaulted,
         {
             "parallelism": 1,
@@ -54,12 +54,12 @@ def default_job_spec(spec: Object) -> Object:
 def default_job_nested_fields(spec: Object) -> Object:
     """Apply the defaults to the Pod failure policy and the Pod template. A CronJob's Job template gets only these."""
     if spec.get("podFailurePolicy") is not None:
-        spec = change(spec, "podFailurePolicy", lambda policy: change_each(policy, "rules", _default_rule))
-    return change(spec, "template", default_template)
+        spec = map_field(spec, "podFailurePolicy", lambda policy: map_field_items(policy, "rules", _default_rule))
+    return map_field(spec, "template", default_template)
 
 
 def _default_rule(rule: Object) -> Object:
-    return change_each(rule, "onPodConditions", lambda pattern: pattern if pattern.get("status") else {**pattern, "status": "True"})
+    return map_field_items(rule, "onPodConditions", lambda pattern: pattern if pattern.get("status") else {**pattern, "status": "True"})
 
 
 def job_spec_errors(spec: Object, path: str) -> list[FieldError]:

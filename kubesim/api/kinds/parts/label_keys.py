@@ -21,7 +21,7 @@ _AFFINITIES = ("podAffinity", "podAntiAffinity")
 _OPERATORS = (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))
 
 
-def with_own_labels(spec: Object, labels: Mapping[str, str]) -> Object:
+def merge_label_keys(spec: Object, labels: Mapping[str, str]) -> Object:
     """Merge the Pod's label values into its selectors. Returns the same spec if no term has label keys."""
     affinity, constraints = spec.get("affinity"), spec.get(SPREAD_CONSTRAINTS)
     if affinity and not affinity.keys().isdisjoint(_AFFINITIES) and _has_label_keys_cached(affinity):

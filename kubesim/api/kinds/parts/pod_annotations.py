@@ -15,7 +15,7 @@ DELETION_COST, MIRROR = "controller.kubernetes.io/pod-deletion-cost", "kubernete
 _COST = re.compile(r"(0|-[0-9]+|[1-9][0-9]*)\Z", re.ASCII)
 
 
-def read_cost(text: str) -> int | None:
+def parse_deletion_cost(text: str) -> int | None:
     """Parse a deletion cost annotation. Returns None if it is invalid."""
     if not _COST.match(text):
         return None
@@ -29,7 +29,7 @@ def pod_annotation_errors(annotations: Annotations, spec: Object, path: str) -> 
     if MIRROR in annotations and not spec.get("nodeName"):
         detail = "must set spec.nodeName if mirror pod annotation is set"
         errs.append(field.invalid(f"{path}[{MIRROR}]", annotations[MIRROR], detail))
-    if DELETION_COST in annotations and read_cost(annotations[DELETION_COST]) is None:
+    if DELETION_COST in annotations and parse_deletion_cost(annotations[DELETION_COST]) is None:
         errs.append(field.invalid(f"{path}[{DELETION_COST}]", annotations[DELETION_COST], "must be a 32bit integer"))
     return errs
 

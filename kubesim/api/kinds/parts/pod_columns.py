@@ -9,7 +9,7 @@ from typing import NamedTuple
 from kubesim.api.conditions import get_condition, is_true
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.shape import get_in
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.table import NONE, human_duration
 from kubesim.kernel.time import parse_time
 from kubesim.types import Object

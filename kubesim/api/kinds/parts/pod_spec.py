@@ -13,7 +13,7 @@ from kubesim.api.kinds.parts.containers import (
     default_requests,
     default_template_container,
 )
-from kubesim.api.kinds.parts.shape import change, fill, map_items, put
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_items, with_defaults, with_key
 from kubesim.api.kinds.parts.volumes import default_volume
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import container_requests, is_pod_level
@@ -45,19 +45,19 @@ def _default_list_cached(memo: IdentityMemo[list[Object]], items: list[Object]) 
 
 
 def _default(spec: Object, defaults: Object, default_containers: IdentityMemo[list[Object]]) -> Object:
-    defaulted = fill(spec, defaults)
+    defaulted = with_defaults(spec, defaults)
     for name in _CONTAINER_LISTS:
         if items := defaulted.get(name):
-            defaulted = put(defaulted, name, _default_list_cached(default_containers, items))
+            defaulted = with_key(defaulted, name, _default_list_cached(default_containers, items))
     if volumes := defaulted.get("volumes"):
-        defaulted = put(defaulted, "volumes", _default_list_cached(_default_volumes, volumes))
+        defaulted = with_key(defaulted, "volumes", _default_list_cached(_default_volumes, volumes))
     account = defaulted.get("serviceAccountName") or defaulted.get("serviceAccount")  # the second is a deprecated alias
     if account:
-        defaulted = fill(defaulted, {"serviceAccountName": account})
-        defaulted = put(defaulted, "serviceAccount", defaulted["serviceAccountName"])
+        defaulted = with_defaults(defaulted, {"serviceAccountName": account})
+        defaulted = with_key(defaulted, "serviceAccount", defaulted["serviceAccountName"])
     if "overhead" in defaulted:
-        defaulted = change(defaulted, "overhead", canonical_amounts)
-    return change(defaulted, "resources", canonical_resources) if "resources" in defaulted else defaulted
+        defaulted = map_field(defaulted, "overhead", canonical_amounts)
+    return map_field(defaulted, "resources", canonical_resources) if "resources" in defaulted else defaulted
 
 
 def _default_template(spec: Object) -> Object:
@@ -70,10 +70,10 @@ def _default_pod(spec: Object) -> Object:
         defaulted = {**defaulted, "terminationGracePeriodSeconds": 1}
     if defaulted.get("hostNetwork"):
         for name in _CONTAINER_LISTS:
-            defaulted = change(defaulted, name, lambda items: map_items(items, _with_host_ports))
+            defaulted = map_field(defaulted, name, lambda items: map_items(items, _with_host_ports))
     if "resources" not in defaulted:
         return defaulted
-    return change(defaulted, "resources", lambda pod_resources: _pod_requests(pod_resources, defaulted))
+    return map_field(defaulted, "resources", lambda pod_resources: _pod_requests(pod_resources, defaulted))
 
 
 def _pod_requests(pod_resources: Object, spec: Object) -> Object:
@@ -83,12 +83,14 @@ def _pod_requests(pod_resources: Object, spec: Object) -> Object:
         return pod_resources
     amounts = container_requests(spec)
     container_totals = {name: amount for name, amount in amounts.items() if is_pod_level(name) and not name.startswith("hugepages-")}
-    defaulted = fill(fill(requests, container_totals), {name: limit for name, limit in limits.items() if is_pod_level(name)})
+    defaulted = with_defaults(
+        with_defaults(requests, container_totals), {name: limit for name, limit in limits.items() if is_pod_level(name)}
+    )
     return pod_resources if defaulted is requests else {**pod_resources, "requests": defaulted}
 
 
 def _with_host_ports(container: Object) -> Object:
-    return change(container, "ports", lambda ports: map_items(ports, _with_host_port))
+    return map_field(container, "ports", lambda ports: map_items(ports, _with_host_port))
 
 
 def _with_host_port(port: Object) -> Object:
@@ -123,4 +125,4 @@ default_pod_spec = _CachedDefaulter(_default_pod).call  # applies the defaults t
 def default_template(template: Object) -> Object:
     """Apply the defaults to the spec of a Pod template."""
     spec = template.get("spec")
-    return template if spec is None else put(template, "spec", default_template_spec(spec))
+    return template if spec is None else with_key(template, "spec", default_template_spec(spec))

@@ -6,7 +6,7 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import syntax_errors, user_or_group_id_errors
 from kubesim.api.kinds.parts.containers import canonical_amounts, canonical_resources
-from kubesim.api.kinds.parts.shape import change, change_each, get_in
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, map_field_items
 from kubesim.types import Object
 
 CONTAINER_LISTS = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
@@ -16,12 +16,12 @@ NEGATIVE_GENERATION = "must be a non-negative integer"
 def default_status(status: Object) -> Object:
     """Round the resource quantities in the container statuses up to multiples of 0.001."""
     for name in CONTAINER_LISTS:
-        status = change_each(status, name, _default_container)
+        status = map_field_items(status, name, _default_container)
     return status
 
 
 def _default_container(container: Object) -> Object:
-    return change(change(container, "allocatedResources", canonical_amounts), "resources", canonical_resources)
+    return map_field(map_field(container, "allocatedResources", canonical_amounts), "resources", canonical_resources)
 
 
 def client_status_errors(new: Object, old: Object) -> list[FieldError]:

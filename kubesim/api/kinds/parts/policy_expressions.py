@@ -94,7 +94,7 @@ class Environment:
         """Return the type of an expression. Raise CompileError if it does not compile."""
         return check(source, self.names if names is None else names, self.field_of).type
 
-    def learn(self, name: str, source: str) -> None:
+    def declare_variable(self, name: str, source: str) -> None:
         """Declare a policy variable with the type of its expression. If that does not compile, use dyn and raise CompileError."""
         self.variables[name] = DYN
         self.variables[name] = _variable_type(self.check(source))
@@ -137,7 +137,7 @@ def variable_errors(variable: Object, environment: Environment, path: str) -> li
     if not text.strip():
         return [*errs, field.required(f"{path}.expression", _UNSPECIFIED)]
     try:
-        environment.learn(name, text)
+        environment.declare_variable(name, text)
     except CompileError as error:
         errs.append(_compile_error(text, f"{path}.expression", error))
     return errs

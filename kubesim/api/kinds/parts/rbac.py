@@ -10,10 +10,10 @@ from kubesim.api import errors, field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.api.kinds.parts.go_struct import GoField, go_text
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.types import Object
 
 GROUP = "rbac.authorization.k8s.io"
@@ -56,12 +56,14 @@ def _rule_errors(rule: Object, path: str, namespaced: bool) -> list[FieldError]:
 
 def default_binding(binding: Object) -> Object:
     """Default the API group of ``roleRef`` and of User and Group subjects to rbac.authorization.k8s.io."""
-    defaulted = change(binding, "roleRef", lambda reference: reference if reference.get("apiGroup") else {**reference, "apiGroup": GROUP})
-    return change_each(defaulted, "subjects", _default_subject)
+    defaulted = map_field(
+        binding, "roleRef", lambda reference: reference if reference.get("apiGroup") else {**reference, "apiGroup": GROUP}
+    )
+    return map_field_items(defaulted, "subjects", _default_subject)
 
 
 def _default_subject(subject: Object) -> Object:
-    return fill(subject, {"apiGroup": GROUP}) if subject.get("kind") in ("User", "Group") else subject
+    return with_defaults(subject, {"apiGroup": GROUP}) if subject.get("kind") in ("User", "Group") else subject
 
 
 def binding_errors(binding: Object, *, namespaced: bool) -> Sequence[FieldError]:

@@ -6,8 +6,8 @@ from typing import Any
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import metadata_errors
-from kubesim.api.kinds.parts.shape import get_in
 from kubesim.types import Object
 
 TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")

@@ -1,6 +1,6 @@
 """Defaults of volumes: a volume without a source is an emptyDir. Upstream: pkg/apis/core/v1/defaults.go."""
 
-from kubesim.api.kinds.parts.shape import change, change_each, fill
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.types import Object
 
 _MODE_DEFAULTS = {"defaultMode": 0o644}
@@ -24,35 +24,37 @@ def default_volume(volume: Object) -> Object:
         return {**volume, "emptyDir": {}}
     for name, defaults in _DEFAULTS_BY_SOURCE.items():
         if name in defaulted:
-            defaulted = change(defaulted, name, lambda source, defaults=defaults: fill(source, defaults))  # type: ignore[misc]
+            defaulted = map_field(defaulted, name, lambda source, defaults=defaults: with_defaults(source, defaults))  # type: ignore[misc]
     if "downwardAPI" in defaulted:
-        defaulted = change(defaulted, "downwardAPI", lambda source: _default_items(fill(source, _MODE_DEFAULTS)))
+        defaulted = map_field(defaulted, "downwardAPI", lambda source: _default_items(with_defaults(source, _MODE_DEFAULTS)))
     if "projected" in defaulted:
-        defaulted = change(defaulted, "projected", _default_projected)
+        defaulted = map_field(defaulted, "projected", _default_projected)
     if "ephemeral" in defaulted:
-        defaulted = change(defaulted, "ephemeral", lambda source: change(source, "volumeClaimTemplate", default_claim_template))
-    return change(defaulted, "image", _default_image)
+        defaulted = map_field(defaulted, "ephemeral", lambda source: map_field(source, "volumeClaimTemplate", default_claim_template))
+    return map_field(defaulted, "image", _default_image)
 
 
 def _default_items(source: Object) -> Object:
-    return change_each(source, "items", lambda item: change(item, "fieldRef", lambda reference: fill(reference, _FIELD_REF_DEFAULTS)))
+    return map_field_items(
+        source, "items", lambda item: map_field(item, "fieldRef", lambda reference: with_defaults(reference, _FIELD_REF_DEFAULTS))
+    )
 
 
 def _default_projected(projected: Object) -> Object:
-    return change_each(fill(projected, _MODE_DEFAULTS), "sources", _default_source)
+    return map_field_items(with_defaults(projected, _MODE_DEFAULTS), "sources", _default_source)
 
 
 def _default_source(source: Object) -> Object:
-    defaulted = change(source, "serviceAccountToken", lambda token: fill(token, _TOKEN_DEFAULTS))
-    return change(defaulted, "downwardAPI", _default_items)
+    defaulted = map_field(source, "serviceAccountToken", lambda token: with_defaults(token, _TOKEN_DEFAULTS))
+    return map_field(defaulted, "downwardAPI", _default_items)
 
 
 def _default_image(image: Object) -> Object:
     reference = image.get("reference", "")
     latest = "@" not in reference and (reference.rpartition("/")[2].partition(":")[2] or "latest") == "latest"
-    return fill(image, {"pullPolicy": "Always" if latest else "IfNotPresent"})
+    return with_defaults(image, {"pullPolicy": "Always" if latest else "IfNotPresent"})
 
 
 def default_claim_template(template: Object) -> Object:
     """Apply the defaults to the PersistentVolumeClaim template of an ephemeral volume."""
-    return change(template, "spec", lambda spec: fill(spec, {"volumeMode": "Filesystem"}))
+    return map_field(template, "spec", lambda spec: with_defaults(spec, {"volumeMode": "Filesystem"}))

@@ -9,8 +9,8 @@ from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.admission_rules import default_match, default_rules, review_version_errors, webhook_errors
 from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.copy_on_write import map_field, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors
-from kubesim.api.kinds.parts.shape import change, fill
 from kubesim.types import Object
 
 DEFAULTS: Object = {"failurePolicy": "Fail", "timeoutSeconds": 10}
@@ -19,8 +19,10 @@ COLUMNS = (NAME, Column("Webhooks", "integer", length_cell("webhooks")), AGE)
 
 def default_webhook(webhook: Object) -> Object:
     """Apply the defaults that validating and mutating webhooks have in common."""
-    defaulted = default_rules(default_match(fill(webhook, DEFAULTS)), "rules")
-    return change(defaulted, "clientConfig", lambda client: change(client, "service", lambda service: fill(service, {"port": 443})))
+    defaulted = default_rules(default_match(with_defaults(webhook, DEFAULTS)), "rules")
+    return map_field(
+        defaulted, "clientConfig", lambda client: map_field(client, "service", lambda service: with_defaults(service, {"port": 443}))
+    )
 
 
 def configuration_errors(configuration: Object) -> list[FieldError]:

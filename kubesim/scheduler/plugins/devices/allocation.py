@@ -53,7 +53,7 @@ class Assignment:
     share: Amounts | None = None  # the capacity that it consumes, if the device is shared
 
 
-class InUse(NamedTuple):
+class DevicesInUse(NamedTuple):
     """The ids of exclusively allocated devices, and the consumed capacity of shared ones."""
 
     whole: Sequence[str] = ()
@@ -95,7 +95,7 @@ class Constraint:
 class Allocator:
     """Allocates claims on one node. ``in_use`` are the devices that other claims hold, and ``classes`` the DeviceClasses by name."""
 
-    def __init__(self, pools: Sequence[Pool], in_use: InUse, classes: Mapping[str, Object], node_name: str = "") -> None:
+    def __init__(self, pools: Sequence[Pool], in_use: DevicesInUse, classes: Mapping[str, Object], node_name: str = "") -> None:
         self._pools = pools
         self._candidates = [device for pool in pools if pool.is_complete and pool.is_valid for device in pool.devices]
         self._in_use = dict.fromkeys(in_use.whole)
@@ -355,7 +355,7 @@ class Allocator:
         return {"nodeSelectorTerms": [term]} if term else None
 
 
-def devices_in_use(claims: Iterable[Object]) -> InUse:
+def devices_in_use(claims: Iterable[Object]) -> DevicesInUse:
     """Return the devices that these claims have been allocated."""
     known = list(claims)
     found = []
@@ -364,7 +364,7 @@ def devices_in_use(claims: Iterable[Object]) -> InUse:
         for result in (allocation.get("devices") or {}).get("results") or ():
             if not result.get("adminAccess") and not result.get("shareID"):
                 found.append(f"{result['driver']}/{result['pool']}/{result['device']}")
-    return InUse(found, shares_in_use(known))
+    return DevicesInUse(found, shares_in_use(known))
 
 
 def _device_spec(claim: Object) -> Mapping[str, Any]:

@@ -75,7 +75,7 @@ def pools_of(slices: Iterable[Object], labels: Mapping[str, str], name: str) -> 
         devices = [device for device in devices if _device_serves_node(device, labels, name)]
         if devices:
             is_complete = len(current) == (current[0]["pool"].get("resourceSliceCount") or 0)
-            found.append(Pool(f"{driver}/{pool_name}", tuple(devices), tuple(current), is_complete, not pool_mistake(current)))
+            found.append(Pool(f"{driver}/{pool_name}", tuple(devices), tuple(current), is_complete, not pool_conflict(current)))
     return sorted(found, key=lambda pool: any(device.obj.get("bindingConditions") for device in pool.devices))
 
 
@@ -85,7 +85,7 @@ def current_slices(specs: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]
     return [spec for spec in specs if (spec["pool"].get("generation") or 0) == generation]
 
 
-def pool_mistake(specs: Sequence[Mapping[str, Any]]) -> str:
+def pool_conflict(specs: Sequence[Mapping[str, Any]]) -> str:
     """Return why the slices of a pool conflict, or ""."""
     sets = [each for spec in specs for each in spec.get("sharedCounters") or ()]
     devices = [each for spec in specs for each in spec.get("devices") or ()]

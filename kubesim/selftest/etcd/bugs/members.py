@@ -11,7 +11,7 @@ from kubesim.etcd.cluster import Machine
 from kubesim.etcd.errors import status_of
 from kubesim.etcd.kv import RangeRequest
 from kubesim.etcd.lease import Leases
-from kubesim.etcd.leasing import Leasing
+from kubesim.etcd.leasing import LeaseManager
 from kubesim.etcd.member import Member, Proposal, SnapshotData
 from kubesim.etcd.raft import Entry, Message
 from kubesim.etcd.state import State
@@ -22,7 +22,7 @@ from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 def _skip_first_entry_after_restart(original: Any) -> Any:
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         if self.epoch > 1 and entry.index == self.disk.storage.snapshot_state.index + 1:
-            self._answer(entry, proposal, None, None)
+            self._report_result(entry, proposal, None, None)
         else:
             original(self, entry, proposal)
 
@@ -73,7 +73,7 @@ def _revoke_in_several_revisions(original: Any) -> Any:
 
 
 def _always_revoke(original: Any) -> Any:
-    def revoke_expired(self: Leasing) -> None:
+    def revoke_expired(self: LeaseManager) -> None:
         now_ns = self.member.clock.now_ns
         for lease_id in self.member.state.leases.expired(now_ns):
             self.member.propose(Proposal(None, ("revoke", lease_id)), 0)
@@ -137,8 +137,8 @@ MEMBER_BUGS = (
         "a leader that hung, and was deposed meanwhile, ends leases that others have renewed",
         ("L3",),
         (
-            Patch(Leasing, "_leader_changed", lambda original: lambda self: None),
-            Patch(Leasing, "_revoke_expired", _always_revoke),
+            Patch(LeaseManager, "_leader_changed", lambda original: lambda self: None),
+            Patch(LeaseManager, "_revoke_expired", _always_revoke),
             Patch(Member, "is_trusted", lambda original: property(lambda self: True)),
         ),
     ),

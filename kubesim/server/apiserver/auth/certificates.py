@@ -27,7 +27,7 @@ Key = ec.EllipticCurvePrivateKey
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class KeyPair:
     """A certificate and its key, as PEM."""
 
     certificate: bytes
@@ -57,7 +57,7 @@ def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_timeless: bool 
     )
 
 
-def make_authority(common_name: str = CA_COMMON_NAME, is_timeless: bool = False) -> Pair:
+def make_authority(common_name: str = CA_COMMON_NAME, is_timeless: bool = False) -> KeyPair:
     """Generate a self-signed CA."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _x509_name(common_name)
@@ -70,20 +70,20 @@ def make_authority(common_name: str = CA_COMMON_NAME, is_timeless: bool = False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return Pair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
+    return KeyPair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
 
 
-def _sign(authority: Pair, builder: x509.CertificateBuilder, key: Key) -> Pair:
+def _sign(authority: KeyPair, builder: x509.CertificateBuilder, key: Key) -> KeyPair:
     signer = serialization.load_pem_private_key(authority.key, None)
     assert isinstance(signer, ec.EllipticCurvePrivateKey)
     signer_certificate = x509.load_pem_x509_certificate(authority.certificate)
     identifier = signer_certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier), critical=False)
     certificate = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True).sign(signer, hashes.SHA256())
-    return Pair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
+    return KeyPair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
 
 
-def make_server(authority: Pair, addresses: Sequence[str], is_timeless: bool = False) -> Pair:
+def make_server(authority: KeyPair, addresses: Sequence[str], is_timeless: bool = False) -> KeyPair:
     """Issue a serving certificate for loopback, the ``kubernetes`` Service and ``addresses``, which are IPs or DNS names."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.load_pem_x509_certificate(authority.certificate).subject
@@ -98,7 +98,7 @@ def make_server(authority: Pair, addresses: Sequence[str], is_timeless: bool = F
     return _sign(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False), key)
 
 
-def make_client(authority: Pair, common_name: str, organizations: Sequence[str]) -> Pair:
+def make_client(authority: KeyPair, common_name: str, organizations: Sequence[str]) -> KeyPair:
     """Issue a client certificate. Kubernetes takes the common name as the user, and the organizations as the groups."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.load_pem_x509_certificate(authority.certificate).subject
@@ -106,7 +106,7 @@ def make_client(authority: Pair, common_name: str, organizations: Sequence[str])
     return _sign(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False), key)
 
 
-def _addresses_for_reissue(server: Pair, addresses: Sequence[str]) -> list[str]:
+def _addresses_for_reissue(server: KeyPair, addresses: Sequence[str]) -> list[str]:
     """Return the addresses that a new serving certificate must cover: the current ones and ``addresses``.
 
     Return an empty list if the certificate can stay, because it covers all of ``addresses`` or because the user supplied it.
@@ -149,10 +149,10 @@ class Directory:
         """The paths of a certificate and its key."""
         return str(self.file(f"{name}.crt")), str(self.file(f"{name}.key"))
 
-    def _load_or_create(self, name: str, make: Callable[[], Pair]) -> Pair:
+    def _load_or_create(self, name: str, make: Callable[[], KeyPair]) -> KeyPair:
         certificate, key = self.file(f"{name}.crt"), self.file(f"{name}.key")
         if certificate.exists() and key.exists():
-            return Pair(certificate.read_bytes(), key.read_bytes())
+            return KeyPair(certificate.read_bytes(), key.read_bytes())
         pair = make()
         write_private(key, pair.key)
         write_private(certificate, pair.certificate)

@@ -7,14 +7,14 @@ import os
 from pathlib import Path
 
 from kubesim.api.files import load_documents, parse_documents, strict
-from kubesim.server.apiserver.auth.certificates import Pair, write_private
+from kubesim.server.apiserver.auth.certificates import KeyPair, write_private
 from kubesim.server.apiserver.encoding import yaml_text
 from kubesim.types import Object
 
 SECTIONS = ("clusters", "users", "contexts")
 
 
-def kubeconfig(server: str, authority: bytes, admin: Pair, name: str = "kubesim") -> bytes:
+def kubeconfig(server: str, authority: bytes, admin: KeyPair, name: str = "kubesim") -> bytes:
     """A kubeconfig with one cluster, one user and one context."""
 
     def to_base64(data: bytes) -> str:

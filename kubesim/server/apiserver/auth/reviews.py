@@ -15,7 +15,6 @@ from kubesim.apiserver.metadata import check_namespace
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND, format_time
 from kubesim.server.apiserver.admitting import admit_body, operation_of, run_admission
-from kubesim.server.apiserver.answers import Response
 from kubesim.server.apiserver.auth.access_checks import check_review
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import Attributes
@@ -23,6 +22,7 @@ from kubesim.server.apiserver.auth.users import AUTHENTICATED, Authenticator, Us
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.encoding import bodies, media
 from kubesim.server.apiserver.encoding.encoder import Encoder
+from kubesim.server.apiserver.responses import Response
 from kubesim.types import Object
 
 AUTHENTICATION, AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"

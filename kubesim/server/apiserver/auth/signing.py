@@ -14,9 +14,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kubesim.controllers.certificate_requests import Requested
+from kubesim.controllers.certificate_requests import CsrSubject
 from kubesim.kernel.time import HOUR, MINUTE, SECOND
-from kubesim.server.apiserver.auth.certificates import Pair
+from kubesim.server.apiserver.auth.certificates import KeyPair
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac
 from kubesim.server.apiserver.auth.users import User
 from kubesim.types import Object
@@ -33,12 +33,12 @@ SHORT_NS = 8 * HOUR  # certificates with a shorter lifetime are not backdated
 class CertificateAuthority:
     """Parses and signs CSRs with a CA certificate and key, and checks the requester's permissions."""
 
-    def __init__(self, pair: Pair, authorizer: Rbac | AlwaysAllow) -> None:
+    def __init__(self, pair: KeyPair, authorizer: Rbac | AlwaysAllow) -> None:
         self._certificate = x509.load_pem_x509_certificate(pair.certificate)
         self._key: Any = serialization.load_pem_private_key(pair.key, None)
         self._authorizer = authorizer
 
-    def read(self, request: str) -> Requested:
+    def read(self, request: str) -> CsrSubject:
         """Return the subject and the alternative names of a base64-encoded CSR. Raises ValueError if it is malformed."""
         csr = x509.load_pem_x509_csr(b64decode(request))
         names: dict[type[x509.GeneralName], list[str]] = {}
@@ -50,7 +50,7 @@ class CertificateAuthority:
         common_names = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
         organizations = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
         name_types = (x509.DNSName, x509.IPAddress, x509.RFC822Name, x509.UniformResourceIdentifier)
-        return Requested(common_names[0] if common_names else "", organizations, *(names.get(name_type, []) for name_type in name_types))
+        return CsrSubject(common_names[0] if common_names else "", organizations, *(names.get(name_type, []) for name_type in name_types))
 
     def sign(self, request: str, usages: Sequence[str], duration_ns: int, now_ns: int) -> str:
         """Issue a base64-encoded certificate that expires no later than the CA."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection
 from cryptography import x509
 
 from kubesim.api.errors import forbidden
-from kubesim.api.kinds.parts.shape import get_in
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.server.apiserver.auth import escalation
 from kubesim.server.apiserver.auth.rbac import RESOURCES, AlwaysAllow, Attributes, Rbac, forbidden_message
 from kubesim.server.apiserver.auth.users import MASTERS

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import orjson
 
 from kubesim.apiserver.api_services import Backend
-from kubesim.apiserver.outside import Outside, Reply
+from kubesim.apiserver.outbound import OutboundClient, Reply
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
@@ -34,15 +34,15 @@ class BackendDocuments(NamedTuple):
 NO_DOCUMENTS = BackendDocuments({}, ())
 
 
-async def fetch_backend_documents(backends: Mapping[tuple[str, str], Backend], client: Outside) -> BackendDocuments:
+async def fetch_backend_documents(backends: Mapping[tuple[str, str], Backend], client: OutboundClient) -> BackendDocuments:
     """Fetch both OpenAPI versions from each available backend, skipping those that have none or do not respond."""
     # One Service, identified by (namespace, name, port), may serve several group versions. It is queried only once.
     paths_by_service: dict[tuple[str, str, int], list[str]] = {}
     backend_by_service: dict[tuple[str, str, int], Backend] = {}
     for (group, version), backend in sorted(backends.items()):
         if backend.is_available:
-            paths_by_service.setdefault(backend.place, []).append(f"apis/{group}/{version}")
-            backend_by_service[backend.place] = backend
+            paths_by_service.setdefault(backend.service_reference, []).append(f"apis/{group}/{version}")
+            backend_by_service[backend.service_reference] = backend
     fetches = [
         _fetch_document(backend_by_service[service], client, path)
         for service in paths_by_service
@@ -65,11 +65,11 @@ def _is_below(path: str, prefixes: Iterable[str]) -> bool:
     return any(f"{path}/".startswith(f"/{prefix}/") for prefix in prefixes)
 
 
-async def _fetch_document(backend: Backend, client: Outside, path: str) -> Object:
+async def _fetch_document(backend: Backend, client: OutboundClient, path: str) -> Object:
     """GET a JSON object from a backend. Return an empty one on any failure."""
     future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
-    namespace, name, port = backend.place
-    request = backend.question(f"https://{name}.{namespace}.svc:{port}{path}", AGGREGATOR_USER, "GET", timeout_ns=TIMEOUT_NS)
+    namespace, name, port = backend.service_reference
+    request = backend.build_request(f"https://{name}.{namespace}.svc:{port}{path}", AGGREGATOR_USER, "GET", timeout_ns=TIMEOUT_NS)
     client.ask_later(request, future.set_result)
     reply = await future
     try:

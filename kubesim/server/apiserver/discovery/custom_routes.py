@@ -117,7 +117,7 @@ class WebhookView(View):
         def convert_many(objects: Sequence[Object], api_version: str) -> list[Object]:
             if not objects:
                 return []
-            converted: list[Object] = call.run_once(server.go_on, self.resources.convert(self.definition, objects, api_version), None)
+            converted: list[Object] = call.run_once(server.run_handler, self.resources.convert(self.definition, objects, api_version), None)
             return converted
 
         stored = kind_of(self.definition).api_version
@@ -128,7 +128,7 @@ class WebhookView(View):
             stored=lambda obj: convert_many([obj], stored)[0],
         )
 
-    def shown_list(self, stored_list: Object) -> Object:
+    def list_to_served(self, stored_list: Object) -> Object:
         """Convert a list of stored objects in one webhook request."""
         assert self._convert_many is not None
         return {

@@ -16,13 +16,13 @@ import orjson
 from kubesim.api import schema
 from kubesim.api.enums import values_of
 from kubesim.api.schema import Definition, Field, definition
-from kubesim.server.apiserver.answers import TEXT, Response
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.discovery.aggregated_openapi import NO_DOCUMENTS, BackendDocuments, merge_v2_documents
 from kubesim.server.apiserver.discovery.custom_schemas import META, REFERENCE, custom_schemas
 from kubesim.server.apiserver.discovery.openapi_protobuf import version_2_protobuf
 from kubesim.server.apiserver.discovery.routes import Route, Routes
 from kubesim.server.apiserver.encoding.media import JSON, OFFERED, PROTOBUF, negotiate, not_acceptable
+from kubesim.server.apiserver.responses import TEXT, Response
 from kubesim.types import Object
 from kubesim.version import VERSION
 

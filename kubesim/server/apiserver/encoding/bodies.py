@@ -7,9 +7,9 @@ import re
 
 from kubesim.api.errors import bad_request
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.shape import get_in
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.apiserver import decoding
-from kubesim.apiserver.known_bodies import KnownBodies
+from kubesim.apiserver.decode_cache import DecodeCache
 from kubesim.kernel.time import parse_time
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.encoding import protobuf
@@ -25,7 +25,7 @@ PATCH_TYPES = {
     "application/apply-patch+yaml": "apply",
 }
 
-_decode_cache = KnownBodies()
+_decode_cache = DecodeCache()
 
 
 def media_of(call: Call) -> str:

@@ -13,13 +13,13 @@ from typing import Any, NamedTuple
 import orjson
 
 from kubesim.api.errors import ApiError, too_large
-from kubesim.server.apiserver.answers import TEXT, Response
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.exec.container_files import WRITTEN_BYTES_MAX
 from kubesim.server.apiserver.exec.container_shell import is_session, reads_input
 from kubesim.server.apiserver.exec.containers import Containers, check_log_options, parse_log_option
 from kubesim.server.apiserver.exec.programs import CommandResult
 from kubesim.server.apiserver.exec.terminal import Terminal
+from kubesim.server.apiserver.responses import TEXT, Response
 
 PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255  # channels; a message on CLOSE names the channel that it closes
@@ -41,7 +41,7 @@ class StreamingResponse(NamedTuple):
     headers: Sequence[tuple[str, str]] = ()
 
 
-class Streams:
+class StreamingSubresources:
     """Handles the streaming subresources. ``wake`` lets the simulation run the events that became due during a wait."""
 
     def __init__(self, containers: Containers, wake: Callable[[], object], is_stopping: Callable[[], bool]) -> None:

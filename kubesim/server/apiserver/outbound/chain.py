@@ -5,11 +5,11 @@
 
 from typing import Any
 
-from kubesim.apiserver.outside import Callables, Outside, Question
+from kubesim.apiserver.outbound import FunctionWebhooks, OutboundClient, OutboundRequest
 from kubesim.apiserver.server import ApiServer
 
 
-class Interposed:
+class OutboundInterceptor:
     """Installs itself as ``server.outside`` until ``close`` is called.
 
     A subclass handles some requests itself and passes the rest to ``others``, the client that it replaced. Attributes that it does not
@@ -17,7 +17,7 @@ class Interposed:
     """
 
     def __init__(self, server: ApiServer) -> None:
-        self.others: Outside = server.outside
+        self.others: OutboundClient = server.outside
         self._server: Any = server
         self._server.outside = self
 
@@ -25,12 +25,12 @@ class Interposed:
         return getattr(self.others, name)
 
     @property
-    def functions(self) -> Callables:
+    def functions(self) -> FunctionWebhooks:
         """The Python functions that are registered as webhooks."""
         return self.others.functions
 
-    def knows(self, question: Question) -> bool:
-        """Whether a Python function serves the request ``question``."""
+    def knows(self, question: OutboundRequest) -> bool:
+        """Whether a Python function serves the request ``build_request``."""
         return self.others.knows(question)
 
     def close(self) -> None:

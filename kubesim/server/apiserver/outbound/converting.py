@@ -55,7 +55,7 @@ class ConversionQueue:
         outcome: Any = []
         try:
             if objects:
-                outcome = self._server.go_on(view.resources.convert(view.definition, objects, view.kind.api_version), None)
+                outcome = self._server.run_handler(view.resources.convert(view.definition, objects, view.kind.api_version), None)
         except Suspended as suspension:  # the webhook will respond later
             suspension.then(self._on_response)
             return

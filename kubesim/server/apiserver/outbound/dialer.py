@@ -25,7 +25,7 @@ SIMULATED_MESSAGE = (
 NOT_LOOPBACK_MESSAGE = "this is not a loopback address, and the server runs with --outbound-loopback-only"
 
 
-class Refused(ValueError):
+class DialRefused(ValueError):
     """Raised in place of connecting, for an address that is not allowed."""
 
 
@@ -57,7 +57,7 @@ class Dialer:
     async def __call__(self, host: str, port: int, context: ssl.SSLContext | None, server_name: str | None) -> Connection:
         """Connect to the first address of a host that accepts. Raises Refused, OSError."""
         if not 0 < port <= 65535:
-            raise Refused(f"dial tcp: address {port}: invalid port")
+            raise DialRefused(f"dial tcp: address {port}: invalid port")
         self._check(host, port)
         addresses = [host]
         if _parse_address(host) is None:
@@ -77,7 +77,7 @@ class Dialer:
 
     def _check(self, host: str, port: int) -> None:
         if not is_loopback(host) and (self._loopback_only or self._is_simulated(host)):
-            raise Refused(f"dial tcp {host}:{port}: {NOT_LOOPBACK_MESSAGE if self._loopback_only else SIMULATED_MESSAGE}")
+            raise DialRefused(f"dial tcp {host}:{port}: {NOT_LOOPBACK_MESSAGE if self._loopback_only else SIMULATED_MESSAGE}")
 
     def _is_simulated(self, host: str) -> bool:
         address = _parse_address(host)

@@ -14,16 +14,16 @@ import orjson
 from wsproto.utilities import ProtocolError
 
 from kubesim.api.errors import bad_request
-from kubesim.apiserver.api_service_checks import routed
+from kubesim.apiserver.api_service_checks import resolve_service
 from kubesim.apiserver.api_services import Backend
-from kubesim.apiserver.outside import Outside, Question, Reply
+from kubesim.apiserver.outbound import OutboundClient, OutboundRequest, Reply
 from kubesim.apiserver.server import ApiServer
-from kubesim.server.apiserver.answers import Response, text_response
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.exec.streams import StreamingResponse
 from kubesim.server.apiserver.outbound.connections import FAILURES, Headers, ResponseReader, go_error_message, start_request
-from kubesim.server.apiserver.outbound.hooks import HttpHooks, UnresolvedService, server_name
+from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient, UnresolvedService, server_name
 from kubesim.server.apiserver.outbound.tunnel import Receive, Send, tunnel
+from kubesim.server.apiserver.responses import Response, text_response
 
 HOP_BY_HOP = frozenset((
     "connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "proxy-connection", "te", "trailer", "transfer-encoding",
@@ -34,20 +34,20 @@ UNFORWARDED_PREFIXES = ("x-remote-", "impersonate-")
 DISCOVERY_SECONDS_MAX = 5.0
 
 
-def backend_request(call: Call, backend: Backend, server: ApiServer) -> Question | None:
+def backend_request(call: Call, backend: Backend, server: ApiServer) -> OutboundRequest | None:
     """Build the request to the backend, or return None if the backend or its Service is unavailable."""
-    namespace, name, port = backend.place
+    namespace, name, port = backend.service_reference
     service = server.peek("services", namespace, name)
-    host_and_port, problem = routed(service, port) if service is not None else ("", "not found")
+    host_and_port, problem = resolve_service(service, port) if service is not None else ("", "not found")
     if problem or not backend.is_available:
         return None
-    return backend.question(f"https://{host_and_port}{call.uri}", call.user.info, call.method, call.body or None)
+    return backend.build_request(f"https://{host_and_port}{call.uri}", call.user.info, call.method, call.body or None)
 
 
 async def forward(call: Call, backend: Backend, server: ApiServer) -> Response | StreamingResponse:
     """Proxy a call to the backend of its group version. Proxy failures produce upstream's plain-text errors."""
     request = backend_request(call, backend, server)
-    client = cast(HttpHooks, server.outside)
+    client = cast(HttpOutboundClient, server.outside)
     if request is None:
         return _unavailable("service unavailable")
     if client.knows(request):  # a Python function stands in for the backend
@@ -62,7 +62,7 @@ async def forward(call: Call, backend: Backend, server: ApiServer) -> Response |
         return _unavailable("service unavailable")
     except FAILURES as error:
         return _unavailable(go_error_message(error, request.url, server_name(request)))
-    return StreamingResponse(_stream_body(response), "", response.status, kept(response.headers))
+    return StreamingResponse(_stream_body(response), "", response.status, end_to_end_headers(response.headers))
 
 
 async def forward_socket(
@@ -73,7 +73,7 @@ async def forward_socket(
     if request is None or server.outside.knows(request):
         return _unavailable("service unavailable")
     try:
-        await tunnel(cast(HttpHooks, server.outside).build_http_request(request, request_headers(call)), protocols, receive, send)
+        await tunnel(cast(HttpOutboundClient, server.outside).build_http_request(request, request_headers(call)), protocols, receive, send)
     except UnresolvedService:
         return _unavailable("service unavailable")
     except (*FAILURES, ProtocolError) as error:
@@ -81,7 +81,7 @@ async def forward_socket(
     return None
 
 
-async def _call_function(request: Question, client: Outside) -> Response:
+async def _call_function(request: OutboundRequest, client: OutboundClient) -> Response:
     """Get the response from the Python function that stands in for a backend. It returns one document, so it cannot serve watches."""
     future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
     try:
@@ -105,7 +105,7 @@ async def _stream_body(response: ResponseReader) -> AsyncIterator[bytes]:
         response.close()
 
 
-def kept(headers: Headers) -> Headers:
+def end_to_end_headers(headers: Headers) -> Headers:
     """The headers without the hop-by-hop ones."""
     connection_options = {name.strip().lower() for key, value in headers if key.lower() == "connection" for name in value.split(",")}
     return [(name, value) for name, value in headers if name.lower() not in HOP_BY_HOP and name.lower() not in connection_options]
@@ -115,7 +115,7 @@ def request_headers(call: Call) -> Headers:
     """The request headers to forward, excluding the identity headers."""
     headers = [
         (name, value)
-        for name, value in kept(call.header_list)
+        for name, value in end_to_end_headers(call.header_list)
         if name not in UNFORWARDED_HEADERS and not name.startswith(UNFORWARDED_PREFIXES)
     ]
     earlier_addresses = [value for name, value in call.header_list if name == "x-forwarded-for"]

@@ -14,7 +14,7 @@ from urllib.parse import quote, urlsplit
 import orjson
 
 from kubesim.apiserver.dynamic.simulated import ADDRESS
-from kubesim.apiserver.outside import DEADLINE, Callables, Done, Question, Reply
+from kubesim.apiserver.outbound import DEADLINE, Done, FunctionWebhooks, OutboundRequest, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.outbound.connections import (
@@ -35,8 +35,8 @@ class UnresolvedService(ValueError):
     """A Service that resolves to no address."""
 
 
-class HttpHooks:
-    """Sends the apiserver's outbound requests. In each method, ``question`` is the request.
+class HttpOutboundClient:
+    """Sends the apiserver's outbound requests. In each method, ``build_request`` is the request.
 
     Args:
         server: The apiserver, in which Services are looked up.
@@ -46,7 +46,7 @@ class HttpHooks:
     """
 
     def __init__(
-        self, server: ApiServer, wake: Callable[[], object], pair: tuple[str, str] | None = None, pods: Callables | None = None
+        self, server: ApiServer, wake: Callable[[], object], pair: tuple[str, str] | None = None, pods: FunctionWebhooks | None = None
     ) -> None:
         self.dialer = Dialer(server.peek_all, runs_kubelets=pods is not None)
         self._functions = server.outside.functions
@@ -57,11 +57,11 @@ class HttpHooks:
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
-    def functions(self) -> Callables:
+    def functions(self) -> FunctionWebhooks:
         """The Python functions that stand in for remote servers."""
         return self._functions
 
-    def _functions_for(self, question: Question) -> Callables | None:
+    def _functions_for(self, question: OutboundRequest) -> FunctionWebhooks | None:
         """Return the registry whose Python function serves a request, or None if it must go over the network."""
         if self._functions.knows(question):
             return self._functions
@@ -72,16 +72,16 @@ class HttpHooks:
                 return self._pod_functions
         return None
 
-    def knows(self, question: Question) -> bool:
+    def knows(self, question: OutboundRequest) -> bool:
         """Whether a Python function serves this request, so that no connection is needed."""
         return self._functions_for(question) is not None
 
-    def ask(self, question: Question) -> Reply | None:
+    def ask(self, question: OutboundRequest) -> Reply | None:
         """Return the reply at once if a Python function serves the request. Otherwise return None; the caller then uses ``ask_later``."""
         functions = self._functions_for(question)
         return None if functions is None else functions.ask(question)
 
-    def ask_later(self, question: Question, done: Done) -> None:
+    def ask_later(self, question: OutboundRequest, done: Done) -> None:
         """Send the request asynchronously. ``done`` gets the reply within the request's timeout."""
         loop = asyncio.get_running_loop()
         functions = self._functions_for(question)
@@ -93,12 +93,12 @@ class HttpHooks:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _post(self, question: Question, done: Done) -> None:
+    async def _post(self, question: OutboundRequest, done: Done) -> None:
         reply = await post(question, lambda: self.build_http_request(question))
         self._wake()
         done(reply)
 
-    def build_http_request(self, question: Question, headers: Headers | None = None) -> HttpRequest:
+    def build_http_request(self, question: OutboundRequest, headers: Headers | None = None) -> HttpRequest:
         """Resolve a request's address and build the HTTP request. Raises ValueError, UnresolvedService."""
         if question.service is None:
             address = address_of(question.url)
@@ -107,8 +107,8 @@ class HttpHooks:
         return prepare(question, address, self.dialer, headers, None if question.user is None else self._client_certificate)
 
 
-async def post(question: Question, request: Callable[[], HttpRequest]) -> Reply:
-    """Send the HTTP request that ``request()`` builds for ``question``. Return the reply, or the failure, within its timeout."""
+async def post(question: OutboundRequest, request: Callable[[], HttpRequest]) -> Reply:
+    """Send the HTTP request that ``request()`` builds for ``build_request``. Return the reply, or the failure, within its timeout."""
     try:
         async with asyncio.timeout(question.timeout_ns / SECOND):
             response = await fetch(request())
@@ -120,20 +120,20 @@ async def post(question: Question, request: Callable[[], HttpRequest]) -> Reply:
 
 
 def prepare(
-    question: Question,
+    question: OutboundRequest,
     address: tuple[str, int],
     dial: Dial,
     headers: Headers | None = None,
     pair: tuple[str, str] | None = None,
     checks_time: bool = True,
 ) -> HttpRequest:
-    """Build the HTTP request for the outbound request ``question``. Raises ValueError.
+    """Build the HTTP request for the outbound request ``build_request``. Raises ValueError.
 
     A body of bytes is sent unchanged, and any other as JSON. ``headers`` replaces the default headers. ``pair`` names the client's
     certificate and key files. Without ``checks_time``, the validity period of the server's certificate is ignored.
     """
     is_tls = urlsplit(question.url).scheme == "https"
-    context = client_tls_context(question.authority, question.is_insecure, pair, checks_time) if is_tls else None
+    context = client_tls_context(question.ca_bundle, question.is_insecure, pair, checks_time) if is_tls else None
     if headers is None:
         headers = [("Accept", "application/json, */*"), ("User-Agent", "kube-apiserver-admission")]
         if question.body is not None:
@@ -146,7 +146,7 @@ def prepare(
     return HttpRequest(question.method, question.url, headers, body, address, server_name(question), context, dial)
 
 
-def server_name(question: Question) -> str:
+def server_name(question: OutboundRequest) -> str:
     """The name for which the server's certificate must be valid."""
     if question.service is not None:
         namespace, name, _ = question.service

@@ -20,11 +20,11 @@ import orjson
 from kubesim._core.store.records import KeyValue, record_of
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.driver import Hops
+from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request, Suspended
 from kubesim.apiserver.selection import compile_selection
 from kubesim.apiserver.server import ApiServer
-from kubesim.apiserver.standing import STANDING
 from kubesim.apiserver.watch_cache import OnReady, Watch
 from kubesim.etcd.errors import OUT_OF_RANGE, EtcdError
 from kubesim.kernel.loop import Kernel
@@ -118,7 +118,7 @@ class ExternalEtcd:
 
     def _apply_events(self, events: list[dict[str, Any]], revision: int) -> None:
         self.wake()
-        self.replica.store.follow(changes_of(events))
+        self.replica.store.replicate(changes_of(events))
         self.on_replica_updated()
         if self._revision_waiters:
             ready = [function for awaited, function in self._revision_waiters if awaited <= revision]
@@ -191,7 +191,7 @@ class ExternalEtcd:
         """Run a callback at once. A simulated process would defer it while paused, but this one never is."""
         function(*arguments)
 
-    def told(self, hops: Hops) -> None:
+    def report_hops(self, hops: Hops) -> None:
         """Discard the list of simulated hosts that a request passed through, which is not traced with an external etcd."""
 
     def submit(self, request: Any, done: Done) -> None:
@@ -258,14 +258,14 @@ class RemoteServer(ApiServer):
         self.remote = remote
         super().__init__(kernel, remote.replica, name=f"kube-apiserver-{remote.identity}", bootstrap=False, **options)
         self.quorum = remote
-        remote.on_replica_updated = self.followed
+        remote.on_replica_updated = self.on_replica_change
 
     def call(self, request: Request) -> Any:
         """Serve a get or list from the replica. Raises ApiError.
 
         Any other request raises Suspended, because it has to wait for etcd. That includes reads of Leases, which kubesim may renew on read.
         """
-        if request.verb in ("get", "list") and request.resource not in STANDING:
+        if request.verb in ("get", "list") and request.resource not in LAZILY_RENEWED:
             return super().call(request)
         raise Suspended(partial(self.submit, request))
 

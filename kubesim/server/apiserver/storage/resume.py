@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 
 from kubesim.api.conditions import is_down
-from kubesim.api.kinds.parts.shape import get_in
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.meta import name_of
 from kubesim.api.node_labels import is_for_kwok
-from kubesim.apiserver.standing import ANNOTATION as LAZY_RENEWAL
+from kubesim.apiserver.lazy_leases import ANNOTATION as LAZY_RENEWAL
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.types import Object
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, cast
 
-from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.network import Network
 from kubesim.kernel.time import MILLISECOND
 from kubesim.process.server_loop import ServerLoop
@@ -35,7 +35,7 @@ class Pipe:
             self._deliver_at(self._queue[0][0])
 
     def _deliver_at(self, time_ns: int) -> None:
-        self._timer = self._kernel.at(max(time_ns, self._kernel.now_ns), self._deliver, priority=PRIORITY_STANDING)
+        self._timer = self._kernel.at(max(time_ns, self._kernel.now_ns), self._deliver, priority=PRIORITY_BACKGROUND)
 
     def _deliver(self) -> None:
         queue, now_ns = self._queue, self._kernel.now_ns
@@ -70,11 +70,11 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Send bytes to the member. A paused one reads them when it resumes."""
-        self._upstream.send(partial(self._api.member.enter, self._read, data))
+        self._upstream.send(partial(self._api.member.call_in_process, self._read, data))
 
     def connection_lost(self, error: Exception | None) -> None:
         """Close the member's end, once the news has crossed the network."""
-        self._upstream.send(partial(self._api.member.enter, self.close))
+        self._upstream.send(partial(self._api.member.call_in_process, self.close))
 
     def _deliver(self, data: bytes | None) -> None:
         """Write ``data`` to the real socket, or close the socket if ``data`` is None."""

@@ -9,7 +9,7 @@ from functools import partial
 
 from kubesim.etcd.membership import cluster_id_of
 from kubesim.process import Processes
-from kubesim.process.current import outside
+from kubesim.process.current import outside_process
 from kubesim.quorum.environment import Driver, Environment, member_name
 from kubesim.quorum.serving import EXTERNAL, Endpoint
 from kubesim.server.etcd.simulated.api import MemberApi
@@ -29,7 +29,7 @@ class Endpoints:
         self._apis: dict[str, MemberApi] = {}  # by member
         self._servers: dict[tuple[str, str], asyncio.Server] = {}  # by member and client host
         self._urls: dict[str, dict[str, str]] = {EXTERNAL: {}}  # client host -> a member's published URL -> the URL for that host
-        for member_address in environment.places:
+        for member_address in environment.member_addresses:
             self.add_member(member_address)
 
     def add_member(self, member_address: str) -> None:
@@ -41,7 +41,7 @@ class Endpoints:
             self._listen(name, client)
         machine.service.client_urls = (self._address(name, EXTERNAL).url,)
         machine.network.announce_fault()  # wakes an idle cluster, which skips its heartbeats
-        machine.member.enter(machine.service.publish)
+        machine.member.call_in_process(machine.service.publish)
 
     def wait_until_published(self) -> None:
         """Run until the running members know each other's URLs. Without a majority, give up after a short while."""
@@ -64,9 +64,9 @@ class Endpoints:
         return self._address(member, client)
 
     def _listen(self, member: str, client: str) -> None:
-        address = self._environment.client_host(client).place
+        address = self._environment.client_host(client).address
         connect = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, address)
-        with outside():
+        with outside_process():
             self._servers[member, client] = self._loop.listen(connect)
         self._urls[client][self._address(member, EXTERNAL).url] = self._address(member, client).url
 

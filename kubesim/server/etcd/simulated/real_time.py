@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
 from kubesim.process import in_process
 from kubesim.process.server_loop import ServerLoop
@@ -115,7 +115,7 @@ class RealTimeDriver(Driver):
         with self.exclusive():
             start(done)
             self._waiters.add(waiter)
-            timer = 0 if timeout_ns is None else self.kernel.after(timeout_ns, waiter.set, priority=PRIORITY_STANDING)
+            timer = 0 if timeout_ns is None else self.kernel.after(timeout_ns, waiter.set, priority=PRIORITY_BACKGROUND)
         try:
             waiter.wait()
         finally:
@@ -132,7 +132,7 @@ class RealTimeDriver(Driver):
         if self._has_kernel_access():
             super().run_for(duration_ns)
         else:
-            self.wait(lambda done: self.kernel.after(duration_ns, done, None, priority=PRIORITY_STANDING))
+            self.wait(lambda done: self.kernel.after(duration_ns, done, None, priority=PRIORITY_BACKGROUND))
 
     def run_until(self, predicate: Callable[[], object], timeout_ns: int) -> bool:
         """Poll the predicate in real time; return False after the timeout."""

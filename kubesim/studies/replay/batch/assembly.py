@@ -12,11 +12,11 @@ import numpy as np
 
 from kubesim._core.batch.dispatcher import PRIORITY_LAST, Dispatcher
 from kubesim._core.batch.gate import QuotaGate
-from kubesim._core.batch.order import Index, Order, Ranking, Sieve
+from kubesim._core.batch.in_order import InOrderStrategy
+from kubesim._core.batch.order import IndexedOrder, JobFilter, Order, RankedOrder
 from kubesim._core.batch.quota import Quota
-from kubesim._core.batch.reshuffle import Reshuffle
 from kubesim._core.batch.strategy import TRIAL_ALWAYS, TRIAL_IF_TIGHT, Strategy
-from kubesim._core.batch.walk import Walk
+from kubesim._core.batch.suspending import SuspendingStrategy
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.time import MINUTE
 from kubesim.scheduler import GpuDevices
@@ -55,10 +55,10 @@ class Timing(NamedTuple):
 
 def attach_gate(player: Player, columns: JobColumns, quota: Quota) -> None:
     """Delay jobs only until they fit their owner's quota. They are released by priority, and then by arrival."""
-    job_filter = Sieve(np.zeros((player.trace.job_count, 0), np.int64), 0, quota)
+    job_filter = JobFilter(np.zeros((player.trace.job_count, 0), np.int64), 0, quota)
     rank_J = SortKeys(BatchQueue(), columns).rank_J
     assert rank_J is not None
-    QuotaGate(player, Index(job_filter, rank_J, np.lexsort((rank_J, player.trace.owner_J))))
+    QuotaGate(player, IndexedOrder(job_filter, rank_J, np.lexsort((rank_J, player.trace.owner_J))))
 
 
 def attach_queue(
@@ -77,11 +77,11 @@ def attach_queue(
     order = _build_order(queue, keys, _sizes(queue, columns, nodes), nodes.least_JR.shape[1], quota, player.trace.owner_J)
     strategy: Strategy
     if queue.suspend:
-        strategy = Reshuffle(nodes.room, order, SchedulerTrials(player), trial_J, queue.blocking, quota)
+        strategy = SuspendingStrategy(nodes.room, order, SchedulerTrials(player), trial_J, queue.blocking, quota)
     else:
         timeline = nodes.add_timeline() if queue.backfill else None
         reserves_for_all = queue.backfill == CONSERVATIVE
-        strategy = Walk(
+        strategy = InOrderStrategy(
             nodes.room, order, SchedulerTrials(player), trial_J, queue.blocking, timeline, reserves_for_all, _may_preempt(player)
         )
     dispatcher = Dispatcher(player, strategy, quota, nodes, _timing(player, queue, config, keys, may_change))
@@ -105,7 +105,7 @@ def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: Sort
 
 
 def _sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Ints:
-    """Return the size of each job, which the ``Sieve`` uses to skip jobs that cannot start.
+    """Return the size of each job, which the ``JobFilter`` uses to skip jobs that cannot start.
 
     The columns are the estimated run time, the requests of the job's smallest Pod and, if there are gangs, those requests times the gang's
     size. A queue that suspends jobs, or that considers only its first job, needs no columns.
@@ -120,11 +120,11 @@ def _sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Ints:
 
 
 def _build_order(queue: BatchQueue, keys: SortKeys, size_JX: Ints, resource_count: int, quota: Quota | None, owner_J: Ints) -> Order:
-    job_filter = Sieve(size_JX, resource_count, None if queue.suspend else quota)
+    job_filter = JobFilter(size_JX, resource_count, None if queue.suspend else quota)
     if keys.rank_J is None or queue.suspend or queue.backfill == CONSERVATIVE:  # these queues visit all jobs in each pass
-        return Ranking(job_filter, keys)
+        return RankedOrder(job_filter, keys)
     owners = () if quota is None else (owner_J,)
-    return Index(job_filter, keys.rank_J, np.lexsort((keys.rank_J, _z_order(size_JX), *owners)))
+    return IndexedOrder(job_filter, keys.rank_J, np.lexsort((keys.rank_J, _z_order(size_JX), *owners)))
 
 
 def _z_order(size_JX: Ints) -> Ints:

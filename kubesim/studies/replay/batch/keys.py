@@ -67,7 +67,7 @@ class SortKeys:
             raise ValueError(f"it returned {keys!r:.60}, of shape {key_Q.shape}; expected a key for each of {len(jobs_Q)} jobs")
         is_nan_Q = key_Q != key_Q  # noqa: PLR0124
         if np.count_nonzero(is_nan_Q):
-            raise ValueError(f"the key of the job at {self._columns.trace.place(jobs_Q[is_nan_Q.argmax()])} is NaN")
+            raise ValueError(f"the key of the job at {self._columns.trace.location(jobs_Q[is_nan_Q.argmax()])} is NaN")
         return key_Q
 
 
@@ -93,7 +93,7 @@ def _positions_by_order(order: Order, columns: JobColumns) -> Ints:
                 raise TypeError(f"{key!r} cannot be sorted")
         except Exception as error:
             hint = "; a function of (jobs, now) goes into BatchQueue(rank=...)" if "positional argument" in str(error) else ""
-            raise PluginError(f"the queue's order {name} fails for the job at {columns.trace.place(job)}: {error!r}{hint}") from error
+            raise PluginError(f"the queue's order {name} fails for the job at {columns.trace.location(job)}: {error!r}{hint}") from error
         keys.append(key)
     try:
         return _inverse_permutation(sorted(range(len(keys)), key=keys.__getitem__))

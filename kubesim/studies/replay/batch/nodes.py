@@ -10,7 +10,7 @@ M masks, P Pods, J jobs, T Pod templates.
 
 import numpy as np
 
-from kubesim._core.batch.room import Room
+from kubesim._core.batch.node_resources import NodeResources
 from kubesim._core.batch.timeline import Timeline
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.scheduler import Prepared, Rejection, Scope
@@ -21,7 +21,7 @@ from kubesim.workload.traces.tables.frame import combinations
 
 
 class QueueNodes:
-    """Keeps the queue's free resources (a ``Room``) and its optional ``Timeline`` in sync with the scheduler's node table.
+    """Keeps the queue's free resources (a ``NodeResources``) and its optional ``Timeline`` in sync with the scheduler's node table.
 
     Args:
         player: The replay.
@@ -58,7 +58,7 @@ class QueueNodes:
         self.count_J: Ints = np.where(trace.gang_J, trace.size_J, 1)
         # Jobs with the same shape number fit in the same places. Each job with unequal Pods gets a number of its own.
         shape_J = _group_numbers(mask_J, self.count_J, self.is_uneven_J * (np.arange(trace.job_count) + 1), *largest_JR.T)
-        self.room = Room(columns.states, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
+        self.room = NodeResources(columns.states, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
         self.room.resize(self._size_NC, self._allowed_MN)
         self.timeline: Timeline | None = None
 

@@ -69,7 +69,7 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     warnings = _mismatch_warnings(quotas, known, trace)
     is_too_large_J = (demand_JK > (total_K if borrowing else nominal_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):
-        first = trace.place(int(is_too_large_J.argmax()))
+        first = trace.location(int(is_too_large_J.argmax()))
         warnings.append(f"quotas: {counted(count, 'job')} can never run within the quota, the first at {first}")
     return Quota(owner_J, demand_JK, nominal_OK, total_K, borrowing), warnings
 

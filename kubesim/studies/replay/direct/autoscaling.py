@@ -6,8 +6,8 @@ The autoscaler receives each change after the watch latency, as it would in a cl
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from kubesim._core.replay.infos import Infos
-from kubesim._core.replay.observer import Observer
+from kubesim._core.replay.infos import PodInfoFactory
+from kubesim._core.replay.observer import AutoscalerWatcher
 from kubesim.api.gpus import devices_annotation
 from kubesim.api.meta import name_of, with_annotations
 from kubesim.api.node_template import NodeTemplate
@@ -42,9 +42,11 @@ class DirectEnvironment:
         resources = player.trace.resources
         # Pairs of a resource's column in the trace and its column in the autoscaler's node table.
         columns = [(index, view.table.column(resources[index])) for index in range(len(resources))]
-        info_factory = Infos(player.trace, columns, lambda pod: view.engine.memo.info(player.pods.stored_object(pod, "")), player.pods)
+        info_factory = PodInfoFactory(
+            player.trace, columns, lambda pod: view.engine.memo.info(player.pods.stored_object(pod, "")), player.pods
+        )
         copy_gpus = self._copy_gpu_assignment if config.scheduler_plugins else None
-        watcher = Observer(self.kernel, self.autoscaler, info_factory, self._latency_ns, Pod, copy_gpus)
+        watcher = AutoscalerWatcher(self.kernel, self.autoscaler, info_factory, self._latency_ns, Pod, copy_gpus)
         for node in nodes:
             self.autoscaler.node_changed(node)
         player.on_bind.append(watcher.bound)
@@ -58,7 +60,7 @@ class DirectEnvironment:
         for other in table.pods[row].values() if row >= 0 else ():
             if other.index == info.index and other.gpus is not None:
                 info.gpus = other.gpus
-                if self.autoscaler.view.filters.gpu_room is None:  # a custom plugin may read the annotation
+                if self.autoscaler.view.filters.gpu_checker is None:  # a custom plugin may read the annotation
                     info.obj = with_annotations(info.obj, devices_annotation(other.gpus[0]))
 
     # ---- actions -------------------------------------------------------------------------------------------------------------

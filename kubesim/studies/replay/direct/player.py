@@ -81,7 +81,7 @@ class DirectPlayer(Player):
         if until_ns is not None:
             virtual.run(self.kernel, self.origin_ns + until_ns, progress=progress)
         elif not self.done:
-            virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_quiet=True)
+            virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_idle=True)
 
     @virtual.POSTPONEMENT.during_call()
     def results(self, warnings: Iterable[object] = ()) -> Results:

@@ -10,9 +10,9 @@ from functools import lru_cache
 from typing import Any
 
 from kubesim._core.replay.attempts import DirectPods
-from kubesim._core.replay.infos import Infos
+from kubesim._core.replay.infos import PodInfoFactory
 from kubesim._core.replay.publisher import DirectPublisher
-from kubesim._core.replay.watcher import Watcher
+from kubesim._core.replay.watcher import SchedulerWatcher
 from kubesim.api.errors import ApiError, not_found
 from kubesim.api.gpus import devices_annotation
 from kubesim.apiserver.requests import Request, create
@@ -51,8 +51,8 @@ class DirectScheduler(SchedulingLoop):
         columns = [(index, self.engine.table.column(trace.resources[index])) for index in (0, 1, *extended_indices)]
         info_factory = None
         if trace.objects is None:
-            info_factory = Infos(trace, columns, lambda pod: self.engine.memo.info(pods.stored_object(pod, "")), pods)
-        self.watcher = Watcher(self, info_factory, (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), maintains_objects)
+            info_factory = PodInfoFactory(trace, columns, lambda pod: self.engine.memo.info(pods.stored_object(pod, "")), pods)
+        self.watcher = SchedulerWatcher(self, info_factory, (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), maintains_objects)
         if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
             self.queue.gate = None  # no Pod has scheduling gates
         if self._specs:  # a Pod that is given as an object may have a namespaceSelector
@@ -90,7 +90,7 @@ class DirectScheduler(SchedulingLoop):
             return
         info = self.engine.cache.get(metadata["uid"])
         assert info is not None and done is not None
-        done({} if self.publisher.bind_at_once(info) else not_found("pods", request.name))
+        done({} if self.publisher.bind_directly(info) else not_found("pods", request.name))
 
 
 def _without_gang_plugin(config: SchedulerConfig) -> SchedulerConfig:

@@ -55,7 +55,7 @@ class Frame:
     def __contains__(self, field: str) -> bool:
         return field in self.cells
 
-    def place(self, row: int) -> str:
+    def location(self, row: int) -> str:
         """Return the file and line of a row."""
         return f"{self.source}:{self.lines[row]}"
 
@@ -63,7 +63,7 @@ class Frame:
         """Return the row with this index. If ``texts`` is given, it replaces the row's cells."""
         texts = {field: cells[row] for field, cells in self.cells.items()} if texts is None else texts
         cells = {field: text for field, text in texts.items() if text.lower() not in EMPTY}
-        return Row(self.place(row), cells, self.headers, self.decimal_mark, self.point_may_group)
+        return Row(self.location(row), cells, self.headers, self.decimal_mark, self.point_may_group)
 
     def require(self, field: str, is_valid: Any, expected: str) -> None:
         """Raise ValueError for the first row at which the array ``is_valid`` is false. The message names ``field`` and ``expected``."""
@@ -124,7 +124,7 @@ class Frame:
     def warn_about_rows(self, is_found: Any, what: str, warn: Warn) -> None:
         """Warn about the rows at which the array ``is_found`` is true, if any, with their count and the line of the first."""
         if is_found.any():
-            warn(f"{self.place(is_found.argmax())}: {what} ({is_found.sum():,} of {len(self):,} rows)")
+            warn(f"{self.location(is_found.argmax())}: {what} ({is_found.sum():,} of {len(self):,} rows)")
 
     def skip(self, is_skipped: Any, what: str, warn: Warn, *, are_parts: bool = False) -> None:
         """Remove the rows at which the array ``is_skipped`` is true, with a warning. Raises ValueError if no row would remain.

@@ -184,7 +184,7 @@ def reject_totals_row(frame: Frame) -> None:
     last = frame.row(len(frame) - 1)
     totals = {field: float(total) for field in last.cells if field != "name" and (total := last.number(field))}
     if len(frame) > 3 and len(totals) > 1 and all(isclose(_sum(frame, field), 2 * total, rel_tol=1e-12) for field, total in totals.items()):
-        raise ValueError(f"{last.place}: this looks like a totals row, since each number is the sum of its column; remove it")
+        raise ValueError(f"{last.location}: this looks like a totals row, since each number is the sum of its column; remove it")
 
 
 def _sum(frame: Frame, field: str) -> float:

@@ -109,9 +109,9 @@ class Raft:
             if message.type not in (messages.PROPOSE, messages.READ_INDEX):
                 term = self.term
         if message.from_ == NONE:
-            message = message.signed(self.id, term)
+            message = message.with_sender(self.id, term)
         elif term != message.term:
-            message = message.signed(message.from_, term)
+            message = message.with_sender(message.from_, term)
         if message.type in messages.AFTER_APPEND_TYPES:
             self.after_append.append(message)
         else:

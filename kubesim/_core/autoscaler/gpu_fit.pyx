@@ -1,0 +1,45 @@
+"""Check whether a Pod's GPU request fits on a row (node), counting the Pods that an autoscaler has tentatively moved there.
+
+This gives the result of the ``GpuDevices`` filter without first applying those moves to the node table in full, which would be slow.
+tests/autoscaler/test_search.py compares it with that plugin.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.autoscaler.records cimport PodBase
+from kubesim._core.scheduler.gpus cimport largest_need, subtract_best_fit
+
+
+@cython.final
+cdef class GpuFitChecker:
+    """The GPU check for one node table. Pods that were tentatively removed still count, since their old row is never searched."""
+
+    def __init__(self, table):
+        self.gpus = table.gpus
+        self.log = table.undo_log
+        self.gpus.sync()
+
+    cdef bint fits(self, Py_ssize_t row, PodBase pod, list tentative_pods) except -1:
+        """Return whether a Pod's GPUs fit on a row. ``tentative_pods``, unless None, also count, each on its ``tentative_row``."""
+        cdef int64_t need = self.gpus.need(pod.info)
+        if not need:
+            return True
+        cdef dict pods_on_row = self.gpus.pods[row]
+        cdef Py_ssize_t count = self.gpus.compute_free(row, pods_on_row.values(), None)
+        cdef int64_t *free = &self.gpus.scratch_G[0]
+        cdef PodBase other
+        if not count:
+            return False
+        for other in self.log.arrivals.get(row, ()):
+            if other.uid not in pods_on_row:  # otherwise the move was applied in full, and is counted already
+                subtract_pod(self, free, count, other)
+        for other in tentative_pods or ():
+            if other.tentative_row == row:
+                subtract_pod(self, free, count, other)
+        return largest_need(free, count) >= need
+
+
+cdef inline int subtract_pod(GpuFitChecker checker, int64_t *free, Py_ssize_t count, PodBase pod) except -1:
+    subtract_best_fit(free, count, checker.gpus.need(pod.info), checker.gpus.whole_count(pod.info))
+    return 0

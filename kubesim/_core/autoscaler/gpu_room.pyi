@@ -1,4 +1,0 @@
-from kubesim.scheduler import NodeTable
-
-class GpuRoom:
-    def __init__(self, table: NodeTable) -> None: ...

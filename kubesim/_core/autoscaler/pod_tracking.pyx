@@ -1,0 +1,184 @@
+"""The compiled base classes that handle every Pod change for a node autoscaler.
+
+``ViewBase`` records which node each Pod is on. ``AutoscalerBase`` updates it, and wakes the autoscaler when a change may affect a decision.
+A Pod's ``moves`` is true if the Pod would have to run elsewhere without its node; it is false for DaemonSet Pods, for example.
+``NodeTable.check`` verifies the node table, and tests/autoscaler/test_search.py verifies the per-node columns.
+"""
+
+from libc.stdint cimport int64_t
+
+from kubesim._core.autoscaler.records cimport DELETING, NodeBase, PodBase, ColumnsBase
+
+
+cdef class ViewBase:
+    """Tracks the node of each Pod. The subclass ``View`` is the autoscaler's model of the cluster, and defines the missing methods."""
+
+    def __init__(self, table, ColumnsBase columns not None, int64_t priority_min, bint counts_nominated):
+        self.table, self.residents, self.columns = table, table.residents, columns
+        self.priority_min, self.counts_nominated = priority_min, counts_nominated
+        self.nodes, self.pods, self.pending, self.pods_of_unknown_nodes, self.undisruptable = {}, {}, {}, {}, set()
+
+    cpdef int put_pod(self, PodBase pod, node_name, bint is_unschedulable, nominated, int64_t now_ns) except -1:
+        """Add a Pod, or replace it by its new state."""
+        cdef PodBase old = self.pods.get((<PodBase?> pod).uid)
+        if old is not None:
+            pod.hint = old.hint
+            pod.order = pod.order[:2] + old.order[2:]  # the new cpu and memory, with the old creation time and sequence number
+            self.remove_pod(pod.uid, now_ns)
+        self.pods[pod.uid] = pod
+        self.version += 1
+        if pod.mask is None or not pod.is_unguarded:
+            self._examine(pod)
+        if pod.facts.priority < self.priority_min:
+            return 0
+        name = node_name or (nominated if self.counts_nominated else "")
+        if name in self.nodes:
+            self.enter(pod, self.nodes[name], now_ns)
+        elif name:
+            self.pods_of_unknown_nodes.setdefault(name, {})[pod.uid] = pod
+        elif is_unschedulable and not nominated and pod.moves:
+            self.pending[pod.uid] = pod
+        return 0
+
+    cpdef int remove_pod(self, uid, int64_t now_ns) except -1:
+        """Forget a Pod; an unknown one is ignored."""
+        cdef PodBase pod = self.pods.pop(uid, None)
+        if pod is None:
+            return 0
+        self.version += 1
+        self.undisruptable.discard(uid)
+        if pod.node is not None:
+            self.leave(pod, now_ns)
+        elif self.pending.pop(uid, None) is None and self.pods_of_unknown_nodes:
+            # Remove the Pod from whichever unknown node has it, and drop that node's entry if it is now empty.
+            self.pods_of_unknown_nodes = {
+                name: pods for name, pods in self.pods_of_unknown_nodes.items() if pods.pop(uid, None) is None or pods
+            }
+        return 0
+
+    def _attach_pods(self, NodeBase node not None, int64_t now_ns):
+        """Add to a new node the Pods that were bound to it before the node was known."""
+        for pod in self.pods_of_unknown_nodes.pop(node.name, {}).values():
+            self.enter(pod, node, now_ns)
+
+    def _detach_pods(self, NodeBase node not None):
+        """Remove all Pods from a node, and keep them aside in case the node appears again."""
+        for pod in list(node.pods.values()):
+            self.leave(pod, 0)
+            self.pods_of_unknown_nodes.setdefault(node.name, {})[pod.uid] = pod
+
+    cdef int enter(self, PodBase pod, NodeBase node, int64_t now_ns) except -1:
+        if not pod.moves and node.expected:
+            self._drop_stand_in(pod, node)
+        pod.node, node.pods[pod.uid] = node, pod
+        if has_only_amounts(pod):
+            self.residents.enter(pod.info, node.row)
+        else:
+            self.table.add_pod(pod.info, node.name)
+        if pod.moves:
+            node.movable[pod.uid] = pod
+            self.columns.count(node, pod, 1, now_ns)
+        return 0
+
+    cdef int leave(self, PodBase pod, int64_t now_ns) except -1:
+        cdef NodeBase node = pod.node
+        pod.node = None
+        del node.pods[pod.uid]
+        if has_only_amounts(pod):
+            self.residents.leave(pod.info)
+        else:
+            self.table.remove_pod(pod.info)
+        if pod.moves:
+            del node.movable[pod.uid]
+            self.columns.count(node, pod, -1, now_ns)
+        return 0
+
+
+cdef inline bint has_only_amounts(PodBase pod) except -1:
+    """Return whether a Pod has no host ports, volumes or claims, so that the fast path ``Residents`` can account for it."""
+    return pod.facts.demand is not None and not (pod.facts.host_ports or pod.facts.volume_count or pod.facts.claims)
+
+
+cdef class AutoscalerBase:
+    """Receives Pod changes. The subclass ``Autoscaler`` documents the attributes and defines ``wake``."""
+
+    def __init__(self, ViewBase view not None, fleet):
+        self.view, self.kernel, self.history, self.drains, self.ready_ns = view, fleet.kernel, fleet.history, fleet.drains, fleet.ready_ns
+        self.changed_ns, self.last_event_messages, self.pending_ns = fleet.kernel.now_ns, {}, {}
+
+    cpdef pod_changed(self, PodBase pod, node_name, bint is_unschedulable=False, nominated=""):
+        """Handle a Pod that was added or changed. ``node_name`` is "" while it is not bound."""
+        cdef int64_t now_ns = self.kernel.now_ns
+        cdef PodBase old = self.view.pods.get((<PodBase?> pod).uid)
+        if pod.moves and old is None:
+            self.on_workload_pod_added()
+        elif old is not None and old.moves and not pod.moves:
+            self.on_workload_pod_removed(old, pod.is_disrupted)
+        if node_name and (old is None or old.node is None):
+            self.occupancy_changed(now_ns)
+        self.view.put_pod(pod, node_name, is_unschedulable, nominated, now_ns)
+        cdef bint is_pending = pod.uid in self.view.pending
+        cdef bint is_new = is_pending and pod.uid not in self.pending_ns
+        if is_new:
+            self.pending_ns[pod.uid] = now_ns
+        elif node_name:
+            since_ns = self.pending_ns.pop(pod.uid, None)
+            if since_ns and self.ready_ns.get(node_name, 0) >= since_ns:  # the Pod had to wait for this node to become ready
+                self.history.waits_ns.append(now_ns - since_ns)
+        self.notify(now_ns, is_pending, is_new)
+
+    cpdef pod_removed(self, uid, bint is_disrupted=False):
+        """Handle a Pod that ended or was deleted. ``is_disrupted`` means preempted or evicted, so a replacement is expected."""
+        cdef int64_t now_ns = self.kernel.now_ns
+        cdef PodBase old = self.view.pods.get(uid)
+        if old is not None:
+            if old.moves:
+                self.on_workload_pod_removed(old, is_disrupted)
+            self.occupancy_changed(now_ns)
+            self.view.remove_pod(uid, now_ns)
+            self.pending_ns.pop(uid, None)
+            self.last_event_messages.pop(uid, None)
+            self.notify(now_ns, False, False)
+
+    def changed(self, bint has_new_pod=False):
+        """Handle any other change that a decision may depend on."""
+        self.notify(self.kernel.now_ns, True, has_new_pod)
+
+    cpdef occupancy_changed(self, int64_t now_ns):
+        """Record that a Pod was bound or removed, or that a node was added, became ready or is being removed."""
+        self.occupancy_version += 1
+        self.occupancy_ns = now_ns
+
+    cdef int on_workload_pod_added(self) except -1:
+        """Handle a new Pod, which is a change of the workload unless it replaces an evicted or preempted Pod.
+
+        A replacement may be reported before the removal of the Pod that it replaces, so any Pod that appears during a drain counts as one.
+        """
+        if self.awaited_replacements > 0 or self.drains:
+            self.awaited_replacements -= 1
+            return 0
+        self.awaited_replacements = 0
+        return self.restart()
+
+    cdef int on_workload_pod_removed(self, PodBase pod, bint is_disrupted) except -1:
+        """Handle the removal of a Pod, which is a change of the workload unless the Pod was evicted or preempted."""
+        if is_disrupted or (pod.node is not None and self.view.columns.phase[pod.node.row] == DELETING):
+            self.awaited_replacements += 1
+            return 0
+        return self.restart()
+
+    cdef int restart(self) except -1:
+        """Restart the history's detection of endless scaling loops, because the workload has changed."""
+        if self.history.has_acted:
+            self.history.restart()
+        return 0
+
+    cdef int notify(self, int64_t now_ns, bint wakes, bint has_new_pod) except -1:
+        """Record the time of a change and wake all drains. Wake the autoscaler too if it is asleep or ``wakes`` is true."""
+        self.changed_ns = now_ns
+        for drain in self.drains.values():
+            drain.wake()
+        if wakes or not self.is_awake:
+            self.wake(has_new_pod)
+            self.is_awake = True
+        return 0

@@ -1,0 +1,60 @@
+# Declarations for the batch queue's model of the free resources on each node. A unit is what starts at once: a gang, or one Pod.
+# Dimension key: N nodes (rows), R resources, C columns (resources, then individual GPUs), P Pods, J jobs, M node masks, S job shapes.
+cimport cython
+from libc.stdint cimport int32_t, int64_t, uint8_t
+
+from kubesim._core.batch.jobs cimport Jobs
+
+cdef enum:
+    WHOLE_GPU = 1000  # thousandths of one GPU
+
+cdef enum:  # where a unit may start; WITHIN_LIMITS means only as ``limit_N`` allows
+    NOWHERE, ANYWHERE, WITHIN_LIMITS
+
+
+cdef struct UnitRequest:  # what a unit requests, treating all its Pods as identical
+    const int64_t *amounts    # the requests of each Pod, by resource
+    const uint8_t *allowed_N  # the nodes that its selectors and tolerations allow
+    int64_t gpu_milli         # each Pod's GPU request in thousandths; 0 if individual GPUs are not tracked
+    int64_t count             # the number of Pods
+
+
+@cython.final
+cdef class NodeResources:
+    cdef Jobs jobs
+    cdef Py_ssize_t row_count, resource_count, width
+    cdef int64_t[:, ::1] size_NC, free_NC  # each node's capacity, and what is free of it
+    cdef int64_t[:, ::1] scratch_NC
+    cdef readonly object limit_N          # with WITHIN_LIMITS: how many Pods of the unit each node may take
+    cdef int64_t[::1] limits              # a typed view of ``limit_N``
+    cdef const int64_t[:, ::1] request_PR
+    cdef const int64_t[::1] gpu_milli_P
+    cdef const uint8_t[:, ::1] allowed_MN
+    cdef const int64_t[::1] mask_J        # each job's index into ``allowed_MN``
+    cdef const int64_t[::1] shape_J       # an id that is equal for jobs with equal requests
+    cdef int64_t[:, ::1] refused_S2       # per shape: the ``generation`` in which a job did not fit, and the shortest run time that did not
+    cdef int64_t generation               # incremented for each pass over the queue, which invalidates all cached refusals
+    cdef int32_t[::1] row_P               # the row of each Pod's node, or -1
+    cdef dict devices                     # by Pod: the GPUs that it uses
+    cdef int32_t[::1] placed, position_P  # the Pods that have a node, and the index of each Pod in that array
+    cdef Py_ssize_t placed_count
+    cdef int64_t[::1] vector_C            # scratch space for ``footprint``
+
+    cdef UnitRequest request_like(self, Py_ssize_t unit, Py_ssize_t pod) noexcept
+    cdef UnitRequest lower_request(self, Py_ssize_t unit) noexcept
+    cdef UnitRequest upper_request(self, Py_ssize_t unit) noexcept
+    cdef int64_t copies(self, const int64_t *free_C, const UnitRequest *request) noexcept
+    cdef int64_t count(self, int64_t[:, ::1] amounts_NC, const UnitRequest *request) noexcept
+    cdef bint fits_after_preemption(self, const UnitRequest *request, int64_t priority) except -1
+    cdef const int64_t *footprint(self, Py_ssize_t pod) except NULL
+    cdef void take(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint is_later) noexcept
+    cdef int add_pod(self, Py_ssize_t pod, Py_ssize_t row, devices) except -1
+    cdef int remove_pod(self, Py_ssize_t pod) except -1
+    cdef bint was_refused(self, Py_ssize_t job) noexcept
+    cdef void refuse(self, Py_ssize_t job, int64_t estimate_ns) noexcept
+
+
+cdef inline void add(int64_t *free_C, const int64_t *vector, int64_t sign, Py_ssize_t width) noexcept:
+    cdef Py_ssize_t column
+    for column in range(width):
+        free_C[column] += sign * vector[column]

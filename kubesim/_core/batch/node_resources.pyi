@@ -1,0 +1,16 @@
+import numpy as np
+from numpy.typing import NDArray
+
+from kubesim._core.batch.jobs import Jobs
+
+class NodeResources:
+    def __init__(
+        self,
+        jobs: Jobs,
+        request_PR: NDArray[np.int64],
+        gpu_milli_P: NDArray[np.int64],
+        mask_J: NDArray[np.int64],
+        shape_J: NDArray[np.int64],
+    ) -> None: ...
+    def resize(self, size_NC: NDArray[np.int64], allowed_MN: NDArray[np.bool_]) -> None: ...
+    def placed_pods(self) -> list[int]: ...

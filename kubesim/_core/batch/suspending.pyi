@@ -1,0 +1,12 @@
+import numpy as np
+from numpy.typing import NDArray
+
+from kubesim._core.batch.node_resources import NodeResources
+from kubesim._core.batch.order import Order
+from kubesim._core.batch.quota import Quota
+from kubesim._core.batch.strategy import Strategy
+
+class SuspendingStrategy(Strategy):
+    def __init__(
+        self, resources: NodeResources, order: Order, trials: object, needs_trial_J: NDArray[np.uint8], blocking: bool, quota: Quota | None
+    ) -> None: ...

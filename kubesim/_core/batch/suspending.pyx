@@ -1,0 +1,217 @@
+"""The strategy of a batch queue that suspends running jobs in favour of jobs that come earlier in its order.
+
+A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. Running and waiting units share one order, and the whole
+*decision* (pass over the queue) is planned before anything is suspended. A running unit keeps running if the earlier units leave enough
+on its nodes. A waiting unit takes free resources first, and then those of the running units at the end of the order. If the scheduler
+deviates from the plan, the rest of the decision is planned again.
+
+Dimension key: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t, uint8_t
+
+from kubesim._core.batch.jobs cimport RUNNING, SUBMITTED, WAITING
+from kubesim._core.batch.order cimport Order
+from kubesim._core.batch.quota cimport Quota
+from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
+from kubesim._core.batch.strategy cimport FINISHED, SUSPEND, TRIAL_ALWAYS, Strategy
+
+import numpy as np
+
+
+@cython.final
+cdef class SuspendingStrategy(Strategy):
+    """Plans starts and suspensions. ``order`` includes the running jobs. ``quota`` may be None; each plan charges it from scratch."""
+
+    cdef Quota quota
+    cdef int64_t[::1] ranked           # the units of this decision, in order
+    cdef Py_ssize_t ranked_count
+    cdef int64_t[::1] decided_P        # equals ``resources.generation`` for a unit that the current plan has handled
+    cdef int64_t[:, ::1] unclaimed_NC  # the nodes' capacity minus what the plan has assigned so far
+    cdef int64_t[:, ::1] free_NC       # the same, also minus the running units not handled yet; negative where one must be suspended
+    cdef list starts                   # the planned starts as (unit, a row for each Pod), in reverse order
+    cdef set refused                   # units that the scheduler has refused in this decision
+    cdef bint needs_plan
+    cdef bint has_started              # whether a unit of the current plan has started
+
+    def __init__(self, NodeResources resources, Order order, trials, needs_trial_J, bint blocking, Quota quota):
+        Strategy.__init__(self, resources, order, trials, needs_trial_J, blocking)
+        self.quota = quota
+        self.ranked, self.decided_P = np.zeros((2, resources.row_P.shape[0]), np.int64)
+        self.unclaimed_NC = self.free_NC = np.zeros((0, 0), np.int64)
+        self.starts = []
+        self.refused = set()
+
+    cdef int begin(self, int64_t now_ns) except -1:
+        cdef Py_ssize_t job, unit, first
+        self.order.begin(now_ns)
+        self.ranked_count = 0
+        while (job := self.order.take()) >= 0:
+            first = self.jobs.first_pod_J[job]
+            for unit in range(first, first + (1 if self.jobs.gang_J[job] else self.jobs.size_J[job])):
+                self.ranked[self.ranked_count] = unit
+                self.ranked_count += 1
+        self.refused.clear()
+        self.needs_plan = True
+        return 0
+
+    cdef Py_ssize_t next_start(self) except -3:
+        cdef Py_ssize_t unit
+        while True:
+            if self.needs_plan:
+                self.plan()
+                if self.victims:
+                    return SUSPEND
+            if not self.starts:
+                return FINISHED
+            unit, rows = self.starts.pop()
+            if self.jobs.state_P[unit] == WAITING and self.fits_now(unit):
+                self.has_started = True
+                self.set_limits(rows)
+                return unit
+            if not self.has_started:
+                self.refused.add(unit)
+            self.needs_plan = True
+
+    cdef int set_limits(self, list rows) except -1:
+        """Confine the next unit to its planned rows if the plan suspended units. Otherwise the scheduler chooses the nodes."""
+        cdef Py_ssize_t row
+        self.is_limited = len(self.victims) > 0 and self.resources.row_count > 1
+        if self.is_limited:
+            self.resources.limits[:] = 0
+            for row in rows:
+                self.resources.limits[row] += 1
+        return 0
+
+    # ---- the plan ------------------------------------------------------------------------------------------------------------
+
+    cdef int plan(self) except -1:
+        """Fill ``starts`` and ``victims``. Jobs within their owner's quota are planned before jobs that borrow."""
+        cdef Py_ssize_t position, unit
+        self.reset()
+        self.plan_pass(False)
+        if self.quota is not None and self.quota.borrowing:
+            self.plan_pass(True)
+        if self.quota is not None:
+            for position in range(self.ranked_count):
+                unit = self.ranked[position]
+                if self.is_undecided(unit) and self.jobs.state_P[unit] == RUNNING:  # earlier jobs have taken its quota
+                    self.victims.append(unit)
+        self.starts.reverse()
+        return 0
+
+    cdef int reset(self) except -1:
+        cdef NodeResources resources = self.resources
+        if self.free_NC.shape[0] != resources.row_count or self.free_NC.shape[1] != resources.width:
+            self.unclaimed_NC, self.free_NC = np.empty((2, resources.row_count, resources.width), np.int64)
+        self.unclaimed_NC[:, :] = resources.size_NC
+        self.free_NC[:, :] = resources.free_NC
+        resources.generation += 1
+        if self.quota is not None:
+            self.quota.reset()
+        self.victims.clear()
+        self.starts.clear()
+        self.first_blocked = -1
+        self.needs_plan = self.has_started = False
+        return 0
+
+    cdef bint is_undecided(self, Py_ssize_t unit) noexcept:
+        cdef int state = self.jobs.state_P[unit]
+        return self.decided_P[unit] != self.resources.generation and (state == WAITING or state == RUNNING or state == SUBMITTED)
+
+    cdef int plan_pass(self, bint may_borrow) except -1:
+        """Go through the undecided units that their quota admits, and plan to keep, start or suspend each."""
+        cdef Py_ssize_t position, unit, job
+        for position in range(self.ranked_count):
+            unit = self.ranked[position]
+            job = self.jobs.job_P[unit]
+            if not self.is_undecided(unit) or (self.quota is not None and not self.quota.admits(job, may_borrow)):
+                continue
+            self.decided_P[unit] = self.resources.generation
+            if (self.jobs.state_P[unit] == RUNNING and self.keep_running(unit)) or self.plan_start(unit):
+                if self.quota is not None:
+                    self.quota.set_charged(job, True)
+            elif self.first_blocked < 0:
+                self.first_blocked = unit
+        return 0
+
+    cdef bint keep_running(self, Py_ssize_t unit) except -1:
+        """Let a running unit keep its resources and return True, or make it a victim if earlier units have claimed them."""
+        if self.add_usage(unit, self.unclaimed_NC, -1):
+            return True
+        self.add_usage(unit, self.unclaimed_NC, 1)
+        self.add_usage(unit, self.free_NC, 1)
+        self.victims.append(unit)
+        return False
+
+    cdef bint add_usage(self, Py_ssize_t unit, int64_t[:, ::1] amounts_NC, int sign) except -1:
+        """Add a running unit's usage to ``amounts_NC``, or subtract it. Return whether none of the affected amounts is negative."""
+        cdef Py_ssize_t pod, column
+        cdef const int64_t *used
+        cdef int64_t *free_C
+        cdef bint is_enough = True
+        for pod in range(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit])):
+            if self.resources.row_P[pod] >= 0:
+                used, free_C = self.resources.footprint(pod), &amounts_NC[self.resources.row_P[pod], 0]
+                for column in range(self.resources.width):
+                    free_C[column] += sign * used[column]
+                    is_enough &= free_C[column] >= 0 or not used[column]
+        return is_enough
+
+    cdef bint plan_start(self, Py_ssize_t unit) except -1:
+        """Plan the start of a unit that is waiting or has just lost its nodes. Return False if it cannot start."""
+        cdef NodeResources resources = self.resources
+        cdef Py_ssize_t job = self.jobs.job_P[unit]
+        cdef const uint8_t[::1] allowed_N
+        if self.jobs.state_P[unit] == SUBMITTED or (self.blocking and self.first_blocked >= 0) or resources.was_refused(job):
+            return False
+        cdef UnitRequest request = resources.upper_request(unit)
+        if resources.count(self.unclaimed_NC, &request) < request.count:
+            resources.refuse(job, 0)
+            return False
+        if self.needs_trial_J[job] == TRIAL_ALWAYS:
+            allowed_N = self.trials.possible_rows(unit, resources.row_count).view(np.uint8)
+            request.allowed_N = &allowed_N[0]
+        if unit in self.refused or resources.count(self.unclaimed_NC, &request) < request.count:
+            return False
+        displaced = self.displace(&request)
+        self.starts.append((unit, self.claim(&request)))
+        for other in displaced:  # ``keep_running`` decides later whether each of them must be suspended
+            self.add_usage(other, self.free_NC, -1)
+        return True
+
+    cdef list displace(self, const UnitRequest *request):
+        """Add the resources of running units to ``free_NC``, the last unit first, until a request fits. Return those units."""
+        cdef Py_ssize_t unit, position = self.ranked_count
+        cdef list displaced = []
+        cdef bint fits = self.resources.count(self.free_NC, request) >= request.count
+        while not fits and position:
+            position -= 1
+            unit = self.ranked[position]
+            if self.is_undecided(unit) and self.jobs.state_P[unit] == RUNNING:
+                self.add_usage(unit, self.free_NC, 1)
+                displaced.append(unit)
+                fits = self.fits_on_nodes_of(unit, request) and self.resources.count(self.free_NC, request) >= request.count
+        return displaced
+
+    cdef bint fits_on_nodes_of(self, Py_ssize_t unit, const UnitRequest *request) noexcept:
+        """Return whether a requested Pod fits on a node of a displaced unit. If not, there is no need to recount all nodes."""
+        cdef Py_ssize_t pod, row
+        for pod in range(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit])):
+            row = self.resources.row_P[pod]
+            if row >= 0 and self.resources.copies(&self.free_NC[row, 0], request):
+                return True
+        return False
+
+    cdef list claim(self, const UnitRequest *request):
+        """Assign the requested Pods to the first nodes on which they fit, and return the row of each Pod."""
+        cdef NodeResources resources = self.resources
+        cdef Py_ssize_t row
+        cdef list rows = []
+        for row in range(resources.row_count):
+            while len(rows) < request.count and request.allowed_N[row] and resources.copies(&self.free_NC[row, 0], request):
+                resources.take(&self.unclaimed_NC[row, 0], request, &self.free_NC[row, 0], False)
+                resources.take(&self.free_NC[row, 0], request, &self.free_NC[row, 0], False)
+                rows.append(row)
+        return rows

@@ -1,0 +1,50 @@
+# The event queue's memory layout: a heap of small records, a table of slots, and one Python list with the callbacks.
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+
+
+cdef struct Entry:              # one element of the 4-ary heap, 24 bytes
+    int64_t time_ns
+    uint64_t tie                # breaks ties: the event's sequence number, or a bijective scramble of it; unique per event
+    int32_t priority
+    uint32_t slot               # an index into ``slots``
+
+
+cdef struct Slot:               # calls[2 * slot] is an event's function, and calls[2 * slot + 1] its arguments
+    uint64_t sequence           # of the event in this slot; 0: the slot is free
+    uint64_t next_free          # while free, the next free slot; while in use, 1 for a background event and else 0
+
+
+cdef class EventQueue:
+    cdef Entry* heap
+    cdef Slot* slots
+    cdef list calls
+    cdef size_t heap_count      # live and cancelled entries
+    cdef size_t heap_capacity
+    cdef size_t slot_count      # slots ever used, which is the largest number of events pending at one time
+    cdef size_t slot_capacity
+    cdef uint64_t free_head     # the first slot of the free list; FREE_END when no slot is free
+    cdef uint64_t sequence      # of the newest event
+    cdef uint64_t shuffle_seed  # seeds the order of events with equal time and priority; 0 keeps the order of insertion
+    cdef readonly bint is_running           # True inside run_due or drain
+    cdef bint stop_requested
+    cdef readonly int64_t now_ns
+    cdef readonly int64_t pending_count
+    cdef readonly int64_t standing_count    # pending background events, which idle detection ignores
+    cdef readonly int64_t dispatched_count
+    cdef readonly int64_t cancelled_count
+
+    cdef int64_t insert(self, int64_t time_ns, int32_t priority, object function, tuple arguments) except -1
+    cdef int64_t dispatch(self, int64_t time_ns, int64_t event_max, bint until_idle) except -1
+
+
+cdef class Wakeup:              # coalesces many notifications into one scheduled call of ``function``
+    cdef EventQueue queue           # the kernel, if it can be called directly; None if it overrides ``after``
+    cdef object after           # the kernel's ``after`` method, used if ``queue`` is None
+    cdef object cancel_call     # the kernel's ``cancel`` method
+    cdef int64_t handle         # of the pending call; 0: none
+    cdef public object function
+    cdef public int64_t delay_ns
+    cdef public int32_t priority
+
+    cpdef set(self)
+    cdef int run(self) except -1

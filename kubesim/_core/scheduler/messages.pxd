@@ -1,0 +1,23 @@
+# Declarations for building the "0/N nodes are available: ..." message of an unschedulable Pod.
+cimport cython
+
+from kubesim._core.scheduler.fits cimport NodeFits
+
+
+@cython.final
+cdef class FailureMessages:
+    cdef object columns                       # the table's resource names
+    cdef list shortages                       # "Insufficient <name>" by column
+    cdef Py_ssize_t node_count
+    cdef str prefix                           # "0/N nodes are available:"
+    cdef tuple rule_reasons                   # why the Pod's node selector, node affinity or tolerations exclude nodes
+    cdef list counted_rule_reasons            # the same reasons, each prefixed with its number of nodes
+    cdef tuple plugin_sets                    # the names of the rejecting plugins, indexed by a sum of FIT_REJECTS and GPU_REJECTS
+    cdef str no_gpu, no_victims, not_helpful  # the strings of these three reasons
+
+    cdef str filters_message(self, NodeFits fits)
+    cdef str preemption_message(self, NodeFits fits)
+    cdef tuple reasons(self, NodeFits fits)
+    cdef tuple plugins(self, NodeFits fits)
+    cdef str reason(self, NodeFits fits, int bit)
+    cdef str format_message(self, NodeFits fits, int first_bit, list counted_reasons)

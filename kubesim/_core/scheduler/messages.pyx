@@ -1,0 +1,81 @@
+"""Build the "0/N nodes are available: ..." message of an unschedulable Pod, for the compiled scheduling cycle.
+
+The input is a ``NodeFits``, which counts the nodes per reason for rejection. The reference implementations are ``Diagnosis.message`` and
+``DefaultPreemption``.
+"""
+
+cimport cython
+
+from kubesim._core.scheduler.fits cimport NO_GPU_BIT, TOO_MANY_PODS_BIT, NO_VICTIMS_BIT, REASON_BITS, NodeFits
+
+cdef enum:  # an index into ``plugin_sets`` is a sum of these
+    FIT_REJECTS = 1
+    GPU_REJECTS = 2
+
+
+@cython.final
+cdef class FailureMessages:
+    """Builds messages for Pods with the same node rules (node selector, node affinity and tolerations). Valid until a node changes.
+
+    Args:
+        table: The node table.
+        histogram: How many nodes the node rules reject for each reason.
+        plugins: The plugins that give these reasons.
+        fit: The name of NodeResourcesFit.
+        gpu_devices: The name of GpuDevices.
+        reasons: Three reason strings: no GPU has enough free, the node has no victims, and preemption does not help.
+    """
+
+    def __init__(self, table, dict histogram not None, plugins, str fit, str gpu_devices, tuple reasons not None):
+        self.columns, self.shortages, self.node_count = table.columns, [], table.node_count
+        self.prefix = f"0/{self.node_count} nodes are available:"
+        self.rule_reasons = tuple(histogram)
+        self.counted_rule_reasons = [f"{count} {reason}" for reason, count in histogram.items()]
+        self.plugin_sets = tuple([tuple(sorted((*plugins, *more))) for more in ((), (fit,), (gpu_devices,), (fit, gpu_devices))])
+        self.no_gpu, self.no_victims, self.not_helpful = reasons
+
+    cdef str filters_message(self, NodeFits fits):
+        """Return the message that says why the filters reject every node."""
+        return self.format_message(fits, 0, self.counted_rule_reasons[:])
+
+    cdef str preemption_message(self, NodeFits fits):
+        """Return the message that says why preemption helps on no node."""
+        cdef list counted_reasons = []
+        cdef Py_ssize_t hopeless_count = self.node_count - fits.resolvable_count()
+        if hopeless_count:
+            counted_reasons.append(f"{hopeless_count} {self.not_helpful}")
+        if fits.counts[NO_VICTIMS_BIT]:
+            counted_reasons.append(f"{fits.counts[NO_VICTIMS_BIT]} {self.no_victims}")
+        return self.format_message(fits, REASON_BITS, counted_reasons)
+
+    cdef str format_message(self, NodeFits fits, int first_bit, list counted_reasons):
+        """Return a message with the reasons in ``counted_reasons`` and those that ``fits`` has counted from ``first_bit`` on."""
+        cdef int bit
+        for bit in range(REASON_BITS):
+            if fits.counts[first_bit + bit]:
+                counted_reasons.append(f"{fits.counts[first_bit + bit]} {self.reason(fits, bit)}")
+        counted_reasons.sort()  # as strings, as upstream does
+        return f"{self.prefix} {', '.join(counted_reasons)}." if counted_reasons else self.prefix
+
+    cdef tuple reasons(self, NodeFits fits):
+        """Return the reasons of ``filters_message``, without their counts."""
+        cdef int bit
+        return self.rule_reasons + tuple([self.reason(fits, bit) for bit in range(REASON_BITS) if fits.counts[bit]])
+
+    cdef tuple plugins(self, NodeFits fits):
+        """Return the sorted names of the plugins that reject at least one node."""
+        cdef int bit, index = GPU_REJECTS if fits.counts[NO_GPU_BIT] else 0
+        for bit in range(NO_GPU_BIT):
+            if fits.counts[bit]:
+                index |= FIT_REJECTS
+        return self.plugin_sets[index]
+
+    cdef str reason(self, NodeFits fits, int bit):
+        if bit == NO_GPU_BIT:
+            return self.no_gpu
+        if bit == TOO_MANY_PODS_BIT:
+            return "Too many pods"
+        cdef Py_ssize_t column = fits.demand.columns[bit]
+        while len(self.shortages) <= column:
+            self.shortages.append(f"Insufficient {self.columns[len(self.shortages)]}")
+        return self.shortages[column]

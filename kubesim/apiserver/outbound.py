@@ -1,0 +1,220 @@
+"""The apiserver's outbound HTTP calls, to admission webhooks, conversion webhooks and aggregated APIs.
+
+Request handlers are generators and use no sockets. A handler yields ``("ask", OutboundRequest)``, and the apiserver sends that request
+through its ``OutboundClient``. For a cluster that is served over HTTP, this is a real HTTP client. In process it is ``FunctionWebhooks``,
+which calls Python functions in virtual time. A slow response suspends the handler: ``ApiServer.call`` then raises ``Suspended``.
+
+Upstream: apiserver/pkg/util/webhook (client.go, serviceresolver.go).
+"""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, NamedTuple, Protocol, Self
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+import orjson
+
+from kubesim.api.errors import ApiError
+from kubesim.api.plain import copy
+from kubesim.apiserver.admission.contract import ClusterReader
+from kubesim.apiserver.dynamic.simulated import SimulatedWebhooks
+from kubesim.callables import check_plain
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import SECOND
+from kubesim.types import Object
+
+HANDLERS_MAX = 1024
+
+
+class OutboundRequest(NamedTuple):
+    """An outbound HTTP request with a JSON body.
+
+    Attributes:
+        service: The (namespace, name, port) if the URL names a Service.
+        ca_bundle: The certificates of the CAs to trust, as PEM.
+        user: The client's UserInfo, if this request is forwarded to an aggregated API. It may then have any method, and no body.
+    """
+
+    url: str
+    body: Any
+    service: tuple[str, str, int] | None = None
+    ca_bundle: bytes = b""
+    timeout_ns: int = 10 * SECOND
+    user: Mapping[str, Any] | None = None
+    method: str = "POST"
+    content_type: str = "application/json"
+    is_insecure: bool = False  # skip the verification of the server's certificate
+
+
+class Reply(NamedTuple):
+    """An HTTP response, or the ``failure`` of the connection with Go's message."""
+
+    status: int = 200
+    body: bytes = b""
+    failure: str = ""
+
+
+Done = Callable[[Reply], object]
+RequestOrBatch = OutboundRequest | list[OutboundRequest | Reply]  # a list is sent in parallel; its replies keep the order
+DEADLINE = "context deadline exceeded"
+
+
+class OutboundClient(Protocol):
+    """The client through which the apiserver sends outbound requests. In each method, ``question`` is the request."""
+
+    def ask(self, question: OutboundRequest) -> Reply | None:
+        """Send a request and return the reply, if that is possible synchronously. Otherwise return None; use ``ask_later`` then."""
+
+    def ask_later(self, question: OutboundRequest, done: Done) -> None:
+        """Send a request. ``done`` gets the reply, always after this has returned."""
+
+    def knows(self, question: OutboundRequest) -> bool:
+        """Whether a Python function is registered for the request."""
+
+    @property
+    def functions(self) -> "FunctionWebhooks":
+        """The registered Python functions."""
+
+
+def is_skipped(client: OutboundClient, cluster: ClusterReader, request: OutboundRequest) -> bool:
+    """Whether a webhook is skipped: no Python function or local program serves it, and only simulated Pods back its Service."""
+    if request.service is None or client.functions.knows(request) or client.functions.simulated.has_program(request):
+        return False
+    return client.functions.simulated.skips(cluster, *request.service[:2])
+
+
+def send_now(client: OutboundClient, requests: RequestOrBatch) -> Any:
+    """Send one request or a list of requests synchronously, and return the reply or the list of replies.
+
+    Return None if any reply takes time. In a list, each request that has got its reply is replaced by that reply, so that ``send_async``
+    sends only the others.
+    """
+    if not isinstance(requests, list):
+        return client.ask(requests)
+    for index, request in enumerate(requests):
+        if isinstance(request, OutboundRequest):
+            requests[index] = client.ask(request) or request
+    return None if any(isinstance(each, OutboundRequest) for each in requests) else requests
+
+
+def send_async(client: OutboundClient, requests: RequestOrBatch, done: Callable[[Any], object]) -> None:
+    """Send the outstanding requests. ``done`` gets the reply, or the list of them once it is complete."""
+    if not isinstance(requests, list):
+        client.ask_later(requests, done)
+        return
+    pending = [index for index, request in enumerate(requests) if isinstance(request, OutboundRequest)]
+    count = len(pending)
+
+    def on_reply(index: int, reply: Reply) -> None:
+        nonlocal count
+        requests[index] = reply
+        count -= 1
+        if not count:
+            done(requests)
+
+    for index in pending:
+        request = requests[index]
+        assert isinstance(request, OutboundRequest)
+        client.ask_later(request, partial(on_reply, index))
+
+
+class RegisteredFunction(NamedTuple):
+    """A registered function, and its latency."""
+
+    function: Callable[[Object], Any]
+    latency_ns: int
+
+
+class FunctionWebhooks:
+    """Python functions as webhooks and aggregated APIs.
+
+    A webhook gets the posted document and returns the response. An ApiError that it raises becomes an HTTP error, and any other exception a
+    dropped connection. A function for an aggregated API gets each request as ``{"method", "path", "query", "user", "object"}``.
+
+    Users reach this object as ``Cluster.webhooks``. In its methods, ``question`` is the outbound request.
+    """
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+        self._handlers: dict[str, RegisteredFunction] = {}
+        self.simulated = SimulatedWebhooks()
+
+    @property
+    def functions(self) -> Self:
+        """This object, as the ``OutboundClient`` interface requires."""
+        return self
+
+    def paths(self) -> set[str]:
+        """The URL prefixes, paths and Services that have a function."""
+        return set(self._handlers)
+
+    def knows(self, question: OutboundRequest) -> bool:
+        """Whether a function is registered for the request."""
+        return self._find(question) is not None
+
+    def register(self, where: str, function: Callable[[Object], Any], latency_ns: int = 0) -> None:
+        """Register a function for ``where``: a URL prefix, the ``namespace/name`` of a Service, or the path prefix of an aggregated API.
+
+        A function for a Service takes precedence over one for a path. A cluster with one control plane handles requests synchronously, so
+        there ``latency_ns`` is only compared with the webhook's timeout. Raises ValueError for a negative latency or too many functions.
+        """
+        check_plain("the function", function)
+        if latency_ns < 0:
+            raise ValueError(f"latency_ns is {latency_ns}; expected 0 or more")
+        if len(self._handlers) >= HANDLERS_MAX:
+            raise ValueError(f"there are {HANDLERS_MAX} functions already, which is the limit")
+        self._handlers[where] = RegisteredFunction(function, latency_ns)
+
+    def forget(self, where: str) -> None:
+        """Remove the function for ``where``, if there is one."""
+        self._handlers.pop(where, None)
+
+    def _find(self, request: OutboundRequest) -> RegisteredFunction | None:
+        """Return the function for the request's Service, or else the one with the longest matching URL or path prefix."""
+        target = request.url
+        if request.service is not None:
+            found = self._handlers.get("/".join(request.service[:2]))
+            if found is not None or request.user is None:
+                return found
+            target = urlsplit(target).path
+        prefixes = [where for where in self._handlers if target.startswith(where)]
+        return self._handlers[max(prefixes, key=len)] if prefixes else None
+
+    def ask(self, question: OutboundRequest) -> Reply:
+        """Call the function now, and return its reply."""
+        handler = self._find(question)
+        if handler is None:
+            return Reply(failure=connection_error(question))
+        if handler.latency_ns >= question.timeout_ns:
+            return Reply(failure=DEADLINE)
+        document = copy(question.body if question.user is None else forwarded_document(question))  # the function may edit it
+        try:
+            return Reply(body=orjson.dumps(handler.function(document)))
+        except ApiError as error:
+            return Reply(error.code, orjson.dumps(error.status))
+        except Exception as error:  # to the apiserver, a crash of the user's function is a failure of the remote server
+            return Reply(failure=f"EOF ({type(error).__name__}: {error})")
+
+    def ask_later(self, question: OutboundRequest, done: Done) -> None:
+        """Reply after the function's latency, or at the timeout if that is earlier."""
+        handler = self._find(question)
+        latency_ns = 0 if handler is None else min(handler.latency_ns, question.timeout_ns)
+        self._kernel.after(latency_ns, lambda: done(self.ask(question)))
+
+
+def forwarded_document(request: OutboundRequest) -> Object:
+    """A forwarded request in the form that a function for an aggregated API gets."""
+    parts = urlsplit(request.url)
+    query = dict(parse_qsl(parts.query, keep_blank_values=True))
+    return {"method": request.method, "path": unquote(parts.path), "query": query, "user": request.user, "object": request.body}
+
+
+def connection_error(request: OutboundRequest) -> str:
+    """Go's error message for a request to an address without a server."""
+    if request.service is not None and request.user is None:
+        return f'service "{request.service[1]}" not found'
+    parts = urlsplit(request.url)
+    host, port = parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)
+    if host.replace(".", "").isdigit() or ":" in host:
+        return f"dial tcp {f'[{host}]' if ':' in host else host}:{port}: connect: connection refused"
+    return f"dial tcp: lookup {host}: no such host"

@@ -1,0 +1,90 @@
+"""The CustomResourceDefinitions that are bundled with kubesim, and extra validation for some custom resources.
+
+``Cluster.apply`` installs a bundled definition when a manifest first uses its API group, so other clusters do not have it. External clients
+must apply the definitions themselves; ``kubesim definitions`` prints them.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
+
+from kubesim.api import storage_driver
+from kubesim.api.documents import value_at
+from kubesim.apiserver.registry import Resource
+from kubesim.apiserver.requests import create
+from kubesim.cluster.api_client import ApiClient
+from kubesim.controllers.volume import snapshots
+from kubesim.kernel.time import MILLISECOND, MINUTE
+from kubesim.kubelet.models import behaviors
+from kubesim.kubelet.stages.definition import DEFINITION as STAGES
+from kubesim.kubelet.stages.functions import FUNCTIONS
+from kubesim.kubelet.stages.stage import read_stage
+from kubesim.process import in_process, sleep
+from kubesim.types import Object
+
+DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+NODE_POOLS = "nodepools.karpenter.sh"
+
+
+class BundledCrd(NamedTuple):
+    """A CustomResourceDefinition, and a function that validates its objects and yields (field path, message) pairs."""
+
+    definition: Object
+    check: Callable[[Object], Iterable[tuple[str, str]]]
+
+
+def _check_node_pool(obj: Object) -> Iterable[tuple[str, str]]:
+    from kubesim.autoscaler.karpenter.node_pools import wrong_values  # imported late, because few clusters have NodePools
+
+    return wrong_values(obj)
+
+
+BUNDLED_CRDS = {
+    crd.definition["metadata"]["name"]: crd
+    for crd in (
+        BundledCrd(behaviors.DEFINITION, behaviors.check),
+        BundledCrd(STAGES, lambda stage: read_stage(stage, FUNCTIONS)[1]),
+        *(BundledCrd(definition, lambda obj: ()) for definition in snapshots.DEFINITIONS),
+    )
+}
+CHECKS = {**{name: crd.check for name, crd in BUNDLED_CRDS.items()}, storage_driver.DRIVERS: storage_driver.check}
+CHECKS[NODE_POOLS] = _check_node_pool
+
+
+def _version_of(definition: Object) -> str:
+    spec = definition["spec"]
+    return f"{spec['group']}/{spec['versions'][0]['name']}"
+
+
+def install_bundled_crds(apiserver: ApiClient, objects: Sequence[Object]) -> None:
+    """Install the bundled definitions of these objects' API groups, unless the objects or the cluster have them."""
+    wanted = {obj["apiVersion"] for obj in objects}
+    given = {obj["metadata"].get("name") for obj in objects if obj["kind"] == "CustomResourceDefinition"}
+    for name, crd in BUNDLED_CRDS.items():
+        if _version_of(crd.definition) in wanted and name not in given and name not in apiserver.registry.by_name:
+            if apiserver.peek(DEFINITIONS, "", name) is None:
+                apiserver.call(create(DEFINITIONS, "", crd.definition))
+            await_served(apiserver, name, None)
+
+
+def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> None:
+    """Run the simulation until the CustomResourceDefinition ``name``, which was just written, is served or its names are rejected.
+
+    ``before`` is the resource that was served under that name before the write. With a single-process control plane, no virtual time
+    passes.
+    """
+    kernel = apiserver.kernel
+    deadline_ns = kernel.now_ns + MINUTE
+    while apiserver.registry.by_name.get(name) is before and 0 <= kernel.next_time() <= deadline_ns:
+        conditions = value_at(apiserver.peek(DEFINITIONS, "", name), "status.conditions") or ()
+        if any(each["type"] == "NamesAccepted" and each["status"] == "False" for each in conditions):
+            return
+        if in_process(kernel):
+            sleep(kernel, MILLISECOND)
+        else:
+            kernel.run_due(kernel.next_time())
+
+
+def wrong_values(resource: str, obj: Object) -> Iterable[tuple[str, str]]:
+    """Return the errors that a schema cannot detect, such as an unparsable setting in a Behavior, as (field path, message) pairs."""
+    check = CHECKS.get(resource)
+    return () if check is None else check(obj)

@@ -1,0 +1,83 @@
+"""An index of one Job's Pods: the active ones, the terminating ones, and the terminal ones that are not counted yet.
+
+Each sync of the Job first updates the index with the Pods that changed. A terminal Pod without the tracking finalizer has been counted and
+is dropped, so the cost of a sync does not grow with the number of finished Pods.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from kubesim.api.selectors import from_object
+from kubesim.controllers.contract import View
+from kubesim.controllers.job.indexes import index_of
+from kubesim.controllers.job.pods import is_tracked, phase_of, restarts_of
+from kubesim.controllers.owned_pods import ENDED, is_ready
+from kubesim.types import Object
+
+
+class PodIndex:
+    """A Job's Pods by key, the most recently changed last."""
+
+    __slots__ = ("_selector", "active", "active_of_index", "ended", "mismatched", "ready", "restarts", "tracked")
+
+    def __init__(self, job: Object) -> None:
+        self._selector = from_object(job["spec"]["selector"])
+        self.active: dict[str, Object] = {}
+        self.active_of_index: dict[int, int] = {}  # completion index -> number of active Pods
+        self.ready = 0  # number of active Pods that are ready
+        self.ended: dict[str, Object] = {}  # terminating Pods, and terminal ones that still have the finalizer
+        self.mismatched: dict[str, Object] = {}  # owned Pods that no longer match the (immutable) selector
+        self.tracked: dict[str, None] = {}  # uids of Pods with the finalizer
+        self.restarts: dict[str, int] = {}  # container restarts of each Running or Pending Pod that has any
+
+    def update(self, keys: Iterable[str], view: View) -> None:
+        """Refresh these Pods from the cache. O(1) each."""
+        for key in keys:
+            self._remove(key)
+            pod = view.get("pods", key)
+            if pod is not None:
+                self._add(key, pod)
+
+    def all(self) -> Iterator[Object]:
+        """Yield the ended Pods, then the active ones."""
+        yield from self.ended.values()
+        yield from self.active.values()
+
+    def _add(self, key: str, pod: Object) -> None:
+        metadata = pod["metadata"]
+        tracked = is_tracked(pod)
+        if not self._selector.matches(metadata.get("labels") or {}):
+            self.mismatched[key] = pod
+        if tracked:
+            self.tracked[metadata["uid"]] = None
+        if phase_of(pod) in ENDED:
+            if tracked:
+                self.ended[key] = pod
+            return
+        if metadata.get("deletionTimestamp"):
+            self.ended[key] = pod
+        else:
+            self.active[key] = pod
+            self._count(pod, 1)
+        restarts = restarts_of(pod)
+        if restarts and phase_of(pod) in ("Running", "Pending"):
+            self.restarts[key] = restarts
+
+    def _remove(self, key: str) -> None:
+        pod = self.active.pop(key, None)
+        if pod is not None:
+            self._count(pod, -1)
+        pod = pod or self.ended.pop(key, None)
+        if pod is not None:
+            self.tracked.pop(pod["metadata"]["uid"], None)
+        self.mismatched.pop(key, None)
+        self.restarts.pop(key, None)
+
+    def _count(self, pod: Object, sign: int) -> None:
+        """Add an active Pod to the counts (``sign`` 1) or subtract it (-1)."""
+        self.ready += sign * is_ready(pod)
+        index = index_of(pod)
+        count = self.active_of_index.get(index, 0) + sign
+        if count:
+            self.active_of_index[index] = count
+        else:
+            del self.active_of_index[index]

@@ -1,0 +1,81 @@
+"""An incrementally updated index of a StatefulSet's Pods, by ordinal and by state.
+
+A sync applies the Pod changes since the last one, takes counts from list lengths, and visits only ordinals that need action. A Pod event
+therefore costs about the same with 5,000 Pods as with five. All lists of ordinals are sorted.
+"""
+
+from bisect import bisect_left, insort
+from collections.abc import Iterable, Iterator
+
+from kubesim.api.selectors import from_object
+from kubesim.client.owners import controller_uid_of
+from kubesim.controllers.contract import View
+from kubesim.controllers.statefulset.pods import ENDED, PodState, ordinal_in, pod_state_of
+from kubesim.types import Object
+
+
+class PodIndex:
+    """A StatefulSet's Pods by ordinal. Pods that are not named ``<set>-<ordinal>`` are left out."""
+
+    __slots__ = (
+        "_parent",
+        "_selector",
+        "_uid",
+        "by_revision",
+        "created",
+        "mismatched",
+        "needs_repair",
+        "ordinals",
+        "pods",
+        "ready",
+        "unhealthy",
+    )
+
+    def __init__(self, stateful_set: Object) -> None:
+        self._parent: str = stateful_set["metadata"]["name"]
+        self._uid: str = stateful_set["metadata"]["uid"]
+        self._selector = from_object(stateful_set["spec"]["selector"])
+        self.mismatched: dict[str, None] = {}  # keys of owned Pods that no longer match the (immutable) selector
+        self.pods: dict[int, Object] = {}
+        self.ordinals: list[int] = []  # of all Pods
+        self.unhealthy: list[int] = []  # not running and ready, or terminating
+        self.needs_repair: list[int] = []  # terminal, or with a wrong pod-name label: needs action under any podManagementPolicy
+        self.ready: list[int] = []  # running and ready, also while being deleted
+        self.created: int = 0  # number of Pods that have a phase
+        self.by_revision: dict[str, list[int]] = {}  # revision name -> its Pods that have a phase and are not terminating
+
+    def update(self, keys: Iterable[str], view: View) -> None:
+        """Refresh these Pods from the cache. O(log n) each."""
+        for key in keys:
+            pod = view.get("pods", key)
+            if pod is not None and controller_uid_of(pod) != self._uid:
+                pod = None  # it was released
+            if pod is None or self._selector.matches(pod["metadata"].get("labels") or {}):
+                self.mismatched.pop(key, None)
+            else:
+                self.mismatched[key] = None
+            parent, ordinal = ordinal_in(key.rpartition("/")[2])
+            if parent != self._parent or ordinal < 0:
+                continue
+            old_pod = self.pods.pop(ordinal, None)
+            if old_pod is not None:
+                for ordinals in self._lists_of(ordinal, pod_state_of(old_pod), -1):
+                    del ordinals[bisect_left(ordinals, ordinal)]
+            if pod is not None:
+                self.pods[ordinal] = pod
+                for ordinals in self._lists_of(ordinal, pod_state_of(pod), 1):
+                    insort(ordinals, ordinal)
+
+    def _lists_of(self, ordinal: int, pod_state: PodState, sign: int) -> Iterator[list[int]]:
+        """Yield the lists that a Pod belongs in. Also add ``sign`` to ``created`` if the Pod has a phase."""
+        yield self.ordinals
+        if not pod_state.is_healthy:
+            yield self.unhealthy
+        if pod_state.phase:
+            self.created += sign
+            if pod_state.phase in ENDED or not pod_state.has_identity:
+                yield self.needs_repair
+            if pod_state.is_running_and_ready:
+                yield self.ready
+            if not pod_state.is_terminating:
+                yield self.by_revision.setdefault(pod_state.revision, [])

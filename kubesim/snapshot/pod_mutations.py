@@ -1,0 +1,169 @@
+"""Infer how the Pods in a dump of a real cluster were mutated after their controller created them from a template.
+
+The differences come from admission webhooks, such as sidecar injectors, and from other controllers. ``admission.py`` repeats them on new
+Pods in the simulation.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+
+from kubesim.api.documents import value_at
+from kubesim.api.kinds.parts.pod_spec import default_pod_spec
+from kubesim.api.meta import annotations_of, controller_of, labels_of, name_of, namespace_of, uid_of, with_field, without_field
+from kubesim.controllers.daemonset.template import REQUIRED, TEMPLATE_GENERATION, TEMPLATE_GENERATION_LABEL
+from kubesim.controllers.revision_history import POD_LABEL, template_of
+from kubesim.controllers.revision_history import RESOURCE as REVISIONS
+from kubesim.snapshot.merging import merged
+from kubesim.snapshot.model import STAND_IN, Snapshot
+from kubesim.snapshot.owners import POD_OWNERS, active, pods_by_owner
+from kubesim.snapshot.replacer import ASSIGNED_FIELDS, without_label_key_terms
+from kubesim.types import Object
+
+# Labels and annotations that a Pod's controller or its binding sets for that Pod alone.
+PER_POD_KEYS = frozenset((
+    POD_LABEL, TEMPLATE_GENERATION_LABEL, "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index",
+    "topology.kubernetes.io/zone", "topology.kubernetes.io/region", "batch.kubernetes.io/job-completion-index",
+    "batch.kubernetes.io/job-index-failure-count", "batch.kubernetes.io/job-index-ignored-failure-count",
+))  # fmt: skip
+PER_POD_FIELDS = ("hostname", "subdomain", *ASSIGNED_FIELDS)
+TOKEN_VOLUME_PREFIX = "kube-api-access-"
+REQUIRED_AFFINITY_PATH = ("affinity", "nodeAffinity", REQUIRED)
+NO_TEMPLATE: Object = {"metadata": {}, "spec": {}}
+
+
+class PodMutations:
+    """The difference between a template and a Pod that was made from it."""
+
+    def __init__(self, template: Object, pod: Object) -> None:
+        self.template, self.pod = template, pod
+        self._last_input_spec: Object | None = None
+        self._last_merged_spec: Object = {}
+
+    def apply_to(self, new: Object) -> Object:
+        """Return a copy of the Pod ``new`` with the same changes applied."""
+        if self._last_input_spec is not new["spec"]:  # the Pods of one template share their spec object, so the merge is cached
+            self._last_merged_spec = default_pod_spec(merged(self.template["spec"], self.pod["spec"], new["spec"]))
+            self._last_input_spec = new["spec"]
+        metadata = dict(new["metadata"])
+        for field in ("labels", "annotations"):
+            before, after = (each["metadata"].get(field, {}) for each in (self.template, self.pod))
+            if before != after:
+                metadata[field] = merged(before, after, metadata.get(field, {}))
+        return {**new, "metadata": metadata, "spec": self._last_merged_spec}
+
+
+class DumpedWorkload:
+    """A workload of the dump with its active Pods, oldest first.
+
+    ``newest`` is the newest Pod of the current template, which best reflects the cluster's current admission configuration.
+    """
+
+    def __init__(self, obj: Object, pods: Sequence[Object], revisions: Mapping[str, Object]) -> None:
+        self.object, self.pods, self._revisions = obj, pods, revisions
+        self.newest = next((pod for pod in reversed(pods) if self._is_current(pod)), pods[-1])
+        self._changes: dict[tuple[str, str], PodMutations] = {}
+
+    def _is_current(self, pod: Object) -> bool:
+        """Whether a Pod was created from the current template. StatefulSets and DaemonSets may have Pods of older revisions."""
+        status, labels = self.object.get("status", {}), labels_of(pod)
+        generation = annotations_of(self.object).get(TEMPLATE_GENERATION)
+        if "updateRevision" in status and POD_LABEL in labels:
+            return bool(status["updateRevision"] == labels[POD_LABEL])
+        return generation is None or labels.get(TEMPLATE_GENERATION_LABEL, generation) == generation
+
+    @cached_property
+    def by_labels(self) -> list[list[Object]]:
+        """The Pods grouped by their labels, the largest group first. A leader, for example, may have a label that the others lack."""
+        groups = defaultdict(list)
+        for pod in self.pods:
+            groups[shared_labels(pod)].append(pod)
+        return sorted(groups.values(), key=len, reverse=True)
+
+    def changes(self, replaced: Object) -> PodMutations:
+        """Return the mutations for the Pod that replaces ``replaced``.
+
+        In a StatefulSet they come from the replaced Pod. Otherwise only the labels do, and the rest comes from the newest Pod.
+        """
+        sample = replaced if self.object["kind"] == "StatefulSet" else self.newest
+        has_other_labels = shared_labels(replaced) != shared_labels(sample)
+        key = uid_of(sample), uid_of(replaced) if has_other_labels else ""
+        if key not in self._changes:
+            template = self._template_of(sample)
+            labelled = replaced if has_other_labels and self._is_current(replaced) else sample
+            metadata = {"labels": labels_of(labelled), "annotations": annotations_of(sample)}
+            metadata = {
+                field: template["metadata"].get(field, {}) | _reset_keys(values, {}, PER_POD_KEYS) for field, values in metadata.items()
+            }
+            self._changes[key] = PodMutations(template, {"metadata": metadata, "spec": self._spec_of(sample, template["spec"])})
+        return self._changes[key]
+
+    def _template_of(self, pod: Object) -> Object:
+        """Return the template that a Pod was created from, or ``NO_TEMPLATE`` if the dump lacks that revision.
+
+        With ``NO_TEMPLATE``, the merge takes from the Pod only the fields that the current template does not set.
+        """
+        template = self.object["spec"]["template"]
+        if not self._is_current(pod):
+            hash_ = labels_of(pod).get(POD_LABEL, "")
+            revision = self._revisions.get(f"{namespace_of(pod)}/{name_of(self.object)}-{hash_.rpartition('-')[2]}")
+            if revision is None or STAND_IN in annotations_of(revision) or not value_at(revision, "data.spec.template.spec"):
+                return NO_TEMPLATE
+            template = template_of(revision)
+        return {"metadata": template.get("metadata") or {}, "spec": default_pod_spec(template["spec"])}
+
+    def _spec_of(self, pod: Object, template: Object) -> Object:
+        """Return a Pod's spec without the per-Pod fields that its controller, the apiserver and the scheduler set."""
+        spec = _reset_keys(pod["spec"], template, PER_POD_FIELDS)
+        spec.pop("readinessGates", None)  # no controller would set them
+        for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
+            declared = without_label_key_terms(spec[name])
+            spec[name] = template[name] if declared == without_label_key_terms(template.get(name)) else declared
+        if self.object["kind"] == "DaemonSet":
+            spec = _with_template_node_affinity(spec, template)
+        claim_names = {name_of(claim) for claim in self.object["spec"].get("volumeClaimTemplates", ())}
+        volumes = [each for each in spec.pop("volumes", ()) if each["name"] not in claim_names]
+        volumes = [each for each in volumes if not each["name"].startswith(TOKEN_VOLUME_PREFIX)]
+        for field in spec.keys() & {"containers", "initContainers"}:
+            spec[field] = list(map(_without_token, spec[field]))
+        return {**spec, "volumes": volumes} if volumes else spec
+
+
+def owners_of(snapshot: Snapshot) -> dict[str, DumpedWorkload]:
+    """The workloads that have active Pods, by uid."""
+    pods, revisions = pods_by_owner(snapshot), snapshot.objects.get(REVISIONS, {})
+    found = ((obj, active(pods.get(uid_of(obj), []))) for obj in snapshot.all(*POD_OWNERS))
+    return {uid_of(obj): DumpedWorkload(obj, active_pods, revisions) for obj, active_pods in found if active_pods}
+
+
+def workload_name(obj: Object) -> str:
+    """Return ``Kind/name`` of an object that owns Pods, or of its Deployment or CronJob if it has one."""
+    parent = controller_of(obj) or {}
+    if parent.get("kind") in ("Deployment", "CronJob"):
+        return f"{parent['kind']}/{parent['name']}"
+    return f"{obj['kind']}/{name_of(obj)}"
+
+
+def shared_labels(pod: Object) -> frozenset[tuple[str, str]]:
+    """Return a Pod's labels without the per-Pod ones in ``PER_POD_KEYS``."""
+    return frozenset(pair for pair in labels_of(pod).items() if pair[0] not in PER_POD_KEYS)
+
+
+def _reset_keys(values: Mapping[str, object], template: Object, keys: Iterable[str]) -> Object:
+    """Return ``values`` with ``keys`` reset to the template's values, or removed where the template lacks them."""
+    return {key: value for key, value in values.items() if key not in keys} | {key: template[key] for key in template if key in keys}
+
+
+def _with_template_node_affinity(spec: Object, template: Object) -> Object:
+    """Reset the required node affinity to the template's. The DaemonSet controller overwrites it to pin each Pod to a node."""
+    if required := value_at(template, ".".join(REQUIRED_AFFINITY_PATH)):
+        return with_field(spec, REQUIRED_AFFINITY_PATH, required)
+    for depth in (3, 2, 1):  # remove the field, then each parent that has become empty
+        if depth == 3 or not value_at(spec, ".".join(REQUIRED_AFFINITY_PATH[:depth])):
+            spec = without_field(spec, REQUIRED_AFFINITY_PATH[:depth])
+    return spec
+
+
+def _without_token(container: Object) -> Object:
+    mounts = [each for each in container.get("volumeMounts", ()) if not each["name"].startswith(TOKEN_VOLUME_PREFIX)]
+    return {**container, "volumeMounts": mounts} if mounts else without_field(container, ("volumeMounts",))
