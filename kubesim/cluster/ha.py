@@ -203,10 +203,9 @@ class HAControlPlane:
         process = ApiProcess(self.kernel, self.network, address, client, self._make_server, self._record_hops)
         process.read_leases = self.idle.with_skipped_renewals
         self.apiservers[name] = process
-        config = self.config
         factories: list[tuple[str, Callable[[NetworkLink], Any]]] = [
             ("kube-controller-manager", self._make_controllers),
-            ("kube-scheduler", lambda link: Scheduler(self.kernel, link, config.scheduler, plugins=config.scheduler_plugins)),
+            ("kube-scheduler", self._make_scheduler),
         ]
         candidates = [Candidate(self, name, component, make) for component, make in factories]
         self.candidates += candidates
@@ -236,6 +235,10 @@ class HAControlPlane:
         server = ApiServer(self.kernel, replica, name=name, kinds=config.kinds, bootstrap=False, debug=config.debug, audit=self.audit)
         server.outside = self.outside
         return server
+
+    def _make_scheduler(self, link: NetworkLink) -> Scheduler:
+        config = self.config
+        return Scheduler(self.kernel, link, config.scheduler, plugins=config.scheduler_plugins, extender_transport=config.scheduler_door)
 
     def _make_controllers(self, link: NetworkLink) -> ControllerManager:
         manager = ControllerManager(self.kernel, link, all_controllers(for_cloud=True))

@@ -180,6 +180,19 @@ def test_an_extender_binds(failure: str) -> None:
         assert (len(asked), found["spec"]["nodeName"], found["status"]["phase"]) == (1, body["node"], "Running")
 
 
+@pytest.mark.parametrize("control_planes", [1, 3])
+def test_a_cluster_calls_its_extender(control_planes: int) -> None:
+    config = {"extenders": [{"urlPrefix": URL, "filterVerb": "filter", "nodeCacheCapable": True}]}
+    transport = answering([], filter={"nodenames": ["node-4"]})
+    cluster = Cluster(nodes=5, control_planes=control_planes, scheduler_config=config, extender_transport=transport)
+    for name in "abc":
+        bare = pod(name, "100m")
+        del bare["metadata"]["uid"]
+        cluster.apply([bare])
+    cluster.run_for("1m")
+    assert [each["spec"].get("nodeName") for each in cluster.list("Pod")] == ["node-4"] * 3
+
+
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
