@@ -13,7 +13,7 @@ class RateLimiter:
 
     def __init__(self, per_second: int, burst: int) -> None:
         if per_second < 1 or burst < 1:
-            raise ValueError(f"ration: per_second and burst must be at least 1, got {per_second} and {burst}")
+            raise ValueError(f"per_second and burst must be at least 1, got {per_second} and {burst}")
         self._interval_ns = SECOND // per_second
         self._burst_ns = burst * self._interval_ns
         self._due_ns = 0  # when all writes reserved so far would have been sent at the average rate

@@ -222,6 +222,20 @@ def test_updates(resource: str, changes: Object, expected: list[str]) -> None:
     agree(change_errors(resource, changes), expected)
 
 
+def test_an_endpoint_slice_has_a_limit_on_ports() -> None:
+    ports = [{"name": f"p{index}", "port": 80} for index in range(20_001)]
+    agree(create_errors("endpointslices.discovery.k8s.io", {"ports": ports}), ["ports: Too many: 20001"])
+
+
+def test_the_spec_of_a_claim_template_is_immutable() -> None:
+    kind = KINDS.by_resource("resourceclaimtemplates.resource.k8s.io")
+    metadata = {"name": "a", "namespace": "default", "resourceVersion": "1"}
+    old = {"metadata": metadata, "spec": {"spec": {}}}
+    new = {"metadata": metadata, "spec": {"spec": {}, "metadata": {"labels": {"a": "b"}}}}
+    [error] = update_errors(kind, new, old)
+    assert error.message.startswith('Invalid value: {"Devices":') and error.message.endswith("field is immutable")
+
+
 ATTACHMENT = "volumeattachments.storage.k8s.io"
 REPORTED = {"eventTime": "2020-01-01T00:00:00.000000Z", "reportingComponent": "a/b", "reportingInstance": "i", "action": "A"}
 ELSEWHERE = 'involvedObject.namespace: Invalid value: "{}": does not match event.namespace'

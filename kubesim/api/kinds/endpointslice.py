@@ -85,6 +85,8 @@ def _domain_errors(name: str, path: str) -> list[FieldError]:
 
 
 def _port_errors(ports: Sequence[Object]) -> list[FieldError]:
+    if len(ports) > PORTS_MAX:
+        return [field.too_many("ports", len(ports), PORTS_MAX)]
     errs: list[FieldError] = []
     seen: set[str] = set()
     for index, port in enumerate(ports):
