@@ -1,8 +1,8 @@
 """Postpones the older generations of Python's garbage collector while a long kubesim call, such as a simulation run, is in progress.
 
-A run allocates millions of long-lived objects and almost no cycles, so collections of the older generations find nothing and take a third
-of the time. Young collections continue, nothing is frozen, and the thresholds are restored after the call. If the application has disabled
-or tuned the collector, it is left alone.
+A run allocates millions of long-lived objects and almost no cycles, so collections of generations 1 and 2 find nothing and take a third of
+the time. Collections of generation 0 ("young" collections) continue, ``gc.freeze`` is not used, and the thresholds are restored after the
+call. If the application has disabled or tuned the collector, it is left alone.
 """
 
 import gc

@@ -41,7 +41,7 @@ class NodeTemplate:
         drivers: The entries of its CSINode.
         slices: The specs of its ResourceSlices.
         capacities: The CSIStorageCapacities of its local disks. A new node gets them with all space free.
-        static_pods: Its static Pods, as manifests.
+        static_pods: The manifests of its static Pods.
     """
 
     node: Object = field(default_factory=lambda: {"metadata": {}})
@@ -63,11 +63,11 @@ class NodeTemplate:
         """
         name, labels = name_of(node), labels_of(node)
         owner = {"ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": name, "uid": uid_of(node)}]} if uid_of(node) else {}
-        found: list[tuple[str, Object]] = []
+        objects: list[tuple[str, Object]] = []
 
         def add(resource: str, kind: str, metadata: Object, **fields: Any) -> None:
             group = resource.partition(".")[2]
-            found.append((resource, {"apiVersion": f"{group}/v1", "kind": kind, "metadata": metadata | owner, **fields}))
+            objects.append((resource, {"apiVersion": f"{group}/v1", "kind": kind, "metadata": metadata | owner, **fields}))
 
         if self.drivers:
             add(CSI_NODES, "CSINode", {"name": name}, spec={"drivers": [{**each, "nodeID": name} for each in self.drivers]})
@@ -80,7 +80,7 @@ class NodeTemplate:
             topology = {"matchLabels": {key: labels.get(key, value) for key, value in each["nodeTopology"]["matchLabels"].items()}}
             sizes = {"capacity": annotations_of(each)[TOTAL], "storageClassName": each["storageClassName"]}
             add(CAPACITIES, "CSIStorageCapacity", metadata, nodeTopology=topology, **sizes)
-        return found
+        return objects
 
 
 class NodeTemplates:
@@ -92,9 +92,9 @@ class NodeTemplates:
         self._slices = _group_by_key((each["spec"].get("nodeName"), each["spec"]) for each in objects(SLICES))
         self._mirror_pods = _group_by_key((pod["spec"].get("nodeName"), pod) for pod in objects("pods") if MIRROR in annotations_of(pod))
         # The CSIStorageCapacities that are annotated with their total size, keyed by each (label, value) pair that they select.
-        sized = (each for each in objects(CAPACITIES) if TOTAL in annotations_of(each))
+        with_total = (each for each in objects(CAPACITIES) if TOTAL in annotations_of(each))
         self._capacities = _group_by_key(
-            (pair, each) for each in sized for pair in (value_at(each, "nodeTopology.matchLabels") or {}).items()
+            (pair, each) for each in with_total for pair in (value_at(each, "nodeTopology.matchLabels") or {}).items()
         )
         keys = [key for drivers in self._drivers.values() for driver in drivers for key in driver.get("topologyKeys") or ()]
         keys += [key for volume in objects("persistentvolumes") for key in affinity_keys(volume)]
@@ -137,8 +137,8 @@ class NodeTemplates:
 
         A label varies by zone if every node has the key, and the nodes in ``zone`` (at least two) agree on its value.
         """
-        local = [node for node in nodes if zone_of(node) == zone]
-        zonal = _shared_labels(local) if len(local) > 1 else {}
+        in_zone = [node for node in nodes if zone_of(node) == zone]
+        zonal = _shared_labels(in_zone) if len(in_zone) > 1 else {}
         return {key: value for key, value in zonal.items() if all(key in labels_of(node) for node in nodes)} | _shared_labels(nodes)
 
     def typical_drivers(self, nodes: Sequence[Object]) -> list[Object]:

@@ -138,17 +138,17 @@ def _parse_field(compact: Any) -> Field:
     )
 
 
-_CUSTOM: dict[str, Definition] = {}  # names derive from content, so clusters can share this table
+_CUSTOM_DEFINITIONS: dict[str, Definition] = {}  # those of custom resources, shared by all clusters in the process
 
 
 def register_definition(custom: Definition) -> None:
     """Register a custom resource's definition. Names are derived from content, so an entry never changes."""
-    _CUSTOM.setdefault(custom.name, custom)
+    _CUSTOM_DEFINITIONS.setdefault(custom.name, custom)
 
 
 def definition(name: str) -> Definition | None:
     """The definition of this name ("io.k8s.api.core.v1.Pod"), or None when the schema has none."""
-    return _CUSTOM[name] if name in _CUSTOM else _builtin_definition(name)
+    return _CUSTOM_DEFINITIONS[name] if name in _CUSTOM_DEFINITIONS else _builtin_definition(name)
 
 
 @cache
@@ -212,7 +212,9 @@ def _json_kind(value: Any) -> str:
         return "bool"
     if isinstance(value, (int, float)):
         return "number"
-    return "string" if isinstance(value, str) else "array" if isinstance(value, list) else "object"
+    if isinstance(value, str):
+        return "string"
+    return "array" if isinstance(value, list) else "object"
 
 
 def go_type(field_type: Field) -> str:
@@ -234,7 +236,9 @@ def _format_path(location: _LinkedPath) -> str:
     if location is None:
         return ""
     parent, step = _format_path(location[0]), location[1]
-    return f"{parent}[{step}]" if isinstance(step, int) else f"{parent}.{step}" if parent else step
+    if isinstance(step, int):
+        return f"{parent}[{step}]"
+    return f"{parent}.{step}" if parent else step
 
 
 def _go_location(location: _LinkedPath) -> str:
@@ -305,8 +309,6 @@ def _has_json_type(value: Any, code: str) -> bool:
         return whole and -_INTEGER_BOUNDS[code] <= value < _INTEGER_BOUNDS[code]
     if code in "styu":
         return isinstance(value, str)
-    if code == "y":
-        return isinstance(value, str)
     if code == "b":
         return isinstance(value, bool)
     if code == "n":
@@ -352,7 +354,7 @@ def _definition_problems(value: Any, field_type: Field, location: _LinkedPath) -
     struct = definition(field_type.ref)
     if struct is None:
         return
-    if not struct.fields and not struct.is_custom:
+    if not struct.fields and not struct.is_custom:  # a named type that is not a struct
         if struct.code != "@":
             yield from _problems(value, Field(struct.code), location)
         return
@@ -367,7 +369,7 @@ def _definition_problems(value: Any, field_type: Field, location: _LinkedPath) -
             if struct.is_open:
                 continue
             yield Problem(_format_path(child), "unknown", item, "a known field", f'unknown field "{_format_path(child)}"')
-        elif inner.code != "s" or type(item) is not str:
+        elif inner.code != "s" or type(item) is not str:  # a string in a string field, the commonest case, needs no check
             yield from _problems(item, inner, child)
 
 

@@ -1,6 +1,7 @@
-"""Warnings about an autoscaler's pools (the configured types of machine): what was assumed, and which settings cannot work.
+"""Warnings about the configuration of a node autoscaler: which defaults were assumed, and which settings cannot work.
 
-An offering is a pool in one zone with one capacity type (spot or on-demand).
+A *pool* is a configured type of machine, and an *offering* is a pool in one zone with one capacity type (spot or on-demand). ``Cloud`` is
+the simulated cloud provider, ``View`` is the autoscaler's copy of the cluster, and ``CaOptions`` are the flags of Cluster Autoscaler.
 """
 
 from collections import Counter
@@ -27,12 +28,15 @@ def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions,
     if not pools:
         assumed = "any size from 0 and a provision_time of 2m" + ("" if cloud.has_prices else "; no cost is known without prices")
         yield f"none are given, so those of the nodes are used ({some(list(sizes))}), with {assumed}"
-    if unpooled := [name for name, offering in offerings.items() if offering is None]:
+    unpooled = [name for name, offering in offerings.items() if offering is None]
+    if unpooled:
         yield f"{len(unpooled):,} of {len(offerings):,} worker nodes belong to no pool, such as {unpooled[0]}"
-    if isinstance(options, CaOptions) and (names := [pool.name for pool in pools if pool.spot_price is not None]):
-        yield f"{some(names)}: spot_price has no effect under Cluster Autoscaler; add a pool with capacity_type: spot"
-    if not isinstance(options, CaOptions) and (names := [pool.name for pool in pools if pool.min]):
-        yield f"{some(names)}: min has no effect under Karpenter"
+    with_spot_price = [pool.name for pool in pools if pool.spot_price is not None]
+    if isinstance(options, CaOptions) and with_spot_price:
+        yield f"{some(with_spot_price)}: spot_price has no effect under Cluster Autoscaler; add a pool with capacity_type: spot"
+    with_min = [pool.name for pool in pools if pool.min]
+    if not isinstance(options, CaOptions) and with_min:
+        yield f"{some(with_min)}: min has no effect under Karpenter"
     for pool in pools:
         if sizes[pool.name] > pool.max:
             yield f"{pool.name} has {sizes[pool.name]} nodes, more than its max of {pool.max}; it will not grow"

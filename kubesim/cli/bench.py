@@ -1,6 +1,7 @@
 """``kubesim bench scheduling``: measure the scheduler on workloads in the format of Kubernetes' scheduler_perf benchmark.
 
-If several workloads are selected, each runs in a subprocess, so that its peak memory is measured separately.
+As in scheduler_perf, a test *case* has several workloads, which differ in their *size*. If several workloads are selected, each runs in a
+subprocess, so that its peak memory is measured separately.
 """
 
 import gc

@@ -1,4 +1,8 @@
-"""The steps of ``Cluster.apply`` that concern Nodes: fill in a default capacity, start a simulated kubelet, and update the capacity."""
+"""The steps of ``Cluster.apply`` that concern Nodes: fill in a default capacity, start a simulated kubelet, and update the capacity.
+
+A ``Decoded`` is one object of a manifest, and its ``key`` is (resource, namespace, name). ``peek`` and ``peek_all`` read stored objects
+without making an API request.
+"""
 
 from collections.abc import Iterator, Sequence
 

@@ -47,7 +47,7 @@ class Drained:
 class Evictor(Protocol):
     """The members of ``Cluster`` that a drain uses."""
 
-    parts: ControlPlane
+    parts: ControlPlane  # the apiserver, the event loop (``kernel``) and the other components
 
     def evict(self, name: str, namespace: str) -> None:
         """Evict a Pod."""

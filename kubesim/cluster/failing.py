@@ -25,7 +25,11 @@ POWER_FAULTS = ("fail-node", "shutdown-node")
 
 
 class FaultMixin:
-    """Adds the fault injection methods to ``Cluster``."""
+    """Adds the fault injection methods to ``Cluster``.
+
+    ``parts`` holds the components of the control plane. ``journal`` records the calls that change the simulation (``@recorded``), so that
+    ``Cluster.fork`` can repeat them on a copy.
+    """
 
     journal: Journal
     parts: ControlPlane
@@ -34,8 +38,8 @@ class FaultMixin:
     def _links(self) -> NodeLinks:
         """The network links between nodes.
 
-        They are kept apart from ``Cluster.network``, because faults start inside kernel events, where ``network`` could not make the API
-        requests that it needs to start.
+        They are separate from ``Cluster.network``, which makes API requests when it is first used. Faults start inside callbacks of the
+        simulation's event loop, where such requests are not possible.
         """
         return NodeLinks()
 
@@ -50,7 +54,7 @@ class FaultMixin:
 
     @property
     def hosts(self) -> "Hosts":
-        """The control plane's hosts: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError unless it has several."""
+        """The control plane's hosts: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError unless it is multi-host."""
         from kubesim.cluster.host_faults import InjectingHosts
 
         if self.parts.hosts is None:
@@ -59,9 +63,10 @@ class FaultMixin:
 
     @cached_property
     def quorum(self) -> "Quorum":
-        """The control plane's etcd as a ``Quorum``, whose ``check`` covers what happens from its first use on.
+        """The control plane's etcd cluster, as a ``Quorum`` whose members are named after their hosts.
 
-        Its members are named after their hosts. Raises RuntimeError unless the control plane has several.
+        ``Quorum.check`` verifies only what happens after this property is first read. Raises RuntimeError unless the control plane
+        runs on several hosts.
         """
         from kubesim.cluster.ha import HAControlPlane
         from kubesim.cluster.quorum import ClusterDriver, ClusterEnvironment
@@ -80,7 +85,7 @@ class FaultMixin:
         """Schedule a fault: ``cluster.inject("partition", nodes=["node-1"], at="30s", duration="2m")``.
 
         Args:
-            kind: A kind from the reference of faults.
+            kind: The kind of fault, such as "partition" or "fail-node". The manual lists all kinds.
             at: The delay from now.
             duration: How long it lasts; by default until it is ended.
             seed: Seeds the fault's random choices, together with the cluster's seed.
@@ -119,12 +124,12 @@ class FaultMixin:
         The kubelet reports its status and starts its Pods again. A power fault ends once all the nodes that it names are running.
         """
         select_nodes(self.parts.apiserver, [name])
-        agents, states = self.parts.kubelets.nodes, self._target.nodes
-        states.boot(self.parts.kubelets.node(name))
+        kubelets, node_states = self.parts.kubelets.nodes, self._target.nodes
+        node_states.boot(self.parts.kubelets.node(name))
 
         def is_repaired(fault: Fault) -> bool:
             names = named_nodes(fault.parameters) if fault.kind.name in POWER_FAULTS else []
-            return name in names and not any(states.is_off(agents[each]) for each in names if each in agents)
+            return name in names and not any(node_states.is_off(kubelets[each]) for each in names if each in kubelets)
 
         self.faults.repaired(is_repaired)
 

@@ -16,7 +16,7 @@ from kubesim.workload.amounts import Amount, DemandSource, Function, StepSeries,
 
 
 class DemandMixin:
-    """Adds ``set_demand`` to ``Cluster``."""
+    """Adds ``set_demand`` to ``Cluster``. ``parts`` holds the cluster's components; ``parts.usage`` tracks the Pods' resource usage."""
 
     parts: ControlPlane
     start_ns: int
@@ -26,7 +26,7 @@ class DemandMixin:
         """The counter of each workload's replicas. It starts on first access, which is at start-up if the cluster records results."""
         kernel, kubelets, apiserver = self.parts.kernel, self.parts.kubelets, self.parts.apiserver
         replicas = Replicas(kernel.now_ns, apiserver.peek_all, [name for name in kubelets.nodes if not kubelets.is_reachable(name)])
-        apiserver.audit.append(replicas)
+        apiserver.audit.append(replicas)  # call it after each API write
         kubelets.on_reachability.append(lambda node: replicas.set_reachable(node, kubelets.is_reachable(node), kernel.now_ns))
         return replicas
 
@@ -95,7 +95,7 @@ class DemandMixin:
             raise ValueError(f"container is {container!r}; expected one of {', '.join(names)}")
         return namespace, WORKLOADS[resource], name
 
-    @recorded
+    @recorded  # ``Cluster.fork`` repeats this call on the copy
     def _set_demand(self, key: Key, sources: Mapping[str, StepSeries | Function], capacities: Mapping[str, float], container: str) -> None:
         group = self._replicas.group(key)
         pods = self._replicas.serving(group) if group.ready else []
@@ -110,7 +110,8 @@ class DemandMixin:
         """A warning for each HorizontalPodAutoscaler that cannot get the metrics of a workload with a demand."""
         workloads_with_demand = {key for key, _ in self.parts.usage.demands}
         found = []
-        for autoscaler in self.parts.apiserver.peek_all(AUTOSCALERS) if workloads_with_demand else ():
+        autoscalers = self.parts.apiserver.peek_all(AUTOSCALERS) if workloads_with_demand else ()
+        for autoscaler in autoscalers:
             metadata, target = autoscaler["metadata"], autoscaler["spec"]["scaleTargetRef"]
             if (metadata["namespace"], target["kind"], target["name"]) in workloads_with_demand:
                 conditions = (autoscaler.get("status") or {}).get("conditions") or ()

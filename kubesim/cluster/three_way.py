@@ -16,14 +16,14 @@ from kubesim.workload.exported import SERVER_FIELDS, without
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 KUBECTL_JSON_OPTIONS = orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE
-ANNOTATION_BYTES_MAX = 120 << 10  # this annotation repeats the others, and all together are limited to 256 KiB
+ANNOTATION_BYTES_MAX = 120 << 10  # all annotations together are limited to 256 KiB, and this one contains a copy of the others
 
 
 class LastApplied:
     """Tracks the last applied configuration of each object: in kubectl's annotation, or in memory if it is too large for that."""
 
     def __init__(self) -> None:
-        self._large: dict[str, Object] = {}  # by uid
+        self._too_large_to_annotate: dict[str, Object] = {}  # by uid
 
     def create_body(self, obj: Object) -> Object:
         """Return the body that creates ``obj``."""
@@ -35,13 +35,13 @@ class LastApplied:
         try:
             before = orjson.loads((live["metadata"].get("annotations") or {}).get(LAST_APPLIED, ""))
         except orjson.JSONDecodeError:
-            before = self._large.get(live["metadata"]["uid"], {})
+            before = self._too_large_to_annotate.get(live["metadata"]["uid"], {})
         return _annotated(patch_of(_without_server_fields(before), _annotated(obj, None), definition), _annotation(obj))
 
     def record(self, obj: Object, stored: Object) -> None:
         """Note that ``obj`` was applied and became ``stored``."""
         if LAST_APPLIED not in (stored["metadata"].get("annotations") or ()):
-            self._large[stored["metadata"]["uid"]] = obj
+            self._too_large_to_annotate[stored["metadata"]["uid"]] = obj
 
 
 def _without_server_fields(obj: Any) -> Any:
@@ -49,12 +49,14 @@ def _without_server_fields(obj: Any) -> Any:
 
 
 def _annotation(obj: Object) -> str | None:
+    """Return the text of the last-applied annotation for ``obj``, or None if it would be too large."""
     declared = _without_server_fields(obj)
     text = orjson.dumps({**declared, "metadata": {"annotations": {}, **declared["metadata"]}}, option=KUBECTL_JSON_OPTIONS)
     return text.decode() if len(text) <= ANNOTATION_BYTES_MAX else None
 
 
 def _annotated(obj: Object, text: str | None) -> Object:
+    """Return a copy of ``obj`` with the last-applied annotation set to ``text``. In a patch, None removes the annotation."""
     metadata = obj["metadata"]
     return {**obj, "metadata": {**metadata, "annotations": {**(metadata.get("annotations") or {}), LAST_APPLIED: text}}}
 

@@ -23,7 +23,7 @@ class ClusterRoleAggregationController(ControllerBase):
 
     name = "clusterrole-aggregation-controller"
     resource = RESOURCE
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until a ClusterRole exists
     watches: Mapping[str, Mapper] = {RESOURCE: role_to_aggregated_roles}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

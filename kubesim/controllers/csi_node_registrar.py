@@ -28,7 +28,7 @@ def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Itera
     return [node["metadata"]["name"] for node in view.list("nodes")]
 
 
-@looks_at()
+@looks_at()  # called when a node is added or deleted, but not for updates
 def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a new node if any driver needs registration."""
     return (new["metadata"]["name"],) if old is None and new is not None and _drivers_to_register(view) else ()

@@ -17,7 +17,7 @@ from kubesim.types import Object
 CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # disjoint from the CIDRs of simulated kubelets
 
 
-@looks_at("spec.podCIDR")
+@looks_at("spec.podCIDR")  # the informer skips updates that leave this field unchanged
 def enqueue_without_cidr(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a node that has no Pod CIDR or was deleted."""
     return enqueue_own_key(view, old, new) if new is None or not (new.get("spec") or {}).get("podCIDR") else ()

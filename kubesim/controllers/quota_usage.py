@@ -1,7 +1,7 @@
 """Computes the usage of each ResourceQuota incrementally, for the ResourceQuota controller.
 
 The first query of a quota scans its namespace. Later queries examine only the objects that changed since, and the terminating Pods whose
-grace period has expired.
+grace period has expired. ``@looks_at`` lists the fields that an informer handler depends on; updates to other fields skip the handler.
 
 Upstream: apiserver/pkg/quota/v1/generic (CalculateUsageStats), which rescans all objects each time.
 """
@@ -98,6 +98,7 @@ class QuotaUsage:
             for resource_usage in by_namespace.get(key.partition("/")[0], {}).values():
                 resource_usage.changed[key] = None
 
+        # ``while_any`` skips the handler while ``by_namespace`` is empty.
         self._caches.informer(resource).add_keyed_handler(on_change, while_any=by_namespace)
 
     @looks_at("spec")

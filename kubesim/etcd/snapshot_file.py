@@ -5,7 +5,7 @@
     magic: 9 bytes | length: u64 | the data, encoded by ``wire/plain.py`` | zeros up to a multiple of 512 | SHA-256
 
 As in etcd, a file has a hash if its length is 32 modulo 512. A file without a hash is refused, unless the check is turned off.
-Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``. Differs: etcd's file is a copy of its bbolt database.
+The format is kubesim's own; a real etcd saves a copy of its bbolt database. Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``.
 """
 
 from hashlib import sha256

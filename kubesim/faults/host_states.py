@@ -13,7 +13,8 @@ from kubesim.kernel.durations import Nanoseconds
 if TYPE_CHECKING:
     from kubesim.faults.hosts import Host, Hosts
 
-# The first item of the key under which an effect of a fault is reference-counted.
+# Effects are reference-counted by a key such as (KILLED, host, process). ``ActiveEffects.hold(key, begin, undo)`` calls ``begin`` for the
+# first reference and ``undo`` when the last one is dropped. ``release(key)`` drops all references.
 OFF, KILLED, PAUSED, ISOLATED, CUT, SLOW, SPLIT = "off", "killed", "paused", "isolated", "cut", "slow", "split"
 
 
@@ -105,7 +106,7 @@ class HostStates:
 
     def mend(self, name: str, other: str) -> None:
         """Repair the link between two hosts. Raises ValueError for an unknown host."""
-        self._hosts.known(other)
+        self._hosts.known(other)  # raises for an unknown host
         for key in ((CUT, name, other), (CUT, other, name), (SLOW, *sorted((name, other)))):
             self._effects.release(key)
 

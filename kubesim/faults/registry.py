@@ -1,4 +1,4 @@
-"""All kinds of faults by name, found in ``kinds/``."""
+"""The registry of the kinds of faults that can be injected. Each module in ``kinds/`` lists its kinds in ``FAULTS``."""
 
 from functools import cache
 from importlib import import_module

@@ -1,8 +1,13 @@
-"""Builds a Pod's ``status`` from the state of its state machine, as upstream's kubelet reports it.
+"""Builds a Pod's ``status`` from the simulated kubelet's record of the Pod (``PodState``), as upstream's kubelet reports it.
 
-To save time and memory, Pods of one template share equal parts: the container statuses before anything has run, and conditions with equal
-timestamps. A condition's ``lastTransitionTime`` changes only with its status. Conditions of other components, such as readiness gates, are
-kept and listed before the kubelet's.
+``state.parsed`` is the parsed Pod spec, which all Pods of one template share. To save time and memory, it also holds the parts of the
+status that these Pods have in common: the container statuses before anything has run, and conditions with equal timestamps.
+
+A condition's ``lastTransitionTime`` changes only with its status. Conditions of other components, such as readiness gates, are kept and
+listed before the kubelet's.
+
+A container's ``attempt`` counts its starts. Container kinds are ordered INIT < SIDECAR < APP (regular) < EPHEMERAL, so ``kind < APP``
+selects init containers and sidecars. ``RUN`` is the Pod phase "Running", whereas ``RUNNING`` is the state of a container.
 
 Upstream: pkg/kubelet/status/generate.go, kubelet_pods.go (generateAPIPodStatus, getPhase, convertToAPIContainerStatuses).
 """
@@ -78,6 +83,7 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
 
 
 def _rejected_status(state: PodState, pod: Object) -> Object:
+    """Return the status of a Pod that the kubelet has refused to admit."""
     return {
         "observedGeneration": state.generation, "phase": state.phase, "conditions": (pod.get("status") or {}).get("conditions") or [],
         "message": state.message, "reason": state.reason, "startTime": state.started, "qosClass": state.parsed.qos,
@@ -123,15 +129,15 @@ def _merge_conditions(state: PodState, stored: Sequence[Object], now: str) -> li
         others = _with_disruption_target(state, others, now)
     if scheduled is None:
         scheduled = _condition(None, SCHEDULED, "True", "", "", state.generation, now)
-    own = state.conditions or []
-    return [*others, *own[:4], scheduled, *own[4:]]
+    kubelet_conditions = state.conditions or []
+    return [*others, *kubelet_conditions[:4], scheduled, *kubelet_conditions[4:]]
 
 
 def _with_disruption_target(state: PodState, others: Sequence[Object], now: str) -> list[Object]:
     """The conditions of other components, plus DisruptionTarget for a termination by the kubelet."""
     old = next((each for each in others if each["type"] == DISRUPTION), None)
-    found = _condition(old, DISRUPTION, "True", "TerminationByKubelet", state.disruption, state.generation, now)
-    return [*(each for each in others if each["type"] != DISRUPTION), found]
+    disruption_target = _condition(old, DISRUPTION, "True", "TerminationByKubelet", state.disruption, state.generation, now)
+    return [*(each for each in others if each["type"] != DISRUPTION), disruption_target]
 
 
 def _cached_conditions(state: PodState, stored: Sequence[Object], stage: str, now: str) -> list[Object]:
@@ -175,10 +181,10 @@ def _kubelet_conditions(state: PodState, pod: Object, now: str) -> list[Object]:
     if status == "True" and state.parsed.readiness_gates:
         status, reason, message = _readiness_by_gates(state.parsed.readiness_gates, pod)
     ready = _condition(old[2], READY, status, reason, message, generation, now)
-    own = [ready_to_start, initialized, ready, containers_ready]
+    conditions = [ready_to_start, initialized, ready, containers_ready]
     if state.parsed.may_restart_all:
-        own.append(_all_restarting_condition(state, old[4], now))
-    return own
+        conditions.append(_all_restarting_condition(state, old[4], now))
+    return conditions
 
 
 def _all_restarting_condition(state: PodState, old: Object | None, now: str) -> Object:
@@ -211,7 +217,7 @@ def _initialized_condition(state: PodState, old: Object | None, now: str) -> Obj
     if state.phase == "Succeeded":
         return _condition(old, INITIALIZED, "True", "PodCompleted", "", generation, now)
     incomplete = []
-    if not state.initialized:  # the kinds below APP (regular containers) are init containers and sidecars
+    if not state.initialized:
         incomplete = [c.parsed.name for c in state.containers if c.parsed.kind < APP and not _is_initialized(c)]
     if incomplete and (old is None or old["status"] != "True"):  # once initialised, a Pod stays so
         message = f"containers with incomplete status: {_format_names(incomplete)}"

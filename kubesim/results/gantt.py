@@ -1,6 +1,9 @@
 """The Gantt chart in the report of a trace replay, which shows the jobs on each node over time.
 
-For a large run it shows only some nodes, and only the period around the longest queue. Dimension key: A attempts (Pod objects).
+Each node is a horizontal lane, and each Pod is drawn as boxes that fill a *band* of that lane while it runs. For a large run, the chart
+shows only some nodes, and only the period around the time when the queue was longest.
+
+An *attempt* is one run of a Pod, and is a row of the table ``pods``. ``_A`` arrays have one entry per attempt.
 """
 
 from bisect import insort
@@ -39,7 +42,7 @@ def jobs_on_nodes(pods: Table, nodes: Table, series: Table) -> list[Section]:
     table = Table({"start": bound_A, "end": ended_A, "amount": pods.array(resource), "node": pods.coded("node"), "job": pods.coded("job")})
     peak = float(series.array("time")[series.array("pending_pods").argmax()])
     count = ATTEMPTS_MAX
-    while True:
+    while True:  # halve the time window until it has few enough boxes
         shown_attempts, start, stop = _time_window(attempts, bound_A, ended_A, peak, count)
         boxes = _boxes(table.take(shown_attempts), names, sizes, start, stop)
         if len(boxes) <= BOXES_MAX or count <= BOXES_MAX // 4:
@@ -76,7 +79,7 @@ def _boxes(attempts: Table, names: list[str], sizes: dict[str, float], start: fl
     """Give each attempt the lowest free bands of its node, and merge the adjacent boxes of one job."""
     rows = {name: row for row, name in enumerate(names)}
     free: dict[str, list[Band]] = {name: [(0.0, 1.0)] for name in names}
-    running: list[tuple[float, str, list[Band]]] = []
+    running: list[tuple[float, str, list[Band]]] = []  # a heap of (end time, node name, occupied bands)
     boxes = []
     for attempt in attempts:
         while running and running[0][0] <= attempt["start"]:

@@ -1,7 +1,8 @@
-"""Build the summary sentences, charts and tables of a run's report. ``Results`` calls these functions with its tables and metrics.
+"""Build the summary sentences, charts and tables of a simulation's report. ``Results`` calls these functions with its tables and metrics.
 
-``pods``, ``nodes`` and ``jobs`` have a row per object, and ``series`` has a row per instant at which the cluster changed. Stranded capacity
-is free capacity that the workload's Pods cannot use.
+``pods``, ``nodes`` and ``jobs`` have a row per object, and ``series`` has a row per instant at which the cluster changed. Times are in
+seconds, and NaN if the event has not happened. ``table.coded(name).where(bool)`` is the mask of the rows whose text column ``name`` is not
+empty. Stranded capacity is free capacity that the workload's Pods cannot use.
 """
 
 from collections import Counter
@@ -46,16 +47,19 @@ def unready_count(pods: Table) -> int:
 def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | None = None) -> str:
     """Summarize how many Pods were scheduled, what went wrong, and how long it took."""
     sentences = [f"{_scheduled_phrase(pods, metrics)}, on {np.count_nonzero(nodes.array('pods')):,} of {counted(len(nodes), 'node')}"]
-    if removed := len(nodes) - nodes["removed"].count(None):
+    removed = len(nodes) - nodes["removed"].count(None)
+    if removed:
         sentences[0] += f" ({removed:,} removed, {len(nodes) - removed:,} left)"
     problems = {"still without a node": metrics["pods_unscheduled"], "not ready": unready_count(pods)}
     problems |= {"failed": metrics["pods_failed"], "preempted": metrics["preemptions"], "evicted": metrics["evictions"]}
     if any(problems.values()):
-        sentences[0] += "; " + ", ".join(f"{count:,} {what}" for what, count in problems.items() if count)
+        sentences[0] += "; " + ", ".join(f"{count:,} {problem}" for problem, count in problems.items() if count)
     wait = pods.array("wait")
-    if queued := int((~np.isnan(wait) & ((wait >= 1) | pods.coded("wait_reason").where(bool))).sum()):
-        what = " attempts" if metrics.get("attempts", 0) > metrics["pods"] else ""
-        sentences.append(f"{queued:,}{what} queued before being scheduled, for up to {duration(metrics['wait_max_seconds'])}")
+    had_to_wait = (wait >= 1) | pods.coded("wait_reason").where(bool)
+    queued = int((~np.isnan(wait) & had_to_wait).sum())
+    if queued:
+        noun = " attempts" if metrics.get("attempts", 0) > metrics["pods"] else ""
+        sentences.append(f"{queued:,}{noun} queued before being scheduled, for up to {duration(metrics['wait_max_seconds'])}")
     if jobs and metrics["job_wait_mean_seconds"] is not None and (len(jobs) < metrics["pods"] or _jobs_waited_before_pods(metrics)):
         sentences.append(f"{counted(len(jobs), 'job')} waited {duration(metrics['job_wait_mean_seconds'])} on average")
     if metrics["makespan_seconds"] is not None:
@@ -76,6 +80,7 @@ def _jobs_waited_before_pods(metrics: Mapping[str, Any]) -> bool:
 
 
 def _scheduled_phrase(pods: Table, metrics: Mapping[str, Any]) -> str:
+    """Return a phrase such as "8 of 10 Pods scheduled". A Pod that was recreated has one row per attempt, but counts once."""
     has_node, count = pods.coded("node").where(bool), metrics["pods"]
     bound, attempts = int(has_node.sum()), ""
     if "attempt" in pods.names and (pods.array("attempt") > 1).any():
@@ -83,7 +88,8 @@ def _scheduled_phrase(pods: Table, metrics: Mapping[str, Any]) -> str:
         bound, attempts = len(set(keys)), f" in {len(pods):,} attempts"
         if bound + metrics["pods_unscheduled"] > count:  # some Pods lost their node and are pending again
             attempts = f" at least once{attempts}"
-    return f"{'All' if bound == count > 1 else f'{bound:,} of'} {counted(count, 'Pod')} scheduled{attempts}"
+    how_many = "All" if bound == count and count > 1 else f"{bound:,} of"
+    return f"{how_many} {counted(count, 'Pod')} scheduled{attempts}"
 
 
 def figures(metrics: Mapping[str, Any], names: Iterable[str]) -> list[tuple[str, str]]:
@@ -92,7 +98,7 @@ def figures(metrics: Mapping[str, Any], names: Iterable[str]) -> list[tuple[str,
 
 
 def headline(metrics: Mapping[str, Any], series: Table, about_services: bool = False) -> list[tuple[str, str]]:
-    """Return the six figures that head a report."""
+    """Return up to six (label, value) pairs for the top of a report. With ``about_services``, show availability instead of waits."""
     scarcest = by_scarcity(series)[0]
     span, cost = ("duration_seconds", "cost_per_hour") if metrics["makespan_seconds"] is None else ("makespan_seconds", "cost")
     usage = (f"{scarcest}_utilisation", f"{scarcest}_fragmentation")
@@ -107,12 +113,12 @@ def by_scarcity(series: Table) -> list[str]:
 
 
 def percent_lines(series: Table, part: str) -> dict[str, Line]:
-    """Return the "allocated" or "stranded" percentage of each resource over time, thinned for a chart."""
+    """Return the "allocated" or "stranded" percentage of each resource over time, downsampled for a chart."""
     return {name: thin(series.array("time"), 100 * share(series, name, part)) for name in resources_of(series)}
 
 
 def fault_spans(faults: Table) -> list[Span]:
-    """Return the faults as marks for a chart; one without an end is a line."""
+    """Return (kind, start, end) of each fault, to mark it on a chart. A fault that never ended is marked only at its start."""
     return [(fault["kind"], fault["start"], fault["start"] if fault["end"] is None else fault["end"]) for fault in faults]
 
 
@@ -159,23 +165,24 @@ def waits(pods: Table) -> list[Section]:
 
 
 def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
-    """Tabulate the times of a trace's jobs, in all and per owner."""
+    """Tabulate the wait and completion times of a trace's jobs, overall and per owner (user or team)."""
     if not metrics.get("jobs"):
         return []
     rows = [(label, *_formatted_values(metrics, map(name.format, STATISTICS))) for label, name in JOB_FIGURES.items()]
-    lost = [name for name in metrics if name.startswith("work_lost") and metrics[name]]
+    work_lost_metrics = [name for name in metrics if name.startswith("work_lost") and metrics[name]]
     problems = [name for name in ("jobs_unscheduled", "jobs_timed_out", "suspensions") if metrics.get(name)]
-    text = " ".join(f"{label[0].upper()}{label[1:]}: {value}." for label, value in figures(metrics, (*problems, *lost)))
-    found = [Section("Jobs", (counted(metrics["jobs"], "job"), *STATISTICS.values()), rows, text)]
+    notes = figures(metrics, (*problems, *work_lost_metrics))
+    text = " ".join(f"{label[0].upper()}{label[1:]}: {value}." for label, value in notes)
+    sections = [Section("Jobs", (counted(metrics["jobs"], "job"), *STATISTICS.values()), rows, text)]
     if len(owners):
-        names = OWNER_METRICS | {name: describe(name).label for name in lost[-1:]}
+        names = OWNER_METRICS | {name: describe(name).label for name in work_lost_metrics[-1:]}
         rows = [(owner["owner"] or "none", *_formatted_values(owner, names)) for owner in owners]
-        found.append(Section("Jobs by owner", ("owner", *names.values()), rows))
-    return found
+        sections.append(Section("Jobs by owner", ("owner", *names.values()), rows))
+    return sections
 
 
 def accounting(table: Table) -> list[Section]:
-    """Tabulate what was read of a trace, left out and replayed."""
+    """Tabulate how many rows and resource-hours of a trace were read, left out and replayed."""
     rows = [
         (": ".join(filter(None, (row["part"], row["reason"]))), f"{row['rows']:,}", number(row["core_hours"]), number(row["gpu_hours"]))
         for row in table
@@ -206,17 +213,17 @@ def node_map(nodes: Table, series: Table) -> list[Section]:
 def causes(pods: Table, end: float) -> Section:
     """Return the table that groups by cause the Pods that waited for a node or are not ready. ``end`` is the run's end, in seconds."""
     bound, ended, wait_reason = pods.array("bound"), pods.array("ended"), pods.coded("wait_reason")
-    queued = np.where(np.isnan(bound), np.nan_to_num(ended, nan=end), bound) - pods.array("created")
+    queued_seconds = np.where(np.isnan(bound), np.nan_to_num(ended, nan=end), bound) - pods.array("created")
     is_queued = np.isnan(ended) & ~pods.coded("node").where(bool)
-    waited = wait_reason.where(bool) | (queued >= 1) | is_queued
-    unready = np.where(np.isnan(pods.array("ready")), end - bound, 0)
+    waited = wait_reason.where(bool) | (queued_seconds >= 1) | is_queued
+    unready_seconds = np.where(np.isnan(pods.array("ready")), end - bound, 0)
     rows = [
-        (cause or "No decision from a scheduler", *_cause_statistics(pods, members, queued, is_queued))
+        (cause or "No decision from a scheduler", *_cause_statistics(pods, members, queued_seconds, is_queued))
         for cause, members in _rows_by_value(wait_reason, waited)
     ]
     is_unready = _is_unready(pods)
     for cause, members in _rows_by_value(pods.coded("reason"), is_unready):
-        rows.append((f"On a node: {cause}", *_cause_statistics(pods, members, unready, is_unready)))
+        rows.append((f"On a node: {cause}", *_cause_statistics(pods, members, unready_seconds, is_unready)))
     longest = max((mean_wait for _, _, _, mean_wait, _ in rows), default=0)
     rows.sort(key=lambda row: -row[1])  # the cause with the most Pods first
     shown = [(cause, count, waiting, duration(mean_wait, longest), example) for cause, count, waiting, mean_wait, example in rows]

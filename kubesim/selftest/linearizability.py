@@ -1,11 +1,14 @@
 """Decide whether a history of concurrent operations is linearizable: as if each took effect at one instant between call and return.
 
-The algorithm is that of Wing and Gong with Lowe's cache of visited configurations, as in Porcupine (anishathalye/porcupine):
-operations are lifted from a doubly linked list of calls and returns, and a configuration (which operations took effect, and the
-state after them) is explored once. An operation whose outcome is unknown returns at infinity: it may take effect at any later
-time, or never. Deciding is exponential at worst; a model's ``partition`` (by key) is what keeps real histories small.
+The algorithm is that of Wing and Gong with Lowe's cache, as in Porcupine (anishathalye/porcupine). It is a backtracking search over a
+doubly linked list of all calls and returns in time order. When an operation is chosen to take effect, it is *lifted* out of the list. Each
+*configuration* (the set of operations that took effect, and the state after them) is explored only once.
 
-``Quorum.check`` relies on etcd's revisions to order operations. This checker does not, so the tests use it to cross-check that method.
+An operation whose outcome is unknown may take effect at any time after its call, or never. The search is exponential at worst, so a model
+may split a history into independent *partitions*, such as one per key.
+
+kubesim's main checker, ``Quorum.check``, relies on etcd's revisions to order operations. This one does not, so the tests use it as a
+cross-check.
 """
 
 from collections.abc import Callable, Generator, Hashable, Iterable, Sequence
@@ -116,10 +119,11 @@ def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, N
         if node.match is not None:  # a call: try to let it take effect now
             op = operations[node.index]
             next_state = model.step(state, op.input, op.output)
-            if next_state is not REFUSED and (key := (applied_mask | 1 << node.index, next_state)) not in seen:
-                seen.add(key)
+            configuration = (applied_mask | 1 << node.index, next_state)
+            if next_state is not REFUSED and configuration not in seen:
+                seen.add(configuration)
                 stack.append((node, state))
-                applied_mask, state = key
+                applied_mask, state = configuration
                 _lift(node)
                 node = head.next
                 if not len(seen) % SLICE:

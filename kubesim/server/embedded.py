@@ -2,6 +2,9 @@
 
 ``kubesim.testing.plugin`` provides it as a pytest fixture. The server runs in a thread with its own asyncio loop. Everything that touches
 the cluster runs in that thread, through ``Embedded.call``, so the caller needs no locks.
+
+``_process`` is the server, as ``kubesim serve`` runs it. Its ``kernel`` is the simulation's event loop in virtual time, and its ``guest``
+drives that kernel from the asyncio loop, either in real time or on request (``Stepped``).
 """
 
 import asyncio
@@ -34,7 +37,7 @@ from kubesim.server.http_client import Client
 T = TypeVar("T")
 START_SECONDS_MAX = 60.0
 STOP_SECONDS_MAX = 10.0
-PATIENCE_SECONDS = 20.0
+PATIENCE_SECONDS = 20.0  # the real time for which ``wait_for`` waits for clients by default
 POLL_SECONDS = 0.002
 REACTION_SECONDS = 0.005  # the real time that clients get to react to a watch event before the clock moves on
 
@@ -52,7 +55,7 @@ class Embedded:
         time: ``"stepped"`` pauses the clock until the test advances it; ``"real"`` follows the wall clock.
         manifests: Files to apply at startup.
         home: The directory for the kubeconfig and certificates; by default a temporary one.
-        **flags: Options of ``kubesim serve``, with underscores: ``time_scale=10``. Of the options of ``Cluster``, those of the scheduler
+        **flags: Options of ``kubesim serve``, with underscores: ``time_scale=10``. Also these options of ``Cluster``: the scheduler's
             (``scheduler_config``, ``scheduler_plugins``, ...), ``model``, ``kubelet``, ``proxy_mode`` and ``watch_latency``.
 
     Attributes:
@@ -296,7 +299,8 @@ class Embedded:
                 return False
             next_ns = kernel.next_time()  # negative if no event is scheduled
             controllers_need_timers = self._has_controllers and not any(each.waits_in_real_time for each in self._operators)
-            if isinstance(driver, Stepped) and (controllers_need_timers or not kernel.is_idle) and 0 <= next_ns <= end_ns:
+            is_event_in_range = 0 <= next_ns <= end_ns
+            if isinstance(driver, Stepped) and (controllers_need_timers or not kernel.is_idle) and is_event_in_range:
                 await driver.advance(max(next_ns - kernel.now_ns, 0), is_met)
                 if app.has_pending_watch_events:
                     await self._wait_for_idle_clients(deadline)

@@ -33,9 +33,9 @@ class WrongType(ValueError):
 @cache
 def _struct_schema(name: str) -> tuple[dict[str, Field], dict[str, type], frozenset[str]]:
     """Return a definition's fields, the Python types of its scalar fields, and the names of the fields that a simulation needs."""
-    known = schema.definition(name)
-    fields = {} if known is None else known.fields
-    required: tuple[str, ...] = known.required if known is not None and name.endswith(STRICT_TYPE_SUFFIXES) else ()
+    definition = schema.definition(name)
+    fields = {} if definition is None else definition.fields
+    required: tuple[str, ...] = definition.required if definition is not None and name.endswith(STRICT_TYPE_SUFFIXES) else ()
     required += ("values",) if name.endswith("SelectorRequirement") else ()  # optional in the schema, but most operators need it
     return fields, {key: _SCALARS[field.code] for key, field in fields.items() if field.code in _SCALARS}, frozenset(required)
 
@@ -47,12 +47,13 @@ class Conformer:
         self.dropped: set[str] = set()
         # id(value) -> (value, its schema field, the conformed value). Keeping the value alive prevents reuse of its id.
         self._cache: dict[int, tuple[Any, Field, Any]] = {}
-        self._missing_required: set[str] = set()  # the required fields that the present object lacks
+        self._missing_required: set[str] = set()  # the required fields that the object being conformed lacks
 
     def conform(self, obj: Object, kind: Kind) -> Object:
         """Return the object fitted to the schema of its kind. Raises ValueError.
 
-        It is validated only if it lacks a required field, because the zero value of that field may be valid.
+        A missing required field is not always an error, because its zero value may be valid. In that case the kind's validation is
+        run, and only its errors about the missing fields count.
         """
         self._missing_required.clear()
         conformed: Object = self.struct(obj, kind.schema)
@@ -83,7 +84,9 @@ class Conformer:
                     changes[key] = None
             elif (conformed := self._conform_cached(item, fields[key])) is not item:
                 changes[key] = conformed
-        return {key: item for key, item in (value | changes).items() if item is not None or key in NULLABLE} if changes else value
+        if not changes:
+            return value
+        return {key: item for key, item in (value | changes).items() if item is not None or key in NULLABLE}
 
     def _conform_cached(self, value: Any, field: Field) -> Any:
         cached = self._cache.get(id(value))

@@ -23,7 +23,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session")
 def _kubesim_certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A directory of certificates that all clusters of the session share, since creating them takes longer than a cluster."""
+    """A directory of certificates that all clusters of the session share, since creating them is slower than starting a cluster."""
     return tmp_path_factory.mktemp("kubesim-pki")
 
 
@@ -64,9 +64,10 @@ def kubesim(request: pytest.FixtureRequest, kubesim_factory: Callable[..., "Embe
 
 @pytest.fixture
 def kubesim_etcd(request: pytest.FixtureRequest) -> Iterator["Quorum"]:
-    """A new ``Quorum`` of three members for each test, served in real time at its ``endpoints``, and checked when the test ends.
+    """A new simulated etcd cluster (``Quorum``) of three members for each test, served in real time at its ``endpoints``.
 
-    ``@pytest.mark.kubesim_etcd(members=5, seed=1, time="virtual")`` passes other arguments to ``Quorum`` and its ``serve``.
+    Its history is checked for consistency when the test ends. ``@pytest.mark.kubesim_etcd(members=5, seed=1, time="virtual")`` passes other
+    arguments to ``Quorum`` and its ``serve``.
     """
     from kubesim.quorum import Quorum
 

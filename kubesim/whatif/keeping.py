@@ -1,6 +1,7 @@
-"""Find the nodes that ``whatif.plan`` must not remove, however much capacity is free.
+"""Find the nodes that the capacity planner (``whatif.plan``) must not remove, however much capacity is free.
 
-A node is kept if the drain rules of Cluster Autoscaler or Karpenter block its removal, or if removing it would lose work or data.
+A node is kept if the drain rules of Cluster Autoscaler or Karpenter block its removal, or if removing it would lose work or data. Each
+``*_blocker`` function returns a ``KeepReason``, or None if it has no objection. They read a ``View``, the autoscalers' copy of a cluster.
 """
 
 from collections import defaultdict
@@ -24,9 +25,12 @@ RULES = DrainOptions(skip_nodes_with_system_pods=False, skip_nodes_with_local_st
 
 def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict[str, str]:
     """Return the reason for each node that must stay. ``movable`` has the Pods that a drain of each node would evict."""
-    reasons, view, now_ns = dict(_nodes_with_volumes(cluster)), View(), cluster.kernel.now_ns
+    reasons = dict(_nodes_with_volumes(cluster))
+    view = View()
+    now_ns = cluster.kernel.now_ns
     for budget in cluster.objects(BUDGETS):  # only a PodDisruptionBudget that never allows an eviction keeps a node
-        never_allows_eviction = 0 < (value_at(budget, "status.expectedPods") or 0) <= budget["status"].get("desiredHealthy", 0)
+        expected_pods = value_at(budget, "status.expectedPods") or 0
+        never_allows_eviction = expected_pods > 0 and budget["status"].get("desiredHealthy", 0) >= expected_pods
         view.set_object(BUDGETS, {**budget, "status": {"disruptionsAllowed": int(not never_allows_eviction)}})
     for node in cluster.objects("nodes"):
         blockers = [KeepReason("NotAutoscaled", "it is a control plane node")] if is_control_plane(node) else []
@@ -59,8 +63,10 @@ def _nodes_with_volumes(cluster: Cluster) -> Iterator[tuple[str, str]]:
         terms = (required or {}).get("nodeSelectorTerms", ()) if claim else ()
         rules = [each for term in terms for field in ("matchExpressions", "matchFields") for each in term.get(field, ())]
         pairs = [(each["key"], value) for each in rules if not is_zone_or_region_label(each["key"]) for value in each.get("values", ())]
-        spec = {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}}
+        pod_spec = {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}}
         is_local = "local" in volume["spec"] or "hostPath" in volume["spec"]
-        for node in (node for pair in pairs if is_local or len(nodes_by_label[pair]) == 1 for node in nodes_by_label[pair]):
-            if matches_node(spec, dict(labels_of(node)), name_of(node)):
+        # A volume that is not local counts only if a label in its node affinity identifies a single node.
+        candidates = (node for pair in pairs if is_local or len(nodes_by_label[pair]) == 1 for node in nodes_by_label[pair])
+        for node in candidates:
+            if matches_node(pod_spec, dict(labels_of(node)), name_of(node)):
                 yield name_of(node), f"it holds the volume {name_of(volume)} of the claim {claim.get('namespace')}/{claim.get('name')}"

@@ -1,6 +1,8 @@
-"""Compute the resource totals that any plan must supply: the nodes that Pods may use must have at least what those Pods request.
+"""Compute lower bounds for the capacity planner: the nodes that some Pods may use must have at least the resources that those Pods request.
 
-The search in ``search.py`` uses these necessary conditions (``Need``) to discard choices without simulating them.
+The planner chooses how many nodes of each *option* (a kind of node) the cluster has, in addition to the *fixed* nodes that stay in any
+case. Each bound is a ``Need(amount, what one node of each option supplies)``. search.py uses them to discard choices without simulating
+them.
 """
 
 from collections import Counter, defaultdict
@@ -36,19 +38,24 @@ def needs_of(pods: Iterable[Object], options: Sequence[Supply], fixed: Sequence[
     Totals are computed for all Pods, and for each group of Pods that selectors, affinity or taints confine to a subset of nodes.
     """
     supplies = [*options, *fixed]
+    # A set of indices into ``supplies`` -> the total requests of the Pods that may use exactly those nodes.
     demands: defaultdict[frozenset[int], Counter[str]] = defaultdict(Counter)
     for group in _by_constraints(pods):
-        used = set(map(node_of, group))  # a running Pod may stay on a node that no longer matches it
-        usable = frozenset(index for index, each in enumerate(supplies) if name_of(each.node) in used or each.admits(group[0]))
+        current_nodes = set(map(node_of, group))  # a running Pod may stay on a node that no longer matches it
+        sample = group[0]
+        usable = frozenset(index for index, each in enumerate(supplies) if name_of(each.node) in current_nodes or each.admits(sample))
         demands[usable] += demand_of(group)
     needs = []
-    for usable in dict.fromkeys([*demands, frozenset().union(*demands)]):
+    all_usable = frozenset[int]().union(*demands)
+    for usable in dict.fromkeys([*demands, all_usable]):
+        # The requests of all Pods that are confined to these nodes, minus what the fixed nodes among them supply.
         unmet = sum((demand for nodes, demand in demands.items() if nodes <= usable), Counter[str]())
         for index in usable:
             if index >= len(options):
                 unmet -= supplies[index].free
         for name, amount in unmet.items():
-            needs.append(Need(amount, tuple(each.free[name] * (index in usable) for index, each in enumerate(options))))
+            supply_by_option = tuple(each.free[name] if index in usable else 0 for index, each in enumerate(options))
+            needs.append(Need(amount, supply_by_option))
     return needs
 
 

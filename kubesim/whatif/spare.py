@@ -1,6 +1,8 @@
-"""The spare capacity that ``whatif.plan`` must keep: a share of CPU and memory, and capacity for the Pods of a lost node or zone.
+"""The spare capacity that the capacity planner (``whatif.plan``) must keep, and how much of it a cluster lacks.
 
-A shortage is either predicted with a ``Forecast`` (the scheduling engine alone), or simulated on a copy of the cluster.
+The user can require *headroom*, a share of CPU and memory that stays unrequested, and that the Pods of any one lost node or zone fit
+elsewhere. A shortage is either predicted with a ``Forecast``, which runs only the scheduling algorithm, or simulated on a copy of the
+cluster.
 """
 
 from collections import Counter, defaultdict
@@ -21,7 +23,7 @@ from kubesim.whatif.isolation import run_until_idle
 from kubesim.whatif.pods import workload_of
 
 LOSSES_MAX = 6  # node or zone failures to simulate, the hardest first; the others are predicted
-UNITS = {CPU: 1000, MEMORY: 4 << 30}  # missing this much headroom weighs as much as one unschedulable Pod
+UNITS = {CPU: 1000, MEMORY: 4 << 30}  # in millicores and bytes; lacking this much headroom counts like one unschedulable Pod
 EPSILON = 1e-9
 
 
@@ -67,21 +69,28 @@ class SpareCapacity:
         return Shortage(sum(deficit for deficit, _ in self._missing_headroom(forecast).values()), sum(counts.values()))
 
     def unmet(self, cluster: Cluster) -> tuple[dict[str, str], dict[str, str]]:
-        """Return two dicts of reasons: for the resources and workloads that lack capacity, and for workloads that more would not help."""
-        forecast, tied = Forecast(cluster), dict[str, str]()
+        """Explain which requirements the cluster does not meet, in two dicts from a name to a message.
+
+        The first has the resources and workloads that need more capacity. The second has the workloads that can run only on the lost
+        nodes, so that more capacity would not help them.
+        """
+        forecast = Forecast(cluster)
+        confined: dict[str, str] = {}
         lacking = {name: text for name, (_, text) in self._missing_headroom(forecast).items()}
         for name, nodes in self.losses(forecast).items():
             for pod, message in _unplaceable_without(forecast, nodes):
                 workload = workload_of(cluster, pod)
-                if workload not in tied and workload not in lacking:
-                    reasons = tied if _is_tied(forecast, nodes, pod) else lacking
+                if workload not in confined and workload not in lacking:
+                    reasons = confined if _is_confined_to(forecast, nodes, pod) else lacking
                     reasons[workload] = f"after the loss of {self.survive} {name}: {message}"
-        return lacking, tied
+        return lacking, confined
 
     def losses(self, forecast: Forecast) -> dict[str, list[str]]:
         """Return the nodes of each failure to survive, by node or zone name."""
+        if not self.survive:
+            return {}
         groups = defaultdict(list)
-        for name, node in forecast.nodes.items() if self.survive else ():
+        for name, node in forecast.nodes.items():
             groups[name if self.survive == "node" else zone_of(node)].append(name)
         return {name: nodes for name, nodes in groups.items() if name}
 
@@ -90,22 +99,27 @@ class SpareCapacity:
 
         Nodes with different taints are checked separately, because they serve different Pods.
         """
+        if not self.headroom:
+            return {}
         groups, missing = defaultdict(list), {}
-        for name, node in forecast.nodes.items() if self.headroom else ():
+        for name, node in forecast.nodes.items():
             taints = ", ".join(sorted(each["key"] for each in permanent_taints(node) if each["effect"] != "PreferNoSchedule"))
             if is_true(node, "Ready") and not node["spec"].get("unschedulable") and not (taints and is_control_plane(node)):
                 groups[f"nodes with the taint {taints}" if taints else "nodes without taints"].append(name)
         for group, names in groups.items():
             used = _requested_on(forecast, names)
-            for resource, unit in UNITS.items() if any(map(forecast.movable, names)) else ():
+            if not any(map(forecast.movable, names)):  # a drain would evict nothing from these nodes
+                continue
+            for resource, unit in UNITS.items():
                 total = sum(node_amounts(forecast.node(name)["status"]["allocatable"]).get(resource, 0) for name in names)
-                if total and (deficit := used[resource] - (1 - self.headroom) * total) > EPSILON * total:
+                deficit = used[resource] - (1 - self.headroom) * total
+                if total and deficit > EPSILON * total:
                     missing[f"{resource} of {group}"] = deficit / unit, f"{1 - used[resource] / total:.1%} is free, not {self.headroom:.0%}"
         return missing
 
 
 def read_spare(cluster: Cluster, headroom: float | str, survive: str | None, has_zones: bool) -> SpareCapacity:
-    """Check the options of a plan. Raises ValueError."""
+    """Validate and parse the ``headroom`` and ``survive`` options of a plan. Raises ValueError."""
     text = str(headroom).strip()
     try:
         number = float(text.removesuffix("%"))
@@ -127,12 +141,13 @@ def _requested_on(forecast: Forecast, nodes: list[str]) -> Counter[str]:
 
 
 def _unplaceable_without(forecast: Forecast, nodes: list[str]) -> Stuck:
+    """Predict which Pods of ``nodes`` would fit nowhere else, as (Pod, message). Pods without a controller are ignored."""
     with forecast.trial():
         return forecast.place(filter(controller_of, forecast.remove_nodes(nodes)))
 
 
-def _is_tied(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
-    """Whether a Pod would fit on no other node even without resource requests."""
+def _is_confined_to(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
+    """Whether a Pod can run only on ``nodes``: it would fit on no other node even if it requested no resources."""
     spec = {key: value for key, value in pod["spec"].items() if key not in ("initContainers", "resources", "overhead")}
     with forecast.trial():
         forecast.remove_nodes(nodes)

@@ -43,14 +43,16 @@ def read_demand(metric: str, source: Any) -> StepSeries | Function:
 def read_demands(source: Any) -> dict[str, dict[str, StepSeries]]:
     """Read a table with a time column, metric columns and an optional ``workload`` column. Return the series by workload and metric."""
     grid = _read_grid(source)
-    times, workload, metrics = _classify_columns(grid)
-    rows = _rows_by_workload(grid, times, workload)
-    times_ns = read_times_ns(grid, times)
+    time_columns, workload_column, metrics = _classify_columns(grid)
+    rows = _rows_by_workload(grid, time_columns, workload_column)
+    times_ns = read_times_ns(grid, time_columns)
     amounts = {metric: _amounts(grid, column) for metric, column in metrics.items()}
-    found = {name: {metric: _steps(grid, times_ns, amounts[metric], indices) for metric in metrics} for name, indices in rows.items()}
-    if not any(steps.values for series in found.values() for steps in series.values()):
+    by_workload = {}
+    for name, indices in rows.items():
+        by_workload[name] = {metric: _step_series(grid, times_ns, amounts[metric], indices) for metric in metrics}
+    if not any(steps.values for series in by_workload.values() for steps in series.values()):
         raise ValueError(f"{grid.source}: there are no values; expected at least one")
-    return {name: {metric: steps for metric, steps in series.items() if steps.values} for name, series in found.items()}
+    return {name: {metric: steps for metric, steps in series.items() if steps.values} for name, series in by_workload.items()}
 
 
 def _as_table(source: Any) -> Any:
@@ -66,7 +68,7 @@ def _as_table(source: Any) -> Any:
     if not all(isinstance(item, Iterable) and not isinstance(item, str) and len(list(item)) == 2 for item in items):
         raise ValueError("expected a table with a time column, or pairs of a time and a value")
     if any(isinstance(value, Iterable) and not isinstance(value, str) for _, value in items):
-        return dict(items)
+        return dict(items)  # the pairs are (column name, values)
     return {"seconds": [_time_cell(time) for time, _ in items], "value": [value for _, value in items]}
 
 
@@ -81,6 +83,7 @@ def _read_grid(source: Any) -> Grid:
     else:
         grid = content.grid((*TIME_COLUMNS, WORKLOAD, "cpu", "memory", "value"))
     if all(map(quantity.is_quantity, grid.header[1:])):
+        # The first row has numbers, so it is data and the header is missing.
         raise ValueError(f"{grid.source}:{grid.header_line}: expected a header with a time column and a metric, such as time,cpu")
     return grid
 
@@ -104,25 +107,27 @@ def _classify_columns(grid: Grid) -> tuple[list[int], int | None, dict[str, int]
 
 
 def _single_series(metric: str, grid: Grid) -> StepSeries:
-    times, workload, metrics = _classify_columns(grid)
+    """Return the series of ``metric`` from a table about one workload. If there is only one metric column, it may have any name."""
+    time_columns, workload_column, metrics = _classify_columns(grid)
     if metric not in metrics and len(metrics) != 1:
         raise ValueError(f"{grid.source}: the columns are {', '.join(grid.header)}; expected one called {metric}, or only one of values")
-    if len(groups := _rows_by_workload(grid, times, workload)) > 1:
+    if len(groups := _rows_by_workload(grid, time_columns, workload_column)) > 1:
         raise ValueError(f"{grid.source}: there are rows for {len(groups)} workloads; expected those of one")
-    times_ns = read_times_ns(grid, times)
+    times_ns = read_times_ns(grid, time_columns)
     amounts = _amounts(grid, metrics.get(metric, next(iter(metrics.values()))))
-    steps = _steps(grid, times_ns, amounts, range(len(times_ns)))
+    steps = _step_series(grid, times_ns, amounts, range(len(times_ns)))
     if not steps.values:
         raise ValueError(f"{grid.source}: there are no values for {metric}; expected at least one")
     return steps
 
 
-def _rows_by_workload(grid: Grid, times: Sequence[int], workload: int | None) -> dict[str, list[int]]:
+def _rows_by_workload(grid: Grid, time_columns: Sequence[int], workload_column: int | None) -> dict[str, list[int]]:
+    """Return the row numbers of each workload. Without a workload column, all rows belong to the workload ""."""
     groups: dict[str, list[int]] = {}
-    for row, name in enumerate([""] * len(grid.lines) if workload is None else grid.columns[workload].texts()):
+    for row, name in enumerate([""] * len(grid.lines) if workload_column is None else grid.columns[workload_column].texts()):
         groups.setdefault(name, []).append(row)
-    if all(map(is_time_of_day, grid.columns[times[0]].texts())):
-        _reject_midnight_wrap(grid, read_times_ns(grid, times), groups.values())
+    if all(map(is_time_of_day, grid.columns[time_columns[0]].texts())):
+        _reject_midnight_wrap(grid, read_times_ns(grid, time_columns), groups.values())
     return groups
 
 
@@ -151,7 +156,7 @@ def _amount(row: Row) -> float | None:
         raise row.error(CELL, str(error).removeprefix("expected ")) from None
 
 
-def _steps(grid: Grid, times_ns: Sequence[int], amounts: Sequence[float | None], rows: Iterable[int]) -> StepSeries:
+def _step_series(grid: Grid, times_ns: Sequence[int], amounts: Sequence[float | None], rows: Iterable[int]) -> StepSeries:
     values: dict[int, float] = {}
     for row in rows:
         amount = amounts[row]

@@ -1,7 +1,8 @@
-"""Generate a given number of Pods as Deployments that fit on the nodes.
+"""Generate a synthetic workload: a given number of Pods, as Deployments that fit on the nodes.
 
-Names are numbered. Images and requests are drawn from small fixed sets with a named random stream, so a seed always gives the same
-workload. All requests together take at most ``FILL`` of the nodes. Pods beyond ``status.allocatable.pods`` stay Pending.
+Images and requests are drawn from small fixed sets with a seeded random number generator (``Stream``), so a seed always gives the same
+workload. All requests together take at most the fraction ``FILL`` of the nodes' resources. Pods beyond ``status.allocatable.pods`` stay
+Pending.
 """
 
 from collections.abc import Sequence

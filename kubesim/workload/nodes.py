@@ -28,6 +28,7 @@ MACHINE_SPECIFIC_FIELDS = {
     "status.nodeInfo": ("machineID", "systemUUID", "bootID"),
 }
 NODES_MAX = NODE_COUNT_MAX
+# The schema of a group in a nodes file. ``whole(a, b)`` is an integer from a to b.
 GROUP = Record({"count": whole(0, NODES_MAX), "template": dict, "prefix": str}, required=("count",))
 CAPACITY = {"cpu": "8", "ephemeral-storage": "100Gi", "memory": "32Gi", "pods": "110"}  # the default capacity of a node
 
@@ -118,11 +119,15 @@ def _cleared_problems(node: Object) -> Iterable[str]:
 
 
 def entry_nodes(item: Item, before: int) -> list[Object]:
-    """Return the Nodes of one entry: a Node, a List or a group. ``before`` counts earlier nodes; default names continue from it."""
+    """Return the Nodes of one entry: a Node, a List or a group. Default names are numbered after the ``before`` earlier nodes."""
     value: Any = item.object
     if isinstance(value, dict) and "kind" not in value and not value.keys().isdisjoint(GROUP.fields):
         return _group_nodes(item, before)
-    return [_validated(each, from_template(_decoded(each), each.object["metadata"].get("name", ""))) for each in flatten_lists([item])]
+    nodes = []
+    for node_item in flatten_lists([item]):
+        node = from_template(_decoded(node_item), node_item.object["metadata"].get("name", ""))
+        nodes.append(_validated(node_item, node))
+    return nodes
 
 
 def _group_nodes(item: Item, before: int) -> list[Object]:

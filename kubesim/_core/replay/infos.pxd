@@ -1,15 +1,17 @@
-# Declarations for infos.pyx, which builds the scheduler's Pod records from a trace. Dimension key: P Pods, J jobs, R resources.
+# Declarations for infos.pyx, which builds the scheduler's record of each Pod (``PodInfo``) from the arrays of a workload trace.
+# The suffix of an array's name gives its dimensions: P Pods, J jobs, R resources. ``Facts`` is a parsed Pod spec.
 from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
 
 
 cdef class PodInfoFactory:
-    cdef object source, template_of
+    cdef object source                         # builds the API object of a Pod on demand
+    cdef object template_of                    # index of a Pod -> a fully parsed ``PodInfo``; called once per template
     cdef dict templates                        # index of a Pod template in the trace -> its ``PodInfo``
     cdef const int64_t[:, ::1] requests_PR
-    cdef const int64_t[::1] job_P, template_J
-    cdef const uint8_t[::1] gang_J
+    cdef const int64_t[::1] job_P, template_J  # the job of each Pod, and the Pod template of each job
+    cdef const uint8_t[::1] gang_J             # whether the Pods of a job must be placed together
     cdef const int64_t[::1] order_R, column_R  # pairs of a resource's index in the trace and its column in the node table
     cdef Py_ssize_t last_pod                   # the Pod for which ``last_facts`` was built, or -1
     cdef Facts last_facts

@@ -1,6 +1,9 @@
 """Build the scheduler's record of a Pod (``PodInfo``) directly from the arrays of a workload trace, without creating an API object.
 
-The reference implementation is ``PodFactsCache.info``, applied to the Pod's object. Dimension key: P Pods, J jobs, R resources.
+Only one Pod of each template is parsed. The other records are copies of it (``derived``) with their own requests and UID. The result
+must equal that of ``PodFactsCache.info`` for the Pod's API object.
+
+A Pod is identified by its index in the trace. The suffix of an array's name gives its dimensions: P Pods, J jobs, R resources.
 """
 
 from libc.stdint cimport int64_t, uint8_t
@@ -19,7 +22,8 @@ cdef class PodInfoFactory:
 
     Args:
         trace: A trace that was built from a table. Its first resources are cpu and memory, which count as requested even if they are 0.
-        columns: (resource of the trace, column of the node table), in the order of a ``Demand``.
+        columns: Pairs of a resource's index in the trace and its column in the node table, in the order in which a Pod's requests
+            (its ``Demand``) list them.
         template_of: Returns the full record of a Pod; it is called once per template.
         source: Builds the API object of a Pod when it is first read.
     """
@@ -37,7 +41,8 @@ cdef class PodInfoFactory:
         cdef PodInfo template = self.templates.get(self.template_J[job])
         if template is None:
             template = self.templates[self.template_J[job]] = self.template_of(pod)
-            template.counted_as = template.group_key()
+            template.counted_as = template.group_key()  # the key under which the node table counts Pods; the copies reuse it
+        # Build a new parsed spec unless the previous one is of the same job and has the same requests (8 bytes per resource).
         if self.last_pod < 0 or self.job_P[self.last_pod] != job or memcmp(requests, &self.requests_PR[self.last_pod, 0], 8 * width):
             demand = new_demand(requests, &self.order_R[0], &self.column_R[0], self.order_R.shape[0])
             self.last_pod, self.last_facts = pod, template.facts.derived(demand, self.source, pod)

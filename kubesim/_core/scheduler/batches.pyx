@@ -2,6 +2,9 @@
 
 Each Pod is first offered to the compiled scheduling cycle, which handles the common cases. The remaining Pods go to the Python cycle.
 Both cycles pass their result to ``Outcomes``, which binds or requeues the Pod.
+
+A flush moves the Pods whose back-off or wait has ended to the active queue. A gang is a group of Pods that must be placed together.
+``info.facts`` is a Pod's parsed spec, and a row is a node's index in the node table.
 """
 
 cimport cython
@@ -73,6 +76,7 @@ cdef class Batches:
         for queued in members:
             if queued.info.facts is not first.facts or queued.info.nominated_name() or queued.gate is not None:
                 return 0
+        # ``acts_after`` is true if a Permit or PreBind plugin may have to run for the Pod.
         if self.outcomes.assumptions.acts_after(first) or not cycle.all_copies_fit(first, len(members)):
             return 0
         for queued in members:

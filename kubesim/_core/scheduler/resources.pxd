@@ -1,12 +1,13 @@
 # Declarations for resources.pyx, which computes the resource filter and scores of a Pod on all rows (nodes) of the node table.
-# A total is a row's weighted score, or -inf if the Pod does not fit. A block is 64 consecutive rows.
+# A total is a row's weighted score, or -inf if the Pod does not fit. A block is 64 consecutive rows. The kernels are the C loops of
+# kernels.h. A ``Demand`` holds a Pod's requests. ``Rows`` holds the table's amounts, and ``Rows.position`` counts the changes to them.
 from libc.stdint cimport int64_t, uint32_t
 
 from kubesim._core.scheduler.kernels cimport Kernels, Query, Search, Term
 from kubesim._core.scheduler.placement cimport Demand, Rows
 
 cdef enum:
-    SEEN_MAX = 512
+    SEEN_MAX = 512  # the size of the hash table ``ResourceScores.seen``
 
 
 cdef class Column:
@@ -29,8 +30,8 @@ cdef class Resource:
 cdef class ResourceScores:
     cdef const Kernels *kernels
     cdef Query query                # the kernels' input for the current Pod
-    cdef Search search
-    cdef float[:, ::1] percents_5N  # the memory of the arrays in ``search``; None until the first search
+    cdef Search search              # the further input of ``Kernels.search``, which finds the best rows without scoring all exactly
+    cdef float[:, ::1] percents_5N  # the five per-row arrays that ``search`` points to; None until the first search
     cdef Rows rows
     cdef Py_ssize_t capacity
     cdef Py_ssize_t size            # the rows to scan: up to the last row that ever had a node, rounded up to whole blocks
@@ -45,7 +46,7 @@ cdef class ResourceScores:
     cdef dict recent                # ``Demand.key`` -> the column of its totals, or how often it has recurred
     cdef dict bases                 # bit set of the balanced resources -> their ``base`` column
     cdef uint32_t seen[SEEN_MAX]    # fingerprints of recent requests
-    cdef uint32_t last_seen
+    cdef uint32_t last_seen         # the fingerprint of the previous Pod's requests
     cdef bint is_exact              # float64 arithmetic gives upstream's integer results for the current Pod
 
     cdef int sync(self) except -1

@@ -1,7 +1,10 @@
+"""Type stubs for the compiled resource filter and scores of the scheduler. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Sequence
 
 from kubesim._core.scheduler.placement import Rows
 
+# The scoring strategies of NodeResourcesFit: LeastAllocated, MostAllocated and RequestedToCapacityRatio.
 LEAST: int
 MOST: int
 RATIO: int

@@ -2,7 +2,15 @@
 
 The result is a *total* for each row (node): its weighted score, or -inf if the Pod does not fit. Requests that recur get a cached column
 of totals, in which only changed rows are recomputed. Other requests cost one full pass and no memory. ``Scan`` calls this module, and
-kernels.h has the loops. The reference implementations are the plugins NodeResourcesFit and NodeResourcesBalancedAllocation.
+kernels.h has the loops (*kernels*). The reference implementations are the plugins NodeResourcesFit and NodeResourcesBalancedAllocation.
+
+- A ``Demand`` holds a Pod's requests. A ``Query`` is the input of a kernel, with one ``Term`` for each resource that it reads.
+- ``Rows.position`` counts the changes to the table. A ``Column`` stores the position at which it was computed, or -1 if it is invalid.
+- Changes are tracked per *block* of 64 rows, and per group of ``LANES_MAX`` rows (one SIMD vector).
+- *Nominal* usage includes the default requests that upstream assumes, when scoring, for containers that request no cpu or memory.
+- ``slots`` is how many more Pods fit on each row, and ``base`` is each row's balance score without the Pod.
+
+Array suffixes give the dimensions: N rows, R resources. resources.pxd describes all fields.
 """
 
 cimport cython
@@ -24,12 +32,12 @@ from kubesim._core.support.memo import make_room
 cdef enum:
     NOMINAL_COLUMNS = 2    # cpu and memory
     FIXED_COLUMNS = 3      # cpu, memory and ephemeral storage, which are scored even if the Pod does not request them
-    RECENT_MAX = 128
+    RECENT_MAX = 128       # the size of the caches ``recent`` and ``bases``
     RECURRING = 2          # requests get their own column of totals once they have recurred this often
     SEARCH_ROWS_MIN = 512  # with fewer rows, a full pass is about as cheap as ``Kernels.search``
-    LINE_BYTES = 64
+    LINE_BYTES = 64        # the size of a cache line
 
-# The amounts up to which float64 gives upstream's int64 results: in sums, in products with 100, and in ``two_resources``.
+# The amounts up to which float64 gives upstream's int64 results: in sums, in products with 100, and in the two-resource kernel.
 cdef double FIT_MAX = 2.0**52, SCORED_MAX = 2.0**46, PAIR_MAX = 2.0**43
 
 LEAST, MOST, RATIO = LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO
@@ -112,7 +120,7 @@ cdef class ResourceScores:
             for index in range(self.capacity):
                 self.copy_row(index)
         else:
-            for index in range(self.slots.position, rows.position):
+            for index in range(self.slots.position, rows.position):  # ``ring`` is a ring buffer of the rows that changed
                 self.copy_row(rows.ring[index % RING_SIZE])
         self.slots.position = rows.position
         return 0
@@ -139,7 +147,10 @@ cdef class ResourceScores:
         self.copy_percents(row)
 
     cdef void copy_percents(self, Py_ssize_t row) noexcept:
-        """Update one row of the float32 arrays of ``Kernels.search``, if they are allocated."""
+        """Update one row of the float32 arrays of ``Kernels.search``, if they are allocated.
+
+        For cpu and memory, they hold the used percentage of the node, and the percentage that one unit of the resource amounts to.
+        """
         cdef Py_ssize_t column
         cdef bint is_open = self.slots.values[row] >= 1
         for column in range(NOMINAL_COLUMNS if self.search.bounds else 0):
@@ -224,6 +235,7 @@ cdef class ResourceScores:
         cdef Term *term
         cdef Py_ssize_t column
         cdef int64_t request
+        # ``is_pair`` selects a faster kernel, for linear scores of exactly two resources that all nodes have.
         query.is_pair = query.strategy != CAPACITY_RATIO
         query.allocation_count = 0
         for column, weight in self.allocated:

@@ -1,4 +1,5 @@
-# Declarations for undo.pyx, the undo log of the node table. A deferred change has so far updated only the used resources of a row.
+# Declarations for undo.pyx, the undo log of the scheduler's node table, which has one row per node.
+# Adding or removing a Pod can be *deferred*: only the row's used resources are updated at once, and ``complete`` does the rest if needed.
 cimport cython
 
 from kubesim._core.scheduler.placement cimport Demand, Rows
@@ -16,7 +17,7 @@ cdef class Change:
 
 @cython.final
 cdef class UndoLog:
-    cdef Rows rows
+    cdef Rows rows                  # the resource amounts of the node table
     cdef list changes               # oldest first
     cdef Py_ssize_t complete_count  # no change before this index is deferred
     cdef dict arrivals              # row -> the Pods that ``defer`` has added to it

@@ -1,3 +1,5 @@
+"""Type stubs for the undo log of the scheduler's node table. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar, TypeVarTuple
 

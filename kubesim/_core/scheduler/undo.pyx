@@ -40,7 +40,11 @@ cdef class UndoLog:
         self.changes.append(change)
 
     cpdef int defer(self, apply, subject, Py_ssize_t row, Demand demand, int sign) except -1:
-        """Add (``sign`` 1) or subtract (-1) a demand on a row now, and leave ``apply(subject, row)`` to ``complete``."""
+        """Add the Pod ``subject`` to a row (``sign`` 1) or remove it (-1), but for now update only the row's used resources.
+
+        ``demand`` holds the Pod's requests. If ``complete`` is called, ``apply(subject, row)`` makes the full change, and returns the
+        function that reverts it.
+        """
         cdef Change change = Change.__new__(Change)
         if demand is not None:
             self.rows.add_usage(row, demand, sign)

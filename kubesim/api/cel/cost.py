@@ -1,8 +1,15 @@
 """Estimate the minimum and maximum cost of a type-checked CEL expression without running it, with exactly upstream's results.
 
 ``_Estimator`` has one method for each kind of syntax node, named after the kind; ``parser.Node`` lists the kinds and their ``parts``. Each
-returns the node's cost, the size of its value, and the value's path in the schema, which is used to look up unknown sizes. A macro costs as
-much as the comprehension that cel-go expands it to. Comments give the expansions, where ``accu`` is the accumulator.
+method returns an ``Estimate(cost, size, path, entries)``:
+
+- ``cost`` is a ``Range(least, most)``. ``FREE`` is Range(0, 0), ``ONE`` is Range(1, 1), and ``UNKNOWN`` is unbounded.
+- ``size`` is the range of the value's length, or None if it is unknown.
+- ``path`` is the value's location in the schema, which is used to look up an unknown size.
+- ``entries`` is (size of the keys, size of the values) for a list or map that the expression builds.
+
+A macro costs as much as the loop (comprehension) that cel-go expands it to. Comments give the expansions, where ``accu`` is the
+accumulator.
 
 Upstream: cel-go checker/cost.go.
 """
@@ -33,13 +40,13 @@ class _Estimator:
 
     def estimate_node(self, node: Node, scope: Locals) -> Estimate:
         """Estimate a node. If its size is not evident from the expression, take it from the schema, or use 1 for a scalar."""
-        found: Estimate = getattr(self, f"_{node.kind}")(node, scope)
-        if found.size is not None:
-            return found
-        known = self._size_of(found.path) if found.path is not None else None
-        if known is None and _is_scalar(self._type(node)):
-            known = ONE
-        return found if known is None else found._replace(size=known)
+        node_estimate: Estimate = getattr(self, f"_{node.kind}")(node, scope)
+        if node_estimate.size is not None:
+            return node_estimate
+        inferred_size = self._size_of(node_estimate.path) if node_estimate.path is not None else None
+        if inferred_size is None and _is_scalar(self._type(node)):
+            inferred_size = ONE
+        return node_estimate if inferred_size is None else node_estimate._replace(size=inferred_size)
 
     def _type(self, node: Node) -> Type:
         return self._checked.types[id(node)]
@@ -53,11 +60,13 @@ class _Estimator:
 
     def _name(self, node: Node, scope: Locals) -> Estimate:
         name = node.parts[0]
-        found = scope.get(name)
-        if found is None:
+        variable = scope.get(name)
+        if variable is None:
             return Estimate(ONE, None, (name,))
-        size = self._size_of(found.path) if found.path is not None else None
-        return Estimate(ONE, size or (None if _is_scalar(self._type(node)) else found.size), found.path, found.entries)
+        size = self._size_of(variable.path) if variable.path is not None else None
+        if size is None and not _is_scalar(self._type(node)):
+            size = variable.size
+        return Estimate(ONE, size, variable.path, variable.entries)
 
     def _select(self, node: Node, scope: Locals) -> Estimate:
         operand_node, field, is_optional = node.parts
@@ -76,10 +85,10 @@ class _Estimator:
         operand_node, key, is_optional = node.parts
         operand, index = self.estimate_node(operand_node, scope), self.estimate_node(key, scope)
         cost = ONE.plus(operand.cost).plus(index.cost)
-        ids = self._checked.overloads.get(id(node), ())
-        if is_optional or not ids or self._type(operand_node).name == "optional":
+        overload_ids = self._checked.overloads.get(id(node), ())
+        if is_optional or not overload_ids or self._type(operand_node).name == "optional":
             return Estimate(cost, None)
-        path = _child_path(operand, "@items" if ids[0] == "index_list" else "@values")
+        path = _child_path(operand, "@items" if overload_ids[0] == "index_list" else "@values")
         return Estimate(cost, operand.entries[1] if operand.entries is not None else None, path)
 
     # ---- aggregates ----------------------------------------------------------------------------------------------------------
@@ -111,8 +120,8 @@ class _Estimator:
         """``cel.bind``: a loop over an empty list that initializes its variable."""
         name, value, body = node.parts
         initializer = self.estimate_node(value, scope)
-        found = self.estimate_node(body, {**scope, name: initializer})
-        return found._replace(cost=found.cost.plus(initializer.cost).plus(Range(LIST_BASE, LIST_BASE)), path=None)
+        body_estimate = self.estimate_node(body, {**scope, name: initializer})
+        return body_estimate._replace(cost=body_estimate.cost.plus(initializer.cost).plus(Range(LIST_BASE, LIST_BASE)), path=None)
 
     # ---- calls ---------------------------------------------------------------------------------------------------------------
 
@@ -142,12 +151,13 @@ class _Estimator:
         """Return the element type and element size of a call's receiver, or None if it is not a container."""
         if receiver is None or target is None or not self._type(receiver).parameters:
             return None
-        known = self._size_of((*target.path, "@items")) if target.path is not None else None
-        return self._type(receiver).parameters[0], known or UNKNOWN
+        item_size = self._size_of((*target.path, "@items")) if target.path is not None else None
+        return self._type(receiver).parameters[0], item_size or UNKNOWN
 
     # ---- comprehensions ------------------------------------------------------------------------------------------------------
 
     def _comprehend(self, node: Node, scope: Locals) -> Estimate:
+        """Estimate a macro such as ``list.all(x, x > 0)``: the container's cost, plus its size times the cost of one iteration."""
         macro, operand_node, variables, expressions = node.parts
         container = self.estimate_node(operand_node, scope)
         if macro in ("optMap", "optFlatMap"):
@@ -159,26 +169,29 @@ class _Estimator:
         count = container.size if container.size is not None else UNKNOWN
         if macro in ("all", "exists"):
             # @not_strictly_false(accu), negated for exists; then accu && predicate, which costs at least the accumulator
-            loop = Range(2, 2) if macro == "all" else Range(3, 3)
-            iteration_cost = loop.plus(Range(1, min(1 + first_cost.most, LIMIT)))
+            condition_cost = Range(2, 2) if macro == "all" else Range(3, 3)
+            iteration_cost = condition_cost.plus(Range(1, min(1 + first_cost.most, LIMIT)))
             return Estimate(container.cost.plus(ONE).plus(count.times(iteration_cost)), ONE)
         if macro in ("exists_one", "existsOne"):
             iteration_cost = first_cost.plus(Range(1, 2))  # predicate ? accu + 1 : accu
             return Estimate(container.cost.plus(Range(2, 2)).plus(count.times(iteration_cost)), ONE)  # accu == 1
-        appended = Range(2 + LIST_BASE, 2 + LIST_BASE)  # accu + [item]
+        append_cost = Range(2 + LIST_BASE, 2 + LIST_BASE)  # accu + [item]
         if macro == "filter":
-            iteration_cost = first_cost.plus(Range(1, appended.most + 1))
+            iteration_cost = first_cost.plus(Range(1, append_cost.most + 1))
         else:
-            iteration_cost = bodies[-1].cost.plus({"transformMap": Range(3, 3), "transformMapEntry": Range(2, 2)}.get(macro, appended))
-            iteration_cost = first_cost.plus(Range(1, iteration_cost.most)) if len(bodies) == 2 else iteration_cost
+            insert_cost = {"transformMap": Range(3, 3), "transformMapEntry": Range(2, 2)}.get(macro, append_cost)
+            iteration_cost = bodies[-1].cost.plus(insert_cost)
+            if len(bodies) == 2:  # a predicate decides whether the transformed item is added
+                iteration_cost = first_cost.plus(Range(1, iteration_cost.most))
         initial_cost = MAP_BASE if macro.startswith("transformMap") else LIST_BASE
         cost = container.cost.plus(Range(initial_cost, initial_cost)).plus(ONE).plus(count.times(iteration_cost))
         if macro.startswith("transformMap"):
             return Estimate(cost, count)
-        item = self._variable_size(body_variables[variables[0]], self._type(node)) if macro == "filter" else bodies[-1].size_bounds
-        return Estimate(cost, count, None, (ONE, FREE.union(item)))
+        item_size = self._variable_size(body_variables[variables[0]], self._type(node)) if macro == "filter" else bodies[-1].size_bounds
+        return Estimate(cost, count, None, (ONE, FREE.union(item_size)))
 
     def _variable_size(self, variable: Estimate, list_type: Type) -> Range:
+        """Return the size of an item that ``filter`` keeps, which is the size of its loop variable."""
         is_scalar = bool(list_type.parameters) and _is_scalar(list_type.parameters[0])
         return self._size_of(variable.path or ()) or (ONE if is_scalar else variable.size_bounds)
 

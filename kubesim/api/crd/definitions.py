@@ -1,8 +1,11 @@
 """Register a custom resource's schema with ``kubesim.api.schema``, for unknown-field detection and server-side apply.
 
-Only the shape is registered: the fields, the list keys, and the types that server-side apply requires. Other type checks are left to
-``values``, because a wrong type in a custom resource (``is_custom``) is a validation error (422), not a decoding error (400). Definition
-names are derived from their content, so equal schemas share one.
+That module describes a struct by a ``Definition``, and the type of a field by a ``Field`` with a one-character code: "s" string, "l" int64,
+"n" number, "b" boolean, "x" int or string, "a" list, "m" map, "@" struct and "*" anything.
+
+Only the structure is registered: the fields, the list keys, and the types that server-side apply requires. Other type checks are left to
+values.py, because a wrong type in a custom resource (``is_custom``) is a validation error (422), not a decoding error (400). A definition
+is named after a hash of its schema, so equal schemas share one definition.
 """
 
 from hashlib import blake2b
@@ -44,7 +47,7 @@ def _define_object(openapi: Object, name: str, is_resource: bool, is_below_open:
 
 
 def _field(openapi: Object, name: str, is_below_open: bool) -> Field:
-    """Convert an OpenAPI schema to a ``Field``. Its type codes ("a" list, "m" map, "@" struct, "x" int-or-string) are from ``schema``."""
+    """Convert an OpenAPI schema to a ``Field``. If it describes a struct, register that as ``name``."""
     if openapi.get("x-kubernetes-int-or-string"):
         return Field("x", is_custom=True)
     type_ = openapi.get("type")

@@ -1,5 +1,6 @@
-"""CRDs for Karpenter's kinds that accept any spec and status. They serve clusters and cluster dumps that have Karpenter's objects but not
-its CRDs.
+"""Permissive CRDs for Karpenter's kinds, which accept any spec and status.
+
+They are used when a cluster or a cluster dump has Karpenter's objects but lacks the real CRDs.
 """
 
 from kubesim.api.crd.build import ANYTHING, definition

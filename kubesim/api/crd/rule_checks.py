@@ -1,6 +1,7 @@
 """Validate the CEL rules of a CRD: they must compile, return bool, and stay within the estimated cost limits.
 
-There is a limit per rule and one per schema. The cost of a rule inside lists or maps is multiplied by its maximum cardinality.
+There is a limit per rule and one per schema. The cost of a rule inside lists or maps is multiplied by its maximum cardinality, which is how
+often it can be evaluated for one object. A ``Declared`` is the CEL type of a schema node, with bounds on its size.
 
 Upstream: apiextensions-apiserver/pkg/apis/apiextensions/validation (validation.go, cel_validation.go) and
 pkg/apiserver/schema/cel/compilation.go.
@@ -30,7 +31,7 @@ class CostTotal:
 
     def __init__(self) -> None:
         self.cost = 0
-        self.expensive: list[tuple[int, str]] = []
+        self.expensive: list[tuple[int, str]] = []  # (cost, path), the most expensive first
 
     def add(self, path: str, cost: int) -> None:
         """Add the cost of one expression."""
@@ -88,7 +89,7 @@ def _is_valid_path(schema: Any, path: str) -> bool:
 def schema_rule_errors(schema: Object, path: str) -> list[FieldError]:
     """Compile and cost errors of all rules in a schema that has passed ``rule_field_errors``. O(schema)."""
     total = CostTotal()
-    found = [*_errors(schema, path, SchemaContext(), total, True)]
+    found = [*_subtree_errors(schema, path, SchemaContext(), total, True)]
     if total.cost > SCHEMA_COST_MAX:
         why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema"
         found += [field.forbidden(rule_path, why) for _, rule_path in total.expensive]
@@ -106,10 +107,10 @@ def _over_budget_message(name: str, cost: int, limit: int) -> str:
     return f"{name} exceeds budget by factor of {factor} {ADVICE}"
 
 
-def _errors(schema: Object, path: str, context: SchemaContext, total: CostTotal, is_root: bool) -> Iterator[FieldError]:
-    """Validate nested schemas first, in upstream's order."""
+def _subtree_errors(schema: Object, path: str, context: SchemaContext, total: CostTotal, is_root: bool) -> Iterator[FieldError]:
+    """Yield the errors in the rules of a schema node and of the nodes below it. As upstream, the nested nodes come first."""
     for child, child_path, child_context in _child_schemas(schema, path, context):
-        yield from _errors(child, child_path, child_context, total, child.get("x-kubernetes-embedded-resource") is True)
+        yield from _subtree_errors(child, child_path, child_context, total, child.get("x-kubernetes-embedded-resource") is True)
     if schema.get("x-kubernetes-validations"):
         type_ = declared(schema, is_root=is_root)
         if type_ is None:
@@ -138,8 +139,8 @@ def _child_schemas(schema: Object, path: str, context: SchemaContext) -> Iterato
         yield schema["items"], f"{path}.items", SchemaContext(cardinality, uncorrelatable_at)
 
 
-def _multiply_bounds(count: int | None, most: int | None) -> int | None:
-    return None if count is None or most is None else min(count * max(most, 0), LIMIT)
+def _multiply_bounds(count: int | None, size_max: int | None) -> int | None:
+    return None if count is None or size_max is None else min(count * max(size_max, 0), LIMIT)
 
 
 def _rule_errors(rule: Object, rule_path: str, type_: Declared, context: SchemaContext, total: CostTotal) -> Iterator[FieldError]:
@@ -216,6 +217,6 @@ def _estimate_cost(checked: Checked, type_: Declared) -> Range:
 
 
 def _as_go_struct(rule: Object) -> Object:
-    """A rule as Go's encoder shows it."""
+    """Return a rule in the form in which upstream prints it in an error message."""
     found: Object = rules_as_go_structs([rule])[0]
     return found

@@ -90,7 +90,7 @@ _VALIDATED_STATUS_FIELDS = ("qosClass", "podIPs", "hostIPs", "nominatedNodeName"
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     after, before = new.get("status") or {}, old.get("status") or {}
-    # Visit only the fields that changed. An address list with one valid IPv4 address is skipped too.
+    # This skips the unchanged fields, and address lists that consist of one valid IPv4 address.
     for name in fields_to_validate(after, before, _VALIDATED_STATUS_FIELDS):
         value = after.get(name)
         if name == "qosClass":
@@ -108,7 +108,8 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 def _address_errors(addresses: Sequence[Object], name: str) -> list[FieldError]:
     path = f"status.{name}"
     errs = [error for index, entry in enumerate(addresses) for error in syntax_errors(entry["ip"], f"{path}[{index}]", names.check_ip)]
-    if len(addresses) > len({":" in entry["ip"] for entry in addresses}):
+    families = {"IPv6" if ":" in entry["ip"] else "IPv4" for entry in addresses}
+    if len(addresses) > len(families):
         error_value = [{"IP": entry["ip"]} for entry in addresses]
         errs.append(field.invalid(path, error_value, "may specify no more than one IP for each IP family"))
     return errs

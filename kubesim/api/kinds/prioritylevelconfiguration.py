@@ -25,7 +25,8 @@ from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_er
 from kubesim.types import Object
 
 EXEMPT = "exempt"
-QUEUES_MAX, HASH_BITS = 10_000_000, 60
+QUEUES_MAX = 10_000_000
+HASH_BITS = 60  # shuffle sharding picks a flow's queues from a hash of this many bits
 _QUEUING_DEFAULTS = {"queues": 64, "handSize": 8, "queueLengthLimit": 50}
 
 
@@ -103,28 +104,28 @@ def _limit_response_errors(response: Object, path: str) -> list[FieldError]:
     """Validate ``limitResponse``, which either queues or rejects requests above the limit (ValidateLimitResponse)."""
     type_ = response.get("type", "")
     queuing = response.get("queuing")
-    at = f"{path}.queuing"
+    queuing_path = f"{path}.queuing"
     if type_ not in ("Queue", "Reject"):
         return [field.not_supported(f"{path}.type", type_, ("Queue", "Reject"))]
     if type_ == "Reject":
-        return [] if queuing is None else [field.forbidden(at, "must be nil if limited.limitResponse.type is not Limited")]
+        return [] if queuing is None else [field.forbidden(queuing_path, "must be nil if limited.limitResponse.type is not Limited")]
     if queuing is None:
-        return [field.required(at, "must not be empty if limited.limitResponse.type is Limited")]
+        return [field.required(queuing_path, "must not be empty if limited.limitResponse.type is Limited")]
     length, queues, hand_size = (queuing.get(name, 0) for name in ("queueLengthLimit", "queues", "handSize"))
     errs: list[FieldError] = []
     if length <= 0:
-        errs.append(field.invalid(f"{at}.queueLengthLimit", length, "must be positive"))
+        errs.append(field.invalid(f"{queuing_path}.queueLengthLimit", length, "must be positive"))
     if queues <= 0:
-        errs.append(field.invalid(f"{at}.queues", queues, "must be positive"))
+        errs.append(field.invalid(f"{queuing_path}.queues", queues, "must be positive"))
     elif queues > QUEUES_MAX:
-        errs.append(field.invalid(f"{at}.queues", queues, f"must not be greater than {QUEUES_MAX}"))
+        errs.append(field.invalid(f"{queuing_path}.queues", queues, f"must not be greater than {QUEUES_MAX}"))
     if hand_size <= 0:
-        errs.append(field.invalid(f"{at}.handSize", hand_size, "must be positive"))
+        errs.append(field.invalid(f"{queuing_path}.handSize", hand_size, "must be positive"))
     elif hand_size > queues:
-        errs.append(field.invalid(f"{at}.handSize", hand_size, f"should not be greater than queues ({queues})"))
+        errs.append(field.invalid(f"{queuing_path}.handSize", hand_size, f"should not be greater than queues ({queues})"))
     elif math.ceil(math.log2(queues) * hand_size) > HASH_BITS:
         detail = f"required entropy bits of deckSize {queues} and handSize {hand_size} should not be greater than {HASH_BITS}"
-        errs.append(field.invalid(f"{at}.handSize", hand_size, detail))
+        errs.append(field.invalid(f"{queuing_path}.handSize", hand_size, detail))
     return errs
 
 

@@ -22,8 +22,8 @@ from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_er
 DISCOVERY_FILE = "resources-v1.36.json.gz"
 _HELPER_MODULES = ("contract", "registry")
 _KINDS_WITH_PATH_SEGMENT_NAMES = frozenset(("Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"))
-# Alternative representations of objects that are stored in another version or group.
-_VIEWS = frozenset((("events.k8s.io", "v1", "Event"), ("autoscaling", "v1", "HorizontalPodAutoscaler")))
+# These kinds are not registered, because they only present objects that are stored under another version or group.
+_ALIASES = frozenset((("events.k8s.io", "v1", "Event"), ("autoscaling", "v1", "HorizontalPodAutoscaler")))
 
 # Strategy settings of the kinds that have no module (pkg/registry/*/*/strategy.go).
 _WITH_GENERATION = frozenset((
@@ -185,7 +185,7 @@ def built_in_kinds() -> KindRegistry:
     for row in resource_table()["resources"]:
         gvk = (row["group"], row["version"], row["kind"])
         api_version = f"{row['group']}/{row['version']}" if row["group"] else row["version"]
-        if "get" in row["verbs"] and "create" in row["verbs"] and gvk not in _VIEWS and not registry.find_gvk(api_version, row["kind"]):
+        if "get" in row["verbs"] and "create" in row["verbs"] and gvk not in _ALIASES and not registry.find_gvk(api_version, row["kind"]):
             registry.add(generic_kind(row))
     return registry
 

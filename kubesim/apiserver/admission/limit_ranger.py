@@ -35,7 +35,10 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
 
 
 def _make_defaulter(range_: Object) -> IdentityMemo[tuple[Object, str]]:
-    """The defaults of a LimitRange as a cached function, so that the Pods of a template go on sharing one spec."""
+    """Return a function that applies a LimitRange's defaults to a Pod spec, as ``_with_defaults`` does.
+
+    Its results are cached by the identity of the spec, so that the Pods of one template still share a single spec object.
+    """
     defaults = [limit for limit in range_["spec"].get("limits") or () if limit.get("type") == "Container"]
     requests = {name: amount for limit in defaults for name, amount in (limit.get("defaultRequest") or {}).items()}
     limits = {name: amount for limit in defaults for name, amount in (limit.get("default") or {}).items()}

@@ -32,7 +32,7 @@ TIMESTAMP_SETTERS = {"persistentvolumes": _with_phase_time, "certificatesigningr
 
 
 def status_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
-    """The stored object with the status (and the metadata) of the new one."""
+    """Return the stored object ``old`` with the status and metadata of ``new``. Raises ApiError if the result is invalid."""
     kind = resource.kind
     obj = kind.prepare_status(new, old)
     if resource.name in TIMESTAMP_SETTERS:

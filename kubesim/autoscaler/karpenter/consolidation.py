@@ -1,9 +1,13 @@
 """Karpenter's consolidation decisions: find the candidate nodes, and a command that removes some or replaces them with a cheaper node.
 
-Removals are only simulated here; ``disruption.py`` executes the commands. A replacement is a ``Claim``, which has a set of *choices*
-(instance type, zone and capacity type) from the catalogue of its NodePool. A compiled precheck skips simulations that must fail.
+As upstream, there are three methods: ``emptiness``, ``multi_node`` and ``single_node``. Removals are only simulated here; ``disruption.py``
+executes the commands. A cheap compiled *precheck* skips the simulations that are certain to fail.
 
-Dimension key: N rows of the node table (one per node), C choices of a catalogue. Upstream: pkg/controllers/disruption.
+A replacement is a ``Claim``, a node to launch. The *catalogue* of its NodePool lists the *choices* (instance type, zone and capacity type),
+and ``claim.choices_C`` is the mask of those that the claim may still use. ``offering.pool`` is an instance type, not a NodePool.
+
+``_C`` arrays have an entry per choice. ``_N`` arrays have an entry per *row*, a node's index in the node table; ``group_N`` holds the index
+of each node's NodePool. Upstream: pkg/controllers/disruption.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -27,8 +31,8 @@ from kubesim.autoscaler.trial import Trial
 from kubesim.workload.pools import SPOT
 
 MULTI_NODE_CANDIDATES_MAX = 101
-SPOT_TYPES_MIN = 15
-BALANCE_MIN = 0.5
+SPOT_TYPES_MIN = 15  # replacing one spot node with another requires this many cheaper instance types
+BALANCE_MIN = 0.5  # see ``_balance_blocker``
 
 
 class Command(NamedTuple):
@@ -59,7 +63,11 @@ class Consolidation:
         explained: Container[str] | None = None,
         takes_ready: bool = True,
     ) -> None:
-        self._state, self._view, self._now_ns, self._on_blocked, self._explained = state, state.view, now_ns, on_blocked, explained
+        self._state = state
+        self._view = state.view  # the autoscaler's copy of the cluster; ``at`` maps a row to its node
+        self._now_ns = now_ns
+        self._on_blocked = on_blocked
+        self._explained = explained
         self._columns = state.view.columns
         self.survey = state.survey(takes_ready, now_ns)  # the candidate rows, split into empty and occupied ones
         self._budgets: dict[str, list[int]] = {}
@@ -102,22 +110,27 @@ class Consolidation:
         """Return what forbids the disruption of a node, or None."""
         if keep_reason := node_blocker(node.obj, DO_NOT_DISRUPT):
             return keep_reason
-        for pod in node.pods.values() if self._view.undisruptable or self._view.budgets else ():
-            if keep_reason := disruption_blocker(self._view, pod, self._now_ns):
-                return keep_reason
+        if self._view.undisruptable or self._view.budgets:  # the cluster has do-not-disrupt Pods or PodDisruptionBudgets
+            for pod in node.pods.values():
+                if keep_reason := disruption_blocker(self._view, pod, self._now_ns):
+                    return keep_reason
         if node.offering is None and reason != EMPTY:
             return KeepReason("Unconsolidatable", "its instance type is not among the pools, so its price is unknown")
         return None
 
     def _unblocked_nodes(self, rows: Iterable[int], reason: str, budgets: list[int], spends: bool) -> Iterator[Node]:
         """Yield the nodes that have no blocker and whose NodePool has budget left. With ``spends``, each decrements ``budgets``."""
-        at, group_of, has_rules = self._view.at, self._columns.group_N.item, bool(self._view.undisruptable or self._view.budgets)
+        node_at, pool_of = self._view.at, self._columns.group_N.item
+        pods_may_block = bool(self._view.undisruptable or self._view.budgets)
         for row in rows:
-            node, pool = at[row], group_of(row)
+            node, pool = node_at[row], pool_of(row)
             if not budgets[pool]:
                 if not any(budgets):
                     return
-            elif (has_rules or node.is_protected or node.offering is None) and (keep_reason := self.blocker(node, reason)):
+                continue
+            may_be_blocked = pods_may_block or node.is_protected or node.offering is None
+            keep_reason = self.blocker(node, reason) if may_be_blocked else None
+            if keep_reason:
                 self._on_blocked(node, keep_reason)
             else:
                 budgets[pool] -= spends
@@ -128,17 +141,20 @@ class Consolidation:
 
         ``spends`` is True if the candidates are disrupted together, so that each uses up budget.
         """
-        rows, budgets, has_candidates = self.candidate_rows(UNDERUTILIZED), self.budgets(UNDERUTILIZED), False
-        takes_all = not spends and all(budgets)
+        rows, budgets = self.candidate_rows(UNDERUTILIZED), self.budgets(UNDERUTILIZED)
+        has_candidates = False
+        allows_all = not spends and all(budgets)
         for node in self._unblocked_nodes(rows, UNDERUTILIZED, [1] * len(budgets), spends=False):
             pool = self._columns.group_N.item(node.row)
-            if takes_all or not budgets[pool]:
-                return takes_all
+            if allows_all:
+                return True
+            if not budgets[pool]:
+                return False
             budgets[pool] -= spends
             has_candidates = True
         return has_candidates
 
-    # ---- methods -------------------------------------------------------------------------------------------------------------
+    # ---- the three consolidation methods -------------------------------------------------------------------------------------
 
     def emptiness(self) -> Command | None:
         """Return a command that removes as many empty nodes as the budgets allow, or None."""
@@ -202,9 +218,12 @@ class Consolidation:
         rows = self.candidate_rows(command.reason)
         remaining_rows = (node.row for node in command.nodes if node.row in rows and self._view.at[node.row] is node)
         nodes = list(self._unblocked_nodes(remaining_rows, command.reason, self.budgets(command.reason), spends=True))
-        if command.reason == EMPTY or len(nodes) < len(command.nodes):
-            return command._replace(nodes=nodes) if nodes and command.reason == EMPTY else None
-        outcome, old = self._simulate(nodes, lambda claims: len(claims) > 1), command.replacement
+        if command.reason == EMPTY:
+            return command._replace(nodes=nodes) if nodes else None
+        if len(nodes) < len(command.nodes):
+            return None
+        outcome = self._simulate(nodes, lambda claims: len(claims) > 1)
+        old = command.replacement
         if isinstance(outcome, KeepReason) or (outcome.replacement is None) != (old is None):
             return None
         new = outcome.replacement
@@ -238,11 +257,11 @@ class Consolidation:
         state, leaving = self._state, {node.row for node in nodes}
         with Trial(self._view) as trial:
             batch = state.batch(trial, state.placeable_pending_pods(), nodes)
-            settled, everywhere = self._searches()
+            for_moved_pods, everywhere = self._searches()
             for row in leaving:
                 everywhere.set_open(row, False)
-                settled.set_open(row, False)
-            batch.solve(lambda pod: settled if pod.node and pod.node.row in leaving else everywhere, gives_up)
+                for_moved_pods.set_open(row, False)
+            batch.solve(lambda pod: for_moved_pods if pod.node and pod.node.row in leaving else everywhere, gives_up)
             if problem := self._failure_message(batch, leaving, gives_up is None):
                 return KeepReason("Unconsolidatable", problem)
         return Command(UNDERUTILIZED, nodes, next(iter(batch.claims), None), sorted(set(batch.placed.values())))
@@ -274,9 +293,11 @@ class Consolidation:
         if not claim.choices_C.any() or not catalogue.has_min_values(claim.choices_C):
             setting = f"minValues of NodePool {catalogue.pool.name}" if claim.choices_C.any() else ""
             return KeepReason("Unconsolidatable", "Can't replace with a cheaper node", setting=setting)
-        if is_spot_to_spot and len(nodes) == 1 and (count := len(_instance_types(claim))) < SPOT_TYPES_MIN:
-            message = f"{SPOT_TO_SPOT} requires {SPOT_TYPES_MIN} cheaper instance type options than the current candidate, got {count}"
-            return KeepReason("Unconsolidatable", message)
+        if is_spot_to_spot and len(nodes) == 1:
+            count = len(_instance_types(claim))
+            if count < SPOT_TYPES_MIN:
+                message = f"{SPOT_TO_SPOT} requires {SPOT_TYPES_MIN} cheaper instance type options than the current candidate, got {count}"
+                return KeepReason("Unconsolidatable", message)
         return None
 
     def _balance_blocker(self, command: Command) -> KeepReason | None:

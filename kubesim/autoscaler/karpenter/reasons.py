@@ -1,7 +1,8 @@
 """Explain Karpenter's provisioning decisions to the user: why a node has a certain type, or why a Pod gets no node.
 
-A claim is a node to launch. An offering is an instance type in one zone with one capacity type, and a catalogue lists the offerings that
-one NodePool can launch, its *choices*. Dimension key: C choices of a catalogue.
+A *batch* is the set of pending Pods that Karpenter plans for together, and a *claim* is a node that it will launch. An *offering* is an
+instance type in one zone with one capacity type. A *catalogue* lists the offerings that one NodePool can launch, its *choices*, cheapest
+first. ``_C`` arrays have one entry per choice; ``claim.choices_C`` is the mask of those that a claim may still use.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,22 +32,24 @@ class ExcludedOffering(NamedTuple):
 
 def cheapest_excluded(claim: Claim, price: float) -> ExcludedOffering | None:
     """Return the cheapest offering below ``price`` that is large enough for the claim but cannot be used, or None."""
-    catalogue, large_enough_C, found = claim.catalogue, claim.large_enough_C(), []
-    lacking_C = large_enough_C & ~claim.choices_C & (catalogue.price_C < price)
-    if lacking_C.any():
-        choice = int(lacking_C.argmax())
+    catalogue = claim.catalogue
+    large_enough_C = claim.large_enough_C()
+    found = []
+    ruled_out_C = large_enough_C & ~claim.choices_C & (catalogue.price_C < price)
+    if ruled_out_C.any():
+        choice = int(ruled_out_C.argmax())
         if not catalogue.available_C[choice]:
             setting = "a stock-out or its pool's max"
-        elif not claim.initial_C[choice]:
+        elif not claim.initial_C[choice]:  # it was ruled out before any Pod was added to the claim
             setting = catalogue.pool.setting("limits")
         else:
             setting = "the Pods' selectors, affinities, spread or volumes"
         found.append(ExcludedOffering(catalogue.choices[choice].offering, setting))
-    for offering, key, free in catalogue.excluded:
+    for offering, key, free in catalogue.excluded:  # the offerings that the NodePool's requirement on the label ``key`` rejects
         if offering.price < price and claim.fits_in(free):
             found.append(ExcludedOffering(offering, f"the requirement of NodePool {catalogue.pool.name} on {key}"))
             break
-    for choice, daemon_set, free in catalogue.padded:
+    for choice, daemon_set, free in catalogue.padded:  # the choices that reserve resources for a DaemonSet that would not run on them
         if catalogue.price_C[choice] < price and not large_enough_C[choice] and claim.fits_in(free):
             setting = f"the room kept for DaemonSet {daemon_set}, which runs only in other zones or on another capacity type"
             found.append(ExcludedOffering(catalogue.choices[choice].offering, setting))

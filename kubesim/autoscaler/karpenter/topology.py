@@ -1,9 +1,13 @@
 """Karpenter's implementation of topology spread and Pod affinity, for one batch of Pods.
 
-It differs from kube-scheduler's, so Karpenter can leave Pods pending or launch too many nodes. Each rule has a *group* that counts matching
-Pods by domain. A claim is a node to launch, and a variant is a Pod's requirements after some preferences were dropped.
+It differs from kube-scheduler's, so Karpenter can leave Pods pending or launch too many nodes. These terms are used:
 
-Dimension key: N rows of the node table (one per node) when the batch began. Upstream: provisioning/scheduling/topology.go.
+- A *rule* is one spread constraint or one required (anti-)affinity term. Its *group* counts the matching Pods by domain, such as zone.
+- A *claim* is a node that Karpenter plans to launch (upstream's NodeClaim).
+- A *variant* is a Pod's requirements after dropping some of its preferences. ``Relaxations`` lists them, the strictest first.
+- A *row* is a node's index in the scheduler's node table. ``_N`` arrays have an entry for each row that existed when the batch began.
+
+Upstream: provisioning/scheduling/topology.go.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -56,7 +60,7 @@ class Topology:
         make_stream: Returns the random stream that breaks ties between domains.
 
     Attributes:
-        has_drawn: Whether a tie was broken at random, so that another batch may decide differently.
+        has_broken_tie: Whether a tie was broken at random, so that another batch may decide differently.
     """
 
     def __init__(
@@ -71,7 +75,7 @@ class Topology:
         self._view, self._catalogues, self._make_stream = view, catalogues, make_stream
         self._row_count, self.has_broken_tie = view.table.row_count, False
         phase_N = view.columns.phase_N[: self._row_count]
-        self._is_real_N = phase_N >= READY
+        self._exists_N = phase_N >= READY  # ready, unready or being deleted; not a node that is only planned or still starting
         self._is_active_N = (phase_N == READY) | (phase_N == UNREADY)
         self._is_active_N[list(leaving)] = False
         self._pods_by_key: dict[GroupKey, list[Pod]] = {}
@@ -111,10 +115,10 @@ class Topology:
         """
         narrowed = requirements
         for constraint in constraints:
-            demands = constraint.group.demands(constraint.incoming, claim, requirements, self._break_tie)
-            if demands is None:
+            domain_requirements = constraint.group.demands(constraint.incoming, claim, requirements, self._break_tie)
+            if domain_requirements is None:
                 return constraint
-            narrowed = narrowed.plus(demands) if demands else narrowed
+            narrowed = narrowed.plus(domain_requirements) if domain_requirements else narrowed
         return narrowed
 
     def _break_tie(self, domains: Sequence[str]) -> str:
@@ -208,19 +212,24 @@ class Topology:
         return self._counts[selector]
 
     def _subtract_pods(self, count_N: Counts, batch_pods: Iterable[Pod]) -> Counts:
-        left_N: Counts = (count_N * self._is_real_N).astype(np.int64)
+        """Return the counts per node without the bound Pods among ``batch_pods``, and with 0 for nodes that do not exist yet."""
+        left_N: Counts = (count_N * self._exists_N).astype(np.int64)
         for pod in batch_pods:
             if pod.node is not None:
                 left_N[pod.node.row] -= 1
         return left_N
 
     def _anti_affinity_terms(self, pods: Sequence[Pod]) -> dict[AffinityTerm, list[Pod]]:
-        """Map each required anti-affinity term that the batch's Pods have or are selected by to the batch's Pods that have it."""
+        """Return the required anti-affinity terms that matter to the batch, each with those Pods of the batch that have it.
+
+        A term matters if a Pod of the batch has it, or if another Pod has it and it selects a Pod of the batch.
+        """
         index, objects = self._view.table.index_of_pods, self._view.engine.objects
         terms: dict[AffinityTerm, list[Pod]] = {}
-        for namespace, labels, _ in self._pods_by_key if index.carriers else ():
-            carriers = index.terms_selecting(namespace, dict(labels), objects.namespace_labels(namespace))
-            terms |= {each.term: [] for each in carriers if each.size and each.term.kind == REQUIRED_ANTI}
+        if index.carriers:  # for each affinity term in the cluster, the per-node counts of the Pods that have it
+            for namespace, labels, _ in self._pods_by_key:
+                term_counts = index.terms_selecting(namespace, dict(labels), objects.namespace_labels(namespace))
+                terms |= {each.term: [] for each in term_counts if each.size and each.term.kind == REQUIRED_ANTI}
         for pod in pods:
             for term in _required_anti_terms(pod):
                 terms.setdefault(term, []).append(pod)
@@ -228,8 +237,9 @@ class Topology:
 
     def _inverse_group(self, term: AffinityTerm, owners: list[Pod]) -> Group:
         rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), as_incoming_term(term, self._view.engine.objects).selector)
-        carrier = self._view.table.index_of_pods.carriers.get(term)
-        count_N = self._subtract_pods(np.zeros(self._row_count, np.int64) if carrier is None else carrier.dense(self._row_count), owners)
+        term_counts = self._view.table.index_of_pods.carriers.get(term)
+        with_term_N = np.zeros(self._row_count, np.int64) if term_counts is None else term_counts.dense(self._row_count)
+        count_N = self._subtract_pods(with_term_N, owners)
         tolerations = owners[0].facts.node_rules.tolerations if owners else None
         return self._make_group(rule, count_N, np.ones(self._row_count, bool), tolerations, includes_nodes=False)
 
@@ -239,6 +249,7 @@ def _required_anti_terms(pod: Pod) -> list[AffinityTerm]:
 
 
 def _counts_on_claim(rule: Rule, claim: Claim) -> bool:
+    """Return whether Pods on this claim count for a rule, given the rule's tolerations and node filter."""
     if rule.tolerations is not None and not tolerates_all(rule.tolerations, claim.catalogue.taints):
         return False
     if rule.node_filter is None:

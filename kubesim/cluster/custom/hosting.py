@@ -16,7 +16,10 @@ from kubesim.process.process import TIMEOUT_SECONDS, Process, bind, default_name
 
 
 class UserCodeMixin:
-    """Adds ``spawn``, ``add_controller``, ``add_operator`` and ``on_exec`` to ``Cluster``."""
+    """Adds ``spawn``, ``add_controller``, ``add_operator`` and ``on_exec`` to ``Cluster``.
+
+    ``supervisor`` manages the user code. ``journal`` records the ``@recorded`` calls, so that ``Cluster.fork`` can repeat them on a copy.
+    """
 
     supervisor: Supervisor
     journal: Journal
@@ -27,14 +30,14 @@ class UserCodeMixin:
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
         """Run a plain or ``async`` function on the cluster's clock, until it returns or the cluster's ``with`` block ends.
 
-        The function starts when the cluster next runs, and the two never run concurrently. It can use ``time.sleep``, ``asyncio``, the
+        The function starts when the simulation next runs, and never runs concurrently with it. It can use ``time.sleep``, ``asyncio``, the
         clocks, this cluster's methods and the Kubernetes clients. An exception in it propagates from the current ``run_*`` call.
 
         Args:
             function: Called as ``function(*arguments)``, and again after each crash that a fault causes.
             *arguments: Its arguments.
             name: The name in the timeline and in faults; by default the function's.
-            timeout: After so many real seconds without waiting for the cluster, it counts as hanging.
+            timeout: The function counts as hanging if it runs for this many real seconds without waiting for the cluster.
 
         Returns:
             A ``Process``, with ``join``, ``kill``, ``pause``, ``resume`` and ``restart``.
@@ -51,7 +54,7 @@ class UserCodeMixin:
             self.supervisor.remove(previous.name)
         name = self.supervisor.free_name(name, default_name(function))
         process = ClusterProcess(self.supervisor, call, name, timeout, self.run_until)
-        self.journal.abandon("a function was spawned in it")
+        self.journal.abandon("a function was spawned in it")  # the reason why the cluster can no longer be forked
         self.supervisor.add(SpawnedFunction(self.supervisor, process))
         return process
 
@@ -104,12 +107,12 @@ class UserCodeMixin:
             namespaces: The namespaces or patterns that a kopf operator watches (``kopf run -n``); all by default.
             env: Environment variables for the operator.
             name: The name in the timeline and in faults; ``operator`` by default.
-            timeout: After so many real seconds, an operator that has not started or is still busy counts as hanging.
-            patience: For so many real seconds after each change, the cluster keeps in step with a process on the real clock, so that its
-                timers fire. A Go program from ``kubesim go build`` follows the cluster's clock instead.
+            timeout: An operator that has not started, or is still busy, after this many real seconds counts as hanging.
+            patience: A command's timers run on the real clock. To let them fire, the simulation runs at real speed for this many seconds
+                after each change. A Go program from ``kubesim go build`` follows the cluster's clock instead.
 
         Raises:
-            OperatorError: It does not start. The ``run_*`` methods raise this too, if it exits or hangs.
+            OperatorError: The operator does not start. The ``run_*`` methods raise this too, if it later exits or hangs.
         """
         controller: Controller
         try:

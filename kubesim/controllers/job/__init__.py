@@ -3,6 +3,10 @@
 Pod events are batched for one second, as upstream. A work queue key is either a Job's key, or "orphan <Pod key>" for a Pod whose Job is
 deleted or finished and whose tracking finalizer must be removed. Jobs that name another controller in ``spec.managedBy`` are ignored.
 
+The functions that map watch events to keys have a decorator that filters the events: ``@looks_at`` passes updates only if the named fields
+change, and ``@told_by(OWNED_PODS["Job"])`` passes the Pod events that may concern a Job. ``OwnedPods`` is an index that groups Pods by
+their controller. A Pod ``is_tracked`` while it has the tracking finalizer.
+
 Upstream: pkg/controller/job/job_controller.go; the sync itself is in ``sync.py``.
 """
 
@@ -38,12 +42,13 @@ def pod_to_jobs(view: View, old: Object | None, new: Object | None) -> Iterable[
     """Enqueue a changed Pod's unfinished Job, the Jobs that may adopt it, and an orphan key if its finalizer is left over."""
     owned = view.derived(OwnedPods)
     keys: list[str] = []
+    # ``owned.changed`` lists the groups of Pods that this event has changed.
     if owned.changed and (old is None or new is None or _affects_job(old, new)):
         groups = [group for group in owned.changed if group.owner["kind"] == "Job"]
         keys += [group.owner_key for group in groups if _is_unfinished(view.get(RESOURCE, group.owner_key))]
     if new is not None and is_tracked(new) and _has_no_active_job(view, new):
         keys.append(f"{ORPHAN}{key_of(new)}")
-    orphan = owned.orphan
+    orphan = owned.orphan  # the Pod of this event, if it has no controller and may be adopted
     if orphan is not None:
         labels = orphan["metadata"].get("labels") or {}
         for job in view.list(RESOURCE, orphan["metadata"]["namespace"]):
@@ -58,9 +63,9 @@ def _affects_job(old: Object, new: Object) -> bool:
     if new_status.get("containerStatuses") is not old_status.get("containerStatuses") or new_status.get("phase") != old_status.get("phase"):
         return True
     old_metadata, metadata = old["metadata"], new["metadata"]
-    if metadata.get("ownerReferences") is not old_metadata.get("ownerReferences") or metadata.get("labels") is not old_metadata.get(
-        "labels"
-    ):
+    if metadata.get("ownerReferences") is not old_metadata.get("ownerReferences"):
+        return True
+    if metadata.get("labels") is not old_metadata.get("labels"):
         return True
     return is_tracked(old) != is_tracked(new) or state_of(old) != state_of(new)
 
@@ -134,7 +139,7 @@ class JobController(ControllerBase):
             return Result(ownership_changes)
         uid = job["metadata"]["uid"]
         cached = self._backoff_states.get(key)
-        backoff = cached[1] if cached is not None and cached[0] == uid else (0, 0)
+        backoff = cached[1] if cached is not None and cached[0] == uid else (0, 0)  # (consecutive failures, time of the last one)
 
         def save_backoff(new_backoff: BackoffState) -> None:
             self._backoff_states[key] = (uid, new_backoff)

@@ -1,6 +1,9 @@
 """The handlers of etcd's Cluster service, which lists and changes the members.
 
-``MemberInfo.host`` holds a member's peer URLs, joined by commas. Upstream: etcd ``server/etcdserver/api/v3rpc/member.go``, ``server.go``.
+Each handler takes the serving member's API state (``context``), the caller's metadata (``call``) and the decoded request, and returns the
+response. Messages are dicts (``Fields``). ``MemberInfo.host`` holds a member's peer URLs, joined by commas.
+
+Upstream: etcd ``server/etcdserver/api/v3rpc/member.go``, ``server.go``.
 """
 
 from collections.abc import Iterable
@@ -59,14 +62,14 @@ async def update(context: Context, call: Call, message: Fields) -> Fields:
 
 
 async def list_(context: Context, call: Call, message: Fields) -> Fields:
-    """List the members."""
-    urls = context.caller_urls()
+    """List the members, with the client URLs at which this caller can reach them."""
+    caller_url_of = context.caller_urls()
     if message.get("linearizable"):
         await context.read_barrier()
     context.require_user(call)
     response = _response(context)
     for member in response["members"]:
-        member["clientURLs"] = [urls.get(url, url) for url in member["clientURLs"]]
+        member["clientURLs"] = [caller_url_of.get(url, url) for url in member["clientURLs"]]
     return response
 
 

@@ -1,6 +1,8 @@
 """The handlers of etcd's Lock and Election services.
 
-Each contender puts a key with its lease under a common prefix. The contender with the oldest key holds the lock, or leads the election.
+Each contender puts a key with its lease under a common prefix. The contender with the oldest key holds the lock, or leads the election. A
+handler takes the member's API state (``context``), the caller's metadata (``call``) and the request as a dict (``Fields``).
+
 Upstream: etcd ``server/etcdserver/api/v3lock``, ``v3election``, ``client/v3/concurrency``.
 """
 

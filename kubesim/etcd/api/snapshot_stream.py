@@ -1,7 +1,8 @@
-"""The server's side of a Snapshot stream, which sends the member's state in chunks and then its SHA-256.
+"""The server's side of etcd's Snapshot call, which streams the member's state in chunks and then its SHA-256.
 
-The format is that of ``snapshot_file.py``. Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``. Differs: etcd sends its bbolt
-database.
+The data has the format of ``snapshot_file.py``, whereas a real etcd sends its bbolt database.
+
+Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``.
 """
 
 from collections.abc import Callable
@@ -16,7 +17,10 @@ CHUNK_BYTES = 32 << 10
 
 
 class SnapshotStream:
-    """Sends a snapshot as fast as the client reads it; ``end(None)`` is called after the hash."""
+    """Sends a snapshot as fast as the client reads it.
+
+    The transport supplies three callbacks: ``send`` sends a response, ``is_full`` tests its send buffer, and ``end(None)`` ends the call.
+    """
 
     def __init__(
         self,

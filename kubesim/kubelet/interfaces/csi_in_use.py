@@ -24,13 +24,13 @@ class VolumesInUse:
     def __init__(self, factory: InformerFactory, agents: Agents) -> None:
         self._factory = factory
         self._agents = agents
-        self._users: dict[str, dict[str, dict[str, None]]] = {}  # node -> volume -> the uids of its Pods, as an ordered set
+        self._pods_by_volume: dict[str, dict[str, dict[str, None]]] = {}  # node -> volume -> the uids of its Pods, as an ordered set
         self._unreported: dict[str, None] = {}  # nodes with a change that they could not report yet
-        self._is_watched = False
+        self._is_watching_nodes = False  # the Node informer's handler is added when a report first has to wait
 
     def add_user(self, node: str, volume: str, uid: str, is_reported: bool = False) -> None:
         """Record that a Pod uses a volume. With ``is_reported``, the Node's status lists it already."""
-        volumes = self._users.setdefault(node, {})
+        volumes = self._pods_by_volume.setdefault(node, {})
         is_new = volume not in volumes
         volumes.setdefault(volume, {})[uid] = None
         if is_new and not is_reported:
@@ -38,7 +38,7 @@ class VolumesInUse:
 
     def remove_pod(self, node: str, uid: str) -> None:
         """Release all volumes of a Pod."""
-        volumes = self._users.get(node, {})
+        volumes = self._pods_by_volume.get(node, {})
         unused = []
         for volume, users in volumes.items():
             if uid in users:
@@ -51,21 +51,22 @@ class VolumesInUse:
             self._report(node)
 
     def _report(self, node: str) -> None:
+        """Patch the Node's ``volumesInUse`` as its kubelet, or postpone that if the kubelet is down or disconnected."""
         agent = self._agents(node)
         if agent is None:
-            self._users.pop(node, None)
+            self._pods_by_volume.pop(node, None)
         elif agent.alive and agent.connected:
             self._unreported.pop(node, None)
-            request = patch("nodes", "", node, {"status": {"volumesInUse": sorted(self._users[node]) or None}}, "merge", "status")
+            request = patch("nodes", "", node, {"status": {"volumesInUse": sorted(self._pods_by_volume[node]) or None}}, "merge", "status")
             request.user = agent.user
             self._factory.link.send(request)
         else:
             self._unreported[node] = None
-            if not self._is_watched:
-                self._is_watched = True
+            if not self._is_watching_nodes:
+                self._is_watching_nodes = True
                 self._factory.informer("nodes").add_handler(self._on_node)
 
-    @looks_at("status.conditions")
+    @looks_at("status.conditions")  # the informer skips updates that leave this field unchanged
     def _on_node(self, old: Object | None, new: Object | None) -> None:
         if new is not None and new["metadata"]["name"] in self._unreported:
             self._report(new["metadata"]["name"])

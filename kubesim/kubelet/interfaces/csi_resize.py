@@ -12,8 +12,8 @@ from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
 PENDING, IN_PROGRESS = "NodeResizePending", "NodeResizeInProgress"
-CONDITIONS = ("Resizing", "FileSystemResizePending")
-EXPANSION_NS = 100 * MILLISECOND
+RESIZE_CONDITIONS = ("Resizing", "FileSystemResizePending")
+EXPANSION_NS = 100 * MILLISECOND  # the simulated time that growing a file system takes
 
 
 def claim_key(pod: Object, volume: Object) -> str:
@@ -29,10 +29,10 @@ class VolumeExpander:
     def __init__(self, kernel: Kernel, factory: InformerFactory, agents: Agents) -> None:
         self._kernel = kernel
         self._factory = factory
-        self._agents = agents
+        self._agents = agents  # looks up a node's simulated kubelet by name
         self._users: dict[str, dict[str, tuple[Object, str]]] = {}  # claim -> uid of a Pod -> (Pod, node)
         self._expanding: set[str] = set()  # the claims that are being expanded
-        self._is_watched = False
+        self._is_watching_claims = False
 
     def add_mount(self, pod: Object, volume: Object, node: str) -> None:
         """Record that a Pod has mounted a volume."""
@@ -40,9 +40,9 @@ class VolumeExpander:
             return
         key = claim_key(pod, volume)
         self._users.setdefault(key, {})[pod["metadata"]["uid"]] = pod, node
-        if not self._is_watched:
-            self._is_watched = True
-            self._factory.informer(CLAIMS).add_keyed_handler(self._on_claim)
+        if not self._is_watching_claims:
+            self._is_watching_claims = True
+            self._factory.informer(CLAIMS).add_keyed_handler(self._on_claim)  # this also calls it for the existing claims
         else:
             self._expand_if_pending(key)
 
@@ -76,14 +76,14 @@ class VolumeExpander:
         if claim is None or volume is None or _resize_status(claim) not in (PENDING, IN_PROGRESS):
             return
         status = {name: value for name, value in claim["status"].items() if name not in ("allocatedResourceStatuses", "conditions")}
-        others = [each for each in claim["status"].get("conditions") or () if each["type"] not in CONDITIONS]
-        status |= {"capacity": volume["spec"]["capacity"], **({"conditions": others} if others else {})}
+        other_conditions = [each for each in claim["status"].get("conditions") or () if each["type"] not in RESIZE_CONDITIONS]
+        status |= {"capacity": volume["spec"]["capacity"], **({"conditions": other_conditions} if other_conditions else {})}
         text = f'MountVolume.NodeExpandVolume succeeded for volume "{volume["metadata"]["name"]}" {node}'
-        agent = self._agents(node)
-        if agent is None or not agent.alive:
+        kubelet = self._agents(node)
+        if kubelet is None or not kubelet.alive:
             return  # the next Pod that mounts the volume will retry
-        for regarding in (pod, claim):
-            agent.recorder.event(regarding, "Normal", "FileSystemResizeSuccessful", text)
+        for subject in (pod, claim):
+            kubelet.recorder.event(subject, "Normal", "FileSystemResizeSuccessful", text)
         # after a conflict, the claim's watch event causes a retry
         self._factory.link.send(update(CLAIMS, {**claim, "status": status}, "status"))
 

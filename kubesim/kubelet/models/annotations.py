@@ -1,8 +1,8 @@
-"""Parses a Pod's ``kubesim.dev/SETTING`` annotations into the behaviour of its containers. ``settings.py`` lists the settings.
+"""Parses a Pod's ``kubesim.dev/SETTING`` annotations, which tell the simulated kubelet how the Pod's containers behave.
 
-``SETTING`` applies to all containers, and ``SETTING.CONTAINER`` (``kubesim.dev/run-for.app``) to one. A ``usage-...`` setting without a
-container is the whole Pod's usage, and is attributed to its first regular container. An invalid value is ignored and listed in
-``problems``.
+For example, ``kubesim.dev/run-for`` sets how long they run. ``settings.py`` lists all settings. ``SETTING`` applies to all containers, and
+``SETTING.CONTAINER`` (``kubesim.dev/run-for.app``) to one. A ``usage-...`` setting without a container is the whole Pod's resource usage,
+and is attributed to its first regular container. An invalid value is ignored and listed in ``PodBehaviour.problems``.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,13 @@
-"""A container model that imitates the fake kubelets that were used to record a real control plane for kubesim's conformance tests.
+"""A model of container behaviour for kubesim's conformance tests, which compare kubesim with recordings of a real control plane.
 
-Every operation is instantaneous, unless one of these ``fake/...`` annotations says otherwise: ``start-delay``, ``ready-after`` (seconds or
-never), ``run-for``, ``exit-code``, ``exit-codes`` (by completion index, else by restart) and ``stop-delay`` (seconds from deletion to
-removal, or never). Without ``run-for``, a regular container runs forever.
+The recordings were made with fake kubelets, which this model imitates. Every operation is instantaneous, unless the Pod has one of these
+``fake/...`` annotations:
+
+- ``start-delay``: the time until a container starts.
+- ``ready-after``: the seconds until it is ready, or "never".
+- ``run-for``: how long it runs. By default, a regular container runs forever.
+- ``exit-code``, or ``exit-codes`` with one code for each completion index of an Indexed Job, and otherwise for each restart.
+- ``stop-delay``: the seconds from deletion to removal, or "never".
 """
 
 from dataclasses import dataclass
@@ -51,13 +56,13 @@ class RecordedModel(DefaultModel):
         return codes if index is None else (codes[min(int(index), len(codes) - 1)],)
 
     def image(self, image: str) -> Image:
-        """Every image is empty."""
+        """Return an image of size 0."""
         return Image(0)
 
     def run(
         self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
-        """A regular container runs for ever, unless it has ``fake/run-for``."""
+        """Return (run time, exit code), or None if the container runs forever, as all but init containers do without ``fake/run-for``."""
         if behaviour.run_for_ns is None and container.kind != INIT:
             return None
         return super().run(stream, behaviour, container, restarts, stays)

@@ -1,4 +1,7 @@
-"""The part of a Pod's worker that writes to the API: it sends status updates, and deletes the Pod once it has terminated.
+"""The part of the simulated kubelet's per-Pod worker that writes to the API: it sends status updates, and deletes the terminated Pod.
+
+The fields come from ``PodContext``. ``node`` is the kubelet and ``node.link`` its API client, which passes the resulting object or an
+``ApiError`` to a callback. ``state.dirty`` means that the status has changed since it was last sent; ``queue_status`` schedules ``write``.
 
 Upstream: pkg/kubelet/status/status_manager.go.
 """
@@ -8,9 +11,7 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import NO_OPTIONS, Request, get
 from kubesim.kernel.time import SECOND
-from kubesim.kubelet.pod_state import (
-    Call,
-)
+from kubesim.kubelet.pod_state import Call
 from kubesim.kubelet.status import render
 from kubesim.kubelet.worker.context import PodContext
 from kubesim.types import Object
@@ -81,6 +82,7 @@ class StatusWriter(PodContext):
             self.state.dirty = True
 
     def _delete(self, call: Call) -> None:
+        """Delete the Pod from the API as soon as its final status has been written."""
         self.wants_delete = True
         if not self.state.dirty and not self.in_flight:
             self._send_delete()

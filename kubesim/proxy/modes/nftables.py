@@ -1,4 +1,7 @@
-"""The nftables mode: picks an endpoint at random, and dumps the table ``ip kube-proxy`` as ``nft list`` shows it.
+"""The nftables mode of the simulated kube-proxy. It picks an endpoint at random, and renders its rules as ``nft list`` shows them.
+
+A ``Rule`` describes one destination (address, protocol, port); the address of a NodePort is empty. ``rule.usable`` has the endpoints that
+this node may use under the Cluster and the Local traffic policy, and ``has_any`` says whether any node has a usable endpoint.
 
 Upstream: pkg/proxy/nftables/proxier.go. A chain is named prefix-hash-namespace/service/protocol/port, with a hash of 8 characters.
 """
@@ -13,7 +16,7 @@ from kubesim.proxy.table import CLUSTER_IP, Rule, Table
 
 
 def chain(prefix: str, port: ServicePort, endpoint: str = "") -> str:
-    """The name of a chain: ``service-``, ``local-``, ``external-`` of a Service port, ``endpoint-`` of an endpoint."""
+    """Return a chain's name. ``prefix`` is "service", "local" or "external" for a Service port, or "endpoint" for one of its endpoints."""
     protocol = port.protocol.lower()
     digest = chain_hash(f"{port.namespace}/{port.service}/{port.port_name}/{protocol}/{endpoint}")[:8]
     tail = f"__{endpoint.replace(':', '/')}" if endpoint else ""
@@ -75,6 +78,7 @@ def _target(rule: Rule) -> str:
 
 
 def _chains(rule: Rule) -> Iterator[tuple[str, list[str]]]:
+    """Yield (name, lines) for each chain that a rule needs."""
     port, usable = rule.port, rule.usable
     if usable.cluster:
         name = chain("service", port)

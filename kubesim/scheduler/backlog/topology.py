@@ -1,7 +1,10 @@
-"""Find the nodes that hard topology spread constraints and required Pod (anti-)affinity allow for a group of similar waiting Pods.
+"""Find the nodes that hard topology spread constraints and required Pod (anti-)affinity allow for a class of unschedulable Pods.
 
-The backlog screen (screen.py) uses the result to skip retries that are certain to fail; it calls such a group a class. A row is a node's
-index in the node table, ``_N`` arrays have one entry per row, and a row is *open* if the Pods may fit there.
+A *class* is a group of waiting Pods with equal constraints; one of its Pods stands for all. screen.py uses the result to skip retries that
+are certain to fail.
+
+A row is a node's index in the scheduler's node table, and ``_N`` arrays have one entry per row. A row is *open* if the Pods may fit there,
+and otherwise *closed*. A *blocker* is a Pod whose eviction might open a row. ``pod.facts`` is a Pod's parsed spec.
 """
 
 from collections.abc import Hashable
@@ -48,10 +51,11 @@ class TopologyFilter:
         existing_terms = frozenset(self.existing_anti_affinity)
         self._constraints_key: Hashable = (filters, spread_key, self._affinity, matches_itself, self._anti_affinity, existing_terms)
         self.key: Hashable = (self._constraints_key, pod.facts.priority)
-        self._has_blocker_N = np.zeros(0, bool)
-        self._checked_at_N = np.zeros(0, np.int64)
+        self._has_blocker_N = np.zeros(0, bool)  # the cached results of ``_has_evictable_blocker``
+        self._checked_at_N = np.zeros(0, np.int64)  # the value of ``RowChanges.clock`` when each of them was computed
 
     def _required_terms(self) -> list[Any]:
+        """Return the Pod's own [required affinity terms, required anti-affinity terms]."""
         spec = self._pod.facts.spec if self._has_affinity else {}
         return [
             required_incoming_terms(spec, self._pod.namespace, kind, self._handle.objects) for kind in ("podAffinity", "podAntiAffinity")
@@ -62,13 +66,13 @@ class TopologyFilter:
             return {}
         pod = self._pod
         labels = self._handle.objects.namespace_labels(pod.namespace)
-        terms = [carrier.term for carrier in self._handle.table.index_of_pods.terms_selecting(pod.namespace, pod.labels, labels)]
+        terms = [entry.term for entry in self._handle.table.index_of_pods.terms_selecting(pod.namespace, pod.labels, labels)]
         # Include the Pod's own terms: they apply to it as soon as another Pod of its class is placed.
         terms += [term for term in pod.facts.terms(pod.namespace) if term.matches(pod.namespace, pod.labels, labels)]
         return {term: None for term in terms if term.kind == REQUIRED_ANTI}
 
     def is_current(self) -> bool:
-        """Return whether the Pod still represents its class. A new affinity term or namespace may distinguish it from the others."""
+        """Return whether the Pod can still stand for its class. A new affinity term or namespace may split the class."""
         has_no_new_term = self._find_existing_anti_affinity().keys() <= self.existing_anti_affinity.keys()
         return has_no_new_term and self._required_terms() == [self._affinity, self._anti_affinity]
 

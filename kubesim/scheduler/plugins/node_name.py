@@ -1,4 +1,6 @@
-"""NodeName: a Pod with ``spec.nodeName`` fits only on that node. A row is a node's index in the scheduler's node table.
+"""The NodeName scheduler plugin: a Pod with ``spec.nodeName`` fits only on that node.
+
+A row is a node's index in the scheduler's node table. ``filter`` checks many rows and ``filter_row`` one; 0 means that the Pod fits.
 
 Upstream: plugins/nodename/node_name.go.
 """
@@ -20,7 +22,7 @@ class NodeName(Plugin):
 
     name = "NodeName"
     extends = frozenset({"preFilter", "filter"})
-    feature = NODE_NAME
+    feature = NODE_NAME  # the plugin is called only for Pods that have this feature
 
     def signature(self, pod: PodInfo) -> Hashable:
         return pod.node_name

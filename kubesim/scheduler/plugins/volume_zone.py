@@ -1,6 +1,8 @@
-"""VolumeZone: a Pod whose bound volume has zone or region labels fits only on nodes in one of those zones or regions.
+"""The VolumeZone scheduler plugin: a Pod whose bound volume has zone or region labels fits only on nodes in those zones or regions.
 
-A row is a node's index in the node table, and ``_K`` arrays have one entry per requested row.
+A row is a node's index in the scheduler's node table, and ``_K`` arrays have one entry per requested row. The filter has three forms with
+equal results, in which 0 means that the Pod fits: ``filter`` for many rows, ``filter_row`` for one, and ``group_filters`` for the compiled
+scheduling cycle.
 
 Upstream: plugins/volumezone/volume_zone.go.
 """
@@ -64,7 +66,7 @@ class VolumeZone(Plugin):
     filter_scope = Scope.CLUSTER
 
     def signature(self, pod: PodInfo) -> Hashable:
-        return UNSIGNABLE if has_storage(pod.facts.spec) else None
+        return UNSIGNABLE if has_storage(pod.facts.spec) else None  # UNSIGNABLE: other Pods cannot reuse this Pod's result
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         zone_labels: list[ZoneLabel] = []
@@ -104,7 +106,8 @@ class VolumeZone(Plugin):
             stable_key = STABLE_KEY_OF.get(key, key)  # a node without the beta label is checked by its stable equivalent
             has_key_K = matching_rows(key, "Exists")
             mismatch_K |= np.where(has_key_K, matching_rows(key, "NotIn", values), matching_rows(stable_key, "NotIn", values))
-        return (mismatch_K & np.any([matching_rows(key, "Exists") for key in KEYS], axis=0)).astype(np.int64)
+        has_any_zone_label_K = np.any([matching_rows(key, "Exists") for key in KEYS], axis=0)
+        return (mismatch_K & has_any_zone_label_K).astype(np.int64)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         outcome = self.pre_filter(pod)

@@ -10,8 +10,11 @@
 - Events that happen while a Pod is in flight are recorded, and count if it fails.
 - A Pod that has waited for more than five minutes is retried anyway. That is checked every 30 s while any Pod waits.
 
-An entry of the active or back-off queue may be a cohort: many unschedulable Pods that move as one (``_core/scheduler/waiting.pyx``).
-Each member of a cohort has a slot in the ``Backlog``, which finds the members that may fit now.
+The compiled base class ``Queue`` implements all of this. This module adds ``check``, which verifies its invariants.
+
+For speed, many unschedulable Pods can be grouped into one entry, a *cohort*, that moves between the queues as a whole
+(``_core/scheduler/waiting.pyx``). The ``Backlog`` is a table that finds the members of a cohort that may fit now. A Pod's ``slot`` is its
+index in that table, or negative if the Pod is in no cohort.
 
 Upstream: pkg/scheduler/backend/queue (scheduling_queue.go, active_queue.go, backoff_queue.go).
 """
@@ -48,18 +51,18 @@ class SchedulingQueue(Queue):
 
     def check(self) -> None:
         """Verify that every Pod is in exactly the part of the queue that its ``place`` names. Raises AssertionError. O(Pods)."""
-        live = {ACTIVE: self.active.pods(), BACKOFF: self.backoff.pods(), ERROR_BACKOFF: self.error_backoff.pods()}
+        pods_by_place = {ACTIVE: self.active.pods(), BACKOFF: self.backoff.pods(), ERROR_BACKOFF: self.error_backoff.pods()}
         for uid, queued in self.pods.items():
             assert queued.info.uid == uid
-            for place, pods in live.items():
+            for place, pods in pods_by_place.items():
                 assert (queued.place == place) == (queued in pods), queued
             assert (queued.place == IN_FLIGHT) == (uid in self.in_flight), queued
             assert (queued.place == GATED) == (queued.gate is not None), queued
-        assert all(len(pods) == len(dict.fromkeys(pods)) for pods in live.values())
+        assert all(len(pods) == len(dict.fromkeys(pods)) for pods in pods_by_place.values())
         assert all(uid in self.pods for uid in self.in_flight)
         gated = {uid: queued for pods in self.gated.values() for uid, queued in pods.items()}
         assert gated == {uid: queued for uid, queued in self.pods.items() if queued.place == GATED}
-        self._check_waiting([entry for entries in live.values() for entry in entries if isinstance(entry, Cohort)])
+        self._check_waiting([entry for entries in pods_by_place.values() for entry in entries if isinstance(entry, Cohort)])
 
     def _check_waiting(self, requeued: list[Cohort]) -> None:
         """Verify that each waiting Pod is either an entry itself, or a member of exactly one waiting or requeued cohort."""

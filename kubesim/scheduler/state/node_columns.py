@@ -1,7 +1,7 @@
-"""The parts of the node table other than resources: labels, host ports in use, PersistentVolumeClaims in use, and images.
+"""The parts of the scheduler's node table other than resources: labels, host ports in use, PersistentVolumeClaims in use, and images.
 
-A row is a node's index in the table, and N is the number of rows. A label column is built when its key is first used, so a label that no
-selector names costs nothing.
+A row is a node's index in the table, and ``_N`` arrays have one entry per row. A ``Counts`` holds a number for each row; its ``size`` is 0
+when all of them are 0. A label column is built when its key is first used, so a label that no selector names costs nothing.
 """
 
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ from kubesim.scheduler.state.arrays import grown
 from kubesim.scheduler.state.intern import Interner
 from kubesim.scheduler.state.pod_facts import ANY_ADDRESS, PortKey
 
-ABSENT = 0  # the value number of a row without the label
+ABSENT = 0  # the entry of ``LabelColumn.ids_N`` for a node that lacks the label
 
 
 class LabelColumn:
@@ -56,7 +56,7 @@ class LabelColumns:
             column.set(row, labels)
 
     def grow(self, capacity: int) -> None:
-        """Make room for more rows."""
+        """Enlarge every column to ``capacity`` rows."""
         for column in self._columns.values():
             column.ids_N = grown(column.ids_N, capacity)
 
@@ -142,7 +142,7 @@ class Image:
 
 
 class ImageTable:
-    """Image name -> ``Image``."""
+    """The container images in the cluster by name, and the images (name -> size in bytes) of each row."""
 
     __slots__ = ("_by_row", "_images", "_version")
 
@@ -167,6 +167,7 @@ class ImageTable:
         if new == old:
             return
         for name in old:
+            # If this is the only node with the image and the size has changed, remove the image, so that it is added with the new size.
             if name not in new or (old[name] != new[name] and self._images[name].rows.size == 1):
                 self._remove(row, name)
         for name, size in new.items():

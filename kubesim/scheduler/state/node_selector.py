@@ -110,14 +110,14 @@ def requirements_match(requirements: Term, labels: Mapping[str, str], name: str)
 
 
 def term_matches_rows(term: Term, table: LabelledRows, rows: RowsOrAll) -> Bools:
-    """``term_matches`` for many rows: bool (K,)."""
+    """Return ``term_matches`` for each of ``rows``, as a bool array."""
     if not term:
         return np.zeros(len(table.index(rows)), bool)
     return requirements_match_rows(term, table, rows)
 
 
 def requirements_match_rows(requirements: Term, table: LabelledRows, rows: RowsOrAll) -> Bools:
-    """``requirements_match`` for many rows: bool (K,). O(K) per requirement plus O(distinct values) for Gt and Lt."""
+    """Return ``requirements_match`` for each of ``rows``. O(K) per requirement, plus O(distinct values) for Gt and Lt."""
     matched = np.ones(len(table.index(rows)), bool)
     for requirement in requirements:
         matched &= _field_rows(requirement, table, rows) if requirement.is_field else _label_rows(requirement, table, rows)
@@ -126,7 +126,7 @@ def requirements_match_rows(requirements: Term, table: LabelledRows, rows: RowsO
 
 def _label_rows(requirement: Requirement, table: LabelledRows, rows: RowsOrAll) -> Bools:
     column = table.label_column(requirement.key)
-    ids = table.take(column.ids_N, rows)
+    ids = table.take(column.ids_N, rows)  # each node's index into ``column.values``; 0 if it lacks the label
     operator = requirement.operator
     if operator in ("Exists", "DoesNotExist"):
         return (ids != 0) == (operator == "Exists")

@@ -1,11 +1,13 @@
 """Generates random test cases for the simulated etcd, and shrinks those that fail. ``tools/soak.py`` and the tests use it.
 
-A test case is a ``Schedule``: cluster settings and a list of steps, each an operation or a fault followed by a wait (its "pace").
+A test case is a ``Schedule``: cluster settings (``Knobs``) and a list of steps. A step is an operation or a fault on a *target* (a member
+or client), followed by a wait whose length is its *pace*. ``stream.below(n)`` returns a random integer from 0 to n - 1.
 
 Generation is swarm testing (Groce et al., 2012): each schedule uses only a random subset of the operations and faults, so rare combinations
-are tried often and no fault always hides another. Schedules may also contain scenes, which are prepared sequences of related steps.
+are tried often and no fault always hides another. Schedules may also contain *scenes*, which are prepared sequences of related steps.
 
-Shrinking is delta debugging (Zeller, 2002) on the list of steps, followed by smaller numbers. The same rule must stay broken.
+Shrinking first removes steps by delta debugging (Zeller, 2002), and then simplifies the settings and the remaining steps. A smaller
+schedule is accepted only if it violates the same invariant (*rule*).
 """
 
 from collections.abc import Callable, Iterator
@@ -21,8 +23,8 @@ from kubesim.selftest.etcd.schedules import PACES_NS, Knobs, Outcome, Schedule, 
 T = TypeVar("T")
 
 STEPS_MIN = 8
-STEPS_SPAN = 56
-RUNS_MAX = 400
+STEPS_SPAN = 56  # a schedule has STEPS_MIN steps, plus a random number below this
+RUNS_MAX = 400  # the number of schedules that shrinking may try
 
 
 class Failure(NamedTuple):
@@ -92,7 +94,7 @@ def shrink(found: Failure, runs_max: int = RUNS_MAX) -> Failure:
     runs = 0
     tried = {found.schedule}
 
-    def is_broken(schedule: Schedule) -> bool:
+    def still_fails(schedule: Schedule) -> bool:
         nonlocal found, runs
         if schedule in tried or runs >= runs_max:
             return False
@@ -104,14 +106,14 @@ def shrink(found: Failure, runs_max: int = RUNS_MAX) -> Failure:
             return True
         return False
 
-    _drop_steps(found, is_broken)
+    _drop_steps(found, still_fails)
     for candidate in _simpler_schedules(lambda: found.schedule):
-        is_broken(candidate)
-    _drop_steps(found, is_broken)
+        still_fails(candidate)
+    _drop_steps(found, still_fails)
     return found
 
 
-def _drop_steps(found: Failure, is_broken: Callable[[Schedule], bool]) -> None:
+def _drop_steps(found: Failure, still_fails: Callable[[Schedule], bool]) -> None:
     """Remove halves, then quarters and finally single steps, as long as the rule stays broken."""
     schedule = found.schedule
     size = max(len(schedule.steps) // 2, 1)
@@ -119,7 +121,7 @@ def _drop_steps(found: Failure, is_broken: Callable[[Schedule], bool]) -> None:
         position = 0
         while position < len(schedule.steps):
             shorter = schedule._replace(steps=schedule.steps[:position] + schedule.steps[position + size :])
-            if is_broken(shorter):
+            if still_fails(shorter):
                 schedule = shorter
             else:
                 position += size

@@ -1,6 +1,9 @@
-"""Checks of etcd's leases for the randomized tests. They assume that no member's clock drifts by more than ``SKEW_PPM_MAX``.
+"""Check the invariants of leases during the randomized tests of the simulated etcd.
 
-- L1: revoking a lease takes one revision, or none if it has no keys, and leaves no key behind.
+The checks assume that no member's clock drifts by more than ``SKEW_PPM_MAX`` parts per million. A violation raises an error with the code
+of the rule:
+
+- L1: revoking a lease advances the revision by one, or not at all if the lease has no keys, and leaves no key behind.
 - L3: a lease expires no sooner than its TTL after the last acknowledged renewal, or the last change of leader.
 """
 
@@ -14,7 +17,9 @@ from kubesim.quorum.checks.observer import StepChecks
 from kubesim.quorum.checks.rules import require
 
 SKEW_PPM_MAX = 50_000
-SLACK_NS = SECOND  # a deposed leader may believe that it leads for two election timeouts, and a new one extends leases by one
+# How much too early a lease may expire. A deposed leader may renew leases for two more election timeouts, whereas a new leader extends
+# them by only one election timeout.
+SLACK_NS = SECOND
 
 
 class LeaseChecks(StepChecks):
@@ -22,7 +27,7 @@ class LeaseChecks(StepChecks):
 
     def __init__(self) -> None:
         super().__init__()
-        self._renewed_ns: dict[int, int] = {}  # by lease, in the kernel's time
+        self._renewed_ns: dict[int, int] = {}  # lease ID -> the simulation time of its last renewal
         self._extended_term = 0  # the last term whose leader has restarted all leases
 
     def renewed(self, member: Member, lease_id: int, ttl_seconds: int) -> None:
@@ -38,7 +43,7 @@ class LeaseChecks(StepChecks):
         else:
             super().applied(member, entry, answer, error)
         if kind == "grant" and error is None:
-            self._renewed_ns[answer] = member.kernel.now_ns
+            self._renewed_ns[answer] = member.kernel.now_ns  # the answer to a grant is the lease ID
         # A new leader begins its term with an empty entry, and gives every lease its full TTL again.
         if entry.data is None and member.is_leader and entry.term > self._extended_term and entry.term == member.node.raft.term:
             self._extended_term = entry.term

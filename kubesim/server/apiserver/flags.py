@@ -17,6 +17,7 @@ from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 
 COMPONENTS = ("apiserver", "controller-manager", "scheduler", "kubelet")
 OFF_BY_DEFAULT = ("service-lb-controller",)  # controllers that need a cloud provider
+# The arguments of ``kubesim.Cluster`` that configure the scheduler. "scheduler_door" is another name for "extender_transport".
 SCHEDULER_OPTIONS = ("scheduler_config", "scheduler_plugins", "tie_break", "backlog", "extender_transport", "scheduler_door")
 # The arguments of ``kubesim.Cluster`` that also apply to a served cluster.
 CLUSTER_OPTIONS = ("nodes", "watch_latency", "model", "kubelet", "proxy_mode", *SCHEDULER_OPTIONS)
@@ -76,14 +77,14 @@ class Flags:
     outbound_loopback_only: bool = False
     default_storage_class: bool = True
     zones: int = 0
-    recursive: bool = False
+    recursive: bool = False  # also read the subfolders of a folder of manifests
     dumps: tuple[str, ...] = ()  # --from: dumps of a real cluster, of which a copy is served
     cluster: Mapping[str, Any] = field(default_factory=dict)  # further arguments of Cluster
     service_account_signing_key_file: str = ""
     service_account_key_file: tuple[str, ...] = ()
     feature_gates: str = ""
     runtime_config: str = ""
-    v: int = 0
+    v: int = 0  # kube-apiserver's log level, which is accepted but has no effect
     unsupported: tuple[str, ...] = ()  # unsupported kube-apiserver flags that were passed
     for_envtest: bool = False  # the server was started by controller-runtime's envtest, in place of kube-apiserver
 
@@ -104,8 +105,8 @@ class Flags:
         self.compaction_ns()
         self.allows_privileged()
         self._check_addresses()
-        self._check_names()
-        self._check_switches()
+        self._check_plugin_and_controller_names()
+        self._check_feature_gates_and_runtime_config()
         modes = self.authorization_mode.split(",")
         unknown = [mode for mode in modes if mode not in AUTHORIZATION_MODES]
         if unknown:
@@ -144,7 +145,7 @@ class Flags:
         for flag in self.unsupported:
             yield f"{flag} has no effect, because kubesim does not implement it"
 
-    def _check_switches(self) -> None:
+    def _check_feature_gates_and_runtime_config(self) -> None:
         for flag, text in (("--feature-gates", self.feature_gates), ("--runtime-config", self.runtime_config)):
             try:
                 switches(text)
@@ -176,7 +177,7 @@ class Flags:
         if not self.service_account_issuer:
             raise BadFlags("--service-account-issuer is ''; expected a URL, or a string without a colon")
 
-    def _check_names(self) -> None:
+    def _check_plugin_and_controller_names(self) -> None:
         for flag, text in (("disable", self.disable_admission_plugins), ("enable", self.enable_admission_plugins)):
             for name in _split_names(text):
                 if name not in ADMISSION_PLUGINS.split():

@@ -23,7 +23,7 @@ TIMEOUT_UNITS_NS = {"H": 3600 * 10**9, "M": 60 * 10**9, "S": 10**9, "m": 10**6, 
 
 
 def call_of(headers: dict[str, str], common_name: str) -> Call:
-    """Return the metadata of a call, from its headers."""
+    """Return the metadata of a call from its headers. ``common_name`` is that of the client's TLS certificate."""
     token = headers.get("token", headers.get("authorization"))
     return Call(None if token is None else token.removeprefix("Bearer "), headers.get("hasleader") == "true", common_name)
 
@@ -106,7 +106,7 @@ class GrpcCall:
             self._exchange.half_close()
 
     def reset(self) -> None:
-        """Drop the call: the client has gone."""
+        """Abandon the call, because the stream was reset or its connection was lost."""
         self._close()
 
     def writable(self) -> None:
@@ -129,7 +129,7 @@ class GrpcCall:
         self._stream.send(data)
 
     def end(self, error: Exception | None) -> None:
-        """End the call."""
+        """End the call with the status of ``error``, or with OK if it is None."""
         if not self._is_over:
             self._is_over = True
             if error is None:

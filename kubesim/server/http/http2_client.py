@@ -1,7 +1,8 @@
 """The client side of an HTTP/2 connection, for gRPC calls to etcd. It does no I/O itself.
 
 It reuses the framing and flow control of the server side (``http2.py``). A stream is "started" once its request headers are sent; until
-then it waits for the number of open streams to fall below the server's limit.
+then it waits for the number of open streams to fall below the server's limit. ``number`` is a stream ID, and ``block`` is an HPACK-encoded
+block of headers.
 """
 
 from collections.abc import Callable
@@ -135,7 +136,8 @@ class ClientConnection(Connection):
         if kind == GOAWAY:  # the payload has the last stream id that the server processes, and an error code (RFC 9113, 6.8)
             self._is_draining = True
             if len(payload) >= 8:
-                self._refuse_after(min(int.from_bytes(payload[:4]) & WINDOW_MAX, self._last_number))
+                last_processed = int.from_bytes(payload[:4]) & WINDOW_MAX  # the mask (2**31 - 1) clears the reserved bit
+                self._refuse_after(min(last_processed, self._last_number))
             if payload[4:8] != bytes(4):  # any code but NO_ERROR
                 self.lost()
         elif (
@@ -157,7 +159,7 @@ class ClientConnection(Connection):
         stream.headers = {**stream.headers, **headers}
         if flags & END_STREAM and not stream.is_remote_closed:
             stream.is_remote_closed = True
-            stream.handler.end_of_request()
+            stream.handler.end_of_request()  # named for the server side; here it marks the end of the response
 
 
 def _refuse_server_stream(stream: Stream) -> None:

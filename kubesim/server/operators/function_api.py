@@ -1,4 +1,8 @@
-"""Gives a function started with ``Cluster.spawn`` an HTTP API, so that it can use ordinary Kubernetes client libraries."""
+"""Gives a function started with ``Cluster.spawn`` an HTTP API server, so that it can use ordinary Kubernetes client libraries.
+
+The function runs as a simulated ``Process``, which alternates with the simulation; each period in which it runs is a *turn*. ``Login``
+supplies its client configuration, and ``Gateway`` is the HTTP server. ``outside_process`` selects the real clock, locks and sockets.
+"""
 
 import selectors
 from collections.abc import Iterator
@@ -70,11 +74,11 @@ class FunctionApi:
         return gateway
 
     def disconnect(self) -> None:
-        """Break the connections, also in the middle of a request."""
+        """Abort all connections to the server, even those with a request in progress."""
         if self._gateway is not None:
             self._gateway.disconnect()
 
     def close(self) -> None:
-        """Stop the server, and return the port to the pool."""
+        """Stop the server, and release the port for reuse."""
         with outside_process():
             self._resources.close()

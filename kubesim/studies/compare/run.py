@@ -58,7 +58,7 @@ def compare(
     progress: bool | OnProgress = True,
     **options: Unpack[VariantOptions],
 ) -> Comparison:
-    """Run a workload on each variant with each seed, and compare the others with the first variant.
+    """Run a workload on each variant with each seed. The first variant is the baseline with which the others are compared.
 
     Args:
         variants: Name to arguments of ``Cluster``, usually ``scheduler_config``, ``scheduler_plugins`` or ``nodes``; with a trace also
@@ -77,16 +77,16 @@ def compare(
         limit: As in ``replay``.
         saturate: As in ``replay``.
         faults: A FaultScenario file.
-        demand: A file or table with a time column, a column for each metric, and optionally ``workload``. Runs last as long as it.
+        demand: A file or table with a time column, a column for each metric, and optionally ``workload``. Runs last until it ends.
         until: Stop each run after this virtual time instead of when nothing more happens.
         recursive: Also read the subfolders of a folder of manifests.
         create_namespaces: Create the namespaces that the manifests use but do not define.
-        mode: As in ``replay``; the columns ``mode`` and ``mode_reason`` of ``runs`` say which ran.
+        mode: As in ``replay``; the columns ``mode`` and ``mode_reason`` of ``runs`` show which mode each run used, and why.
         metrics: More metrics by name, each a function from a run's ``Results`` to a number or None. Pair it with the direction that is
             better, as in ``(function, "lower")``, to get the verdicts "better" and "worse".
         seeds: As in ``sweep``.
         executor: As in ``sweep``.
-        output: As in ``sweep``; it also gets the tables ``runs`` and ``comparison``.
+        output: A folder, as in ``sweep``. It also receives the tables ``runs`` and ``comparison``.
         table_format: "csv" or "parquet".
         progress: As in ``sweep``.
         options: Arguments of ``Cluster`` that all variants share.
@@ -140,16 +140,16 @@ def _validated_configs(workload: Workload, variants: Mapping[str, Any], shared: 
     return _with_equal_sampling(configs, [str(name) for name in variants if {**shared, **variants[name]}.get("scheduler_config")])
 
 
-def _with_equal_sampling(configs: dict[str, Any], configured: Sequence[str]) -> dict[str, ClusterConfig]:
-    """If a variant's scheduler configuration scores only a sample of the nodes by default, do the same in unconfigured variants.
+def _with_equal_sampling(configs: dict[str, Any], with_scheduler_config: Sequence[str]) -> dict[str, ClusterConfig]:
+    """Make the variants without a scheduler configuration sample nodes as upstream does, if a variant with a configuration does so.
 
-    Without a configuration, kubesim scores every node. Above 100 nodes, that difference would be mistaken for an effect of the
-    configuration. ``configured`` names the variants that have one.
+    Without a configuration, kubesim scores every node. With one, it defaults to upstream's sample of the nodes. Above 100 nodes, that
+    difference would be mistaken for an effect of the configuration.
     """
-    if not any(configs[name].scheduler.percentage == ADAPTIVE for name in configured):
+    if not any(configs[name].scheduler.percentage == ADAPTIVE for name in with_scheduler_config):
         return configs
     return {
-        name: config if name in configured else replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE))
+        name: config if name in with_scheduler_config else replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE))
         for name, config in configs.items()
     }
 

@@ -59,12 +59,12 @@ def _default_count(request: Object) -> Object:
 def spec_errors(spec: Object, path: str) -> list[FieldError]:
     """Validate a ResourceClaim spec: its requests, constraints and configurations."""
     devices = spec.get("devices") or {}
-    at = f"{path}.devices"
+    devices_path = f"{path}.devices"
     requests = devices.get("requests") or ()
-    errs = _named_items_errors(requests, f"{at}.requests", _request_errors, REQUESTS_MAX)
+    errs = _named_items_errors(requests, f"{devices_path}.requests", _request_errors, REQUESTS_MAX)
     valid_names = request_names(spec)
 
-    def requests_errors(item: Object, item_path: str) -> list[FieldError]:
+    def request_reference_errors(item: Object, item_path: str) -> list[FieldError]:
         request_refs = item.get("requests") or ()
         item_errs = list_item_errors(
             request_refs, f"{item_path}.requests", lambda name, name_path: reference_errors(name, name_path, valid_names)
@@ -72,7 +72,7 @@ def spec_errors(spec: Object, path: str) -> list[FieldError]:
         return item_errs + duplicate_key_errors(request_refs, f"{item_path}.requests")
 
     def constraint_errors(constraint: Object, item_path: str) -> list[FieldError]:
-        item_errs = requests_errors(constraint, item_path)
+        item_errs = request_reference_errors(constraint, item_path)
         for name in ("matchAttribute", "distinctAttribute"):
             if constraint.get(name) is not None:
                 return item_errs + fully_qualified_name_errors(constraint[name], f"{item_path}.{name}")
@@ -80,11 +80,12 @@ def spec_errors(spec: Object, path: str) -> list[FieldError]:
         detail = 'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'
         return [*item_errs, field.required(item_path, detail)]
 
-    errs += list_item_errors(devices.get("constraints") or (), f"{at}.constraints", constraint_errors)
+    def config_errors(configuration: Object, item_path: str) -> list[FieldError]:
+        return request_reference_errors(configuration, item_path) + configuration_errors(configuration, item_path)
+
+    errs += list_item_errors(devices.get("constraints") or (), f"{devices_path}.constraints", constraint_errors)
     configurations = devices.get("config") or ()
-    return errs + list_item_errors(
-        configurations, f"{at}.config", lambda item, item_path: requests_errors(item, item_path) + configuration_errors(item, item_path)
-    )
+    return errs + list_item_errors(configurations, f"{devices_path}.config", config_errors)
 
 
 def _named_items_errors(

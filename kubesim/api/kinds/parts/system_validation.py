@@ -20,9 +20,8 @@ _CONTAINERS_NOT_ON_WINDOWS = (
     "appArmorProfile", "seLinuxOptions", "seccompProfile", "capabilities", "readOnlyRootFilesystem", "privileged",
     "allowPrivilegeEscalation", "procMount", "runAsUser", "runAsGroup",
 )  # fmt: skip
-_FORBIDDEN_BY_OS: Mapping[
-    str, tuple[Sequence[str], Sequence[str], str]
-] = {  # Pod fields, container security context fields, and the message
+# OS name -> (forbidden Pod fields, forbidden fields of a container's security context, error message)
+_FORBIDDEN_BY_OS: Mapping[str, tuple[Sequence[str], Sequence[str], str]] = {
     "linux": (("securityContext.windowsOptions",), ("windowsOptions",), "windows options cannot be set for a linux pod"),
     "windows": (_NOT_ON_WINDOWS, _CONTAINERS_NOT_ON_WINDOWS, "cannot be set for a windows pod"),
 }
@@ -39,11 +38,11 @@ def each_container(spec: Object, path: str) -> Iterator[tuple[Object, str]]:
 def os_errors(spec: Object, path: str) -> list[FieldError]:
     """Validate a Pod spec that sets ``os``."""
     name = spec["os"].get("name")
-    at = f"{path}.os"
+    os_path = f"{path}.os"
     if not name:
-        return [field.required(f"{at}.name", "cannot be empty")]
+        return [field.required(f"{os_path}.name", "cannot be empty")]
     if name not in _FORBIDDEN_BY_OS:
-        return enum_errors(name, at, ("linux", "windows"))
+        return enum_errors(name, os_path, ("linux", "windows"))
     pod_fields, container_fields, detail = _FORBIDDEN_BY_OS[name]
     context = spec.get("securityContext") or {}
     errs: list[FieldError] = []

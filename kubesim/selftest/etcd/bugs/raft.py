@@ -1,7 +1,11 @@
-"""Planted bugs in Raft: wrong commits, votes and reads, and state that is lost in a crash.
+"""Deliberate bugs for the simulated etcd's Raft: wrong commits, votes and reads, and state that is lost in a crash.
 
-A bug is either a faulty subclass, or a function that takes the original method and returns a faulty replacement. ``RAFT_BUGS`` describes
-each bug, and lists the codes of the rules (docs/reference/rules.md) or the exceptions that are expected to reveal it.
+The self-tests switch them on, to prove that the consistency checks detect them. A bug is either a faulty subclass, or a function that takes
+the original method and returns a faulty replacement.
+
+Each entry of ``RAFT_BUGS`` has a name, a source (a section of the Raft paper or an etcd issue), a description, the checks that should
+detect the bug, and the patches that install it. A check is the code of a rule in docs/reference/rules.md, such as "S9", or the name of an
+exception.
 """
 
 from typing import Any

@@ -15,7 +15,7 @@ SECTIONS = ("clusters", "users", "contexts")
 
 
 def kubeconfig(server: str, authority: bytes, admin: KeyPair, name: str = "kubesim") -> bytes:
-    """A kubeconfig with one cluster, one user and one context."""
+    """Return a kubeconfig with one cluster, user and context. ``server`` is the URL, and ``authority`` the CA's certificate."""
 
     def to_base64(data: bytes) -> str:
         return base64.b64encode(data).decode()

@@ -16,7 +16,7 @@ from kubesim.kernel.wake import Wakeup
 from kubesim.quorum.checks.history import History
 from kubesim.server.etcd.front import Front
 
-PASSWORD_COST = 4  # the lowest, since the kernel waits while a password is hashed
+PASSWORD_COST = 4  # bcrypt's lowest cost, because the whole simulation waits while a password is hashed
 
 
 def _ignore(response: Any, error: Exception | None) -> None:
@@ -85,9 +85,14 @@ class _RecordedService:
 
 
 class MemberApi:
-    """The API of one member. It owns the ``Front`` that handles client connections, and implements the ``Clock`` protocol for it.
+    """The API of one member. It owns the ``Front``, which handles the member's client connections.
+
+    ``flush``, ``wake`` and ``soon`` implement the ``Clock`` protocol that the ``Front`` requires.
 
     Attributes:
+        flush: Callbacks to run after each batch of input.
+        wake: Brings the member's time up to date before it gets input.
+        soon: Schedules the ``flush`` callbacks.
         on_stop: An ordered set of callbacks that reset the open connections when the member stops.
     """
 
@@ -96,7 +101,7 @@ class MemberApi:
         self.context = RecordedContext(machine, cluster_id, history)
         self.on_stop: dict[Callable[[], object], None] = {}
         self.flush: list[Callable[[], object]] = []
-        self.wake = machine.network.announce_fault  # makes an idle cluster, which skips its heartbeats, catch up
+        self.wake = machine.network.announce_fault  # an idle cluster skips its heartbeats; like a fault, input makes it catch up
         self.soon = Wakeup(self.member.kernel, self._flush).set
         self.front = Front(loop, self.context, self)
         self.member.on_stop.append(self._on_member_stop)
@@ -109,4 +114,4 @@ class MemberApi:
         for function in list(self.on_stop):
             function()
         self.flush.clear()
-        self.front = Front(self.front.loop, self.context, self)  # the timers of the old one have ended with the process
+        self.front = Front(self.front.loop, self.context, self)  # the old Front lost its timers when the member stopped

@@ -1,11 +1,14 @@
-"""Give a batch queue its own model of the nodes, so that it can check whether a job fits without running the scheduler.
+"""Give the batch queue of a trace replay its own model of the nodes, so that it can check whether a job fits without the scheduler.
 
-The model is read from the scheduler's node table, which has one row per node. It has the capacity that is available to the trace's
-Pods, and *masks*: the sets of nodes that each kind of Pod may use. If the nodes are interchangeable, as when every Pod takes one
-processor, they are merged into one *pool* of Pod slots. That gives the same results and is faster.
+The model is read from the scheduler's node table, which has one row per node. It has the capacity that is available to the trace's Pods,
+and *masks*: the sets of nodes that each kind of Pod may use. If the nodes are interchangeable, as when every Pod takes one processor, they
+are merged into one *pool* of Pod slots. That gives the same results and is faster.
 
-Dimension key: N nodes, R the requested resources followed by the Pod count, C the R columns followed by one for each GPU of a node,
-M masks, P Pods, J jobs, T Pod templates.
+The suffix of an array's name gives its dimensions, so ``request_PR`` is Pods by resources:
+
+- N nodes, M masks, P Pods, J jobs, T Pod templates
+- R the requested resources, followed by the Pod count
+- C the R columns, followed by one column for each GPU of a node
 """
 
 import numpy as np
@@ -24,13 +27,14 @@ class QueueNodes:
     """Keeps the queue's free resources (a ``NodeResources``) and its optional ``Timeline`` in sync with the scheduler's node table.
 
     Args:
-        player: The replay.
+        player: The replay, which has the trace and the scheduling engine.
         columns: The attributes of the trace's jobs.
         may_change: Whether nodes may be added, removed or changed.
         has_other_pods: Whether Pods that are not part of the trace use the nodes.
         may_pool: Whether resource amounts, node selectors and taints alone determine where a Pod fits.
 
     Attributes:
+        node_resources: The free resources of each node.
         request_PR: What each Pod requests of a node, or of the pool.
         least_JR: The requests of each job's last Pod, which is its smallest.
         is_uneven_J: Whether a job's Pods have different requests.
@@ -43,8 +47,8 @@ class QueueNodes:
         self.may_change = may_change
         self._trace_pod_names = set(trace.pod_names()) if has_other_pods else None
         is_requested_R = trace.requests_PR.any(axis=0)
-        self._resources = [name for name, is_requested in zip(trace.resources, is_requested_R) if is_requested]
-        self.request_PR: Ints = np.ones((trace.pod_count, len(self._resources) + 1), np.int64)
+        self._resource_names = [name for name, is_requested in zip(trace.resources, is_requested_R) if is_requested]
+        self.request_PR: Ints = np.ones((trace.pod_count, len(self._resource_names) + 1), np.int64)
         self.request_PR[:, :-1] = trace.requests_PR[:, is_requested_R]
         mask_J, self._sample_jobs = _assign_masks(player)
         self._size_NC, self._allowed_MN = self._read_nodes()
@@ -57,7 +61,8 @@ class QueueNodes:
         self.is_uneven_J: Bools = (largest_JR != self.least_JR).any(axis=1)
         self.count_J: Ints = np.where(trace.gang_J, trace.size_J, 1)
         # Jobs with the same shape number fit in the same places. Each job with unequal Pods gets a number of its own.
-        shape_J = _group_numbers(mask_J, self.count_J, self.is_uneven_J * (np.arange(trace.job_count) + 1), *largest_JR.T)
+        uneven_id_J = self.is_uneven_J * (np.arange(trace.job_count) + 1)  # 0 for a job whose Pods are equal
+        shape_J = _group_numbers(mask_J, self.count_J, uneven_id_J, *largest_JR.T)
         self.room = NodeResources(columns.states, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
         self.room.resize(self._size_NC, self._allowed_MN)
         self.timeline: Timeline | None = None
@@ -99,35 +104,38 @@ class QueueNodes:
     def _read_nodes(self) -> tuple[Ints, Bools]:
         """Return each node's available capacity, and the masks. There is at least one row. A node that no Pod may use has no capacity."""
         table, count = self._table, self._table.row_count
-        columns = [table.column(name) for name in self._resources]
+        columns = [table.column(name) for name in self._resource_names]
         size_NR = np.column_stack((table.allocatable_NR[:count, columns], table.pod_count_max_N[:count]))
         size_NC = np.hstack((size_NR - self._used_by_others(count), self._gpu_sizes(size_NR)))
         allowed_MN = np.array([self._allowed_N(job) for job in self._sample_jobs], bool).reshape(len(self._sample_jobs), count)
         size_NC *= np.reshape(allowed_MN.any(axis=0), (-1, 1))
-        missing = (0, 0 if count else 1)
-        return np.ascontiguousarray(np.pad(size_NC, (missing, (0, 0))), np.int64), np.pad(allowed_MN, ((0, 0), missing))
+        padding = (0, 0 if count else 1)  # add an empty row if there is no node
+        return np.ascontiguousarray(np.pad(size_NC, (padding, (0, 0))), np.int64), np.pad(allowed_MN, ((0, 0), padding))
 
     def _used_by_others(self, count: int) -> Ints:
         """Return the requests on each node of the Pods that are not part of the trace."""
-        used_NR = np.zeros((count, len(self._resources) + 1), np.int64)
-        for row in range(count if self._trace_pod_names is not None else 0):
+        used_NR = np.zeros((count, len(self._resource_names) + 1), np.int64)
+        if self._trace_pod_names is None:  # there are no other Pods
+            return used_NR
+        for row in range(count):
             for info in self._table.pods[row].values():
-                if info.obj["metadata"]["name"] not in (self._trace_pod_names or ()):
-                    used_NR[row] += [*(info.facts.requests.real.get(name, 0) for name in self._resources), 1]
+                if info.obj["metadata"]["name"] not in self._trace_pod_names:
+                    used_NR[row] += [*(info.facts.requests.real.get(name, 0) for name in self._resource_names), 1]
         return used_NR
 
     def _gpu_sizes(self, size_NR: Ints) -> Ints:
         """Return the capacity of each individual GPU in thousandths. There are no columns unless Pods request fractions of a GPU."""
-        if SHARE_RESOURCE not in self._resources:
+        if SHARE_RESOURCE not in self._resource_names:
             return size_NR[:, :0]
-        count_N = size_NR[:, self._resources.index(SHARE_RESOURCE)] // WHOLE
+        count_N = size_NR[:, self._resource_names.index(SHARE_RESOURCE)] // WHOLE
         return np.where(np.arange(count_N.max(initial=1)) < count_N[:, None], WHOLE, 0)
 
     def _gpu_milli_P(self) -> Ints:
-        if SHARE_RESOURCE not in self._resources:
+        """Return each Pod's GPU request in thousandths, or a one-element placeholder unless Pods request fractions of a GPU."""
+        if SHARE_RESOURCE not in self._resource_names:
             return np.zeros(1, np.int64)
-        milli_P = self.request_PR[:, self._resources.index(SHARE_RESOURCE)]
-        whole_P = self.request_PR[:, self._resources.index(GPU)] if GPU in self._resources else 0
+        milli_P = self.request_PR[:, self._resource_names.index(SHARE_RESOURCE)]
+        whole_P = self.request_PR[:, self._resource_names.index(GPU)] if GPU in self._resource_names else 0
         return np.ascontiguousarray(np.maximum(milli_P, whole_P * WHOLE))
 
     def _allowed_N(self, job: int) -> Bools:
@@ -150,7 +158,7 @@ class QueueNodes:
 
     def _pool_size(self) -> int | None:
         """Return how many Pods fit on all nodes together, or None if that depends on which Pods they are or where they go."""
-        if SHARE_RESOURCE in self._resources or (self._allowed_MN != self._allowed_MN[0]).any():
+        if SHARE_RESOURCE in self._resource_names or (self._allowed_MN != self._allowed_MN[0]).any():
             return None
         copies = []  # how many Pods fit on each node: first with the smallest requests, then with the largest
         for request_R in (self.request_PR.min(axis=0), self.request_PR.max(axis=0)):

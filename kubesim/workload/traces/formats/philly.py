@@ -20,6 +20,7 @@ from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_
 
 FILES, NODE_FILES = ("cluster_job_log",), ("cluster_machine_list",)  # the usual file names, without suffixes
 MACHINE_HEADER = ("machineId", "number of GPUs", "single GPU mem")
+# Of the machine list, only the number of GPUs is read. That column is required.
 MACHINES = Layout({**headers_for("gpu", "number of GPUs"), **ignored_headers(MACHINE_HEADER[::2])}, (("gpu",),), can_map=False)
 
 
@@ -61,14 +62,16 @@ def _durations(jobs: Any, frame: Frame, context: ReadContext) -> Any:
     times = new_frame(frame.source, frame.lines[job_A], **columns)
     start_A, end_A = values.seconds(times, "start_time"), values.seconds(times, "end_time")
     # A job's last attempt that has a start but no end was still running when the log ended.
-    is_unfinished_A = np.isnan(end_A) & ~np.isnan(start_A) & (np.diff(job_A, append=-1) != 0)
+    is_last_A = np.diff(job_A, append=-1) != 0
+    is_unfinished_A = np.isnan(end_A) & ~np.isnan(start_A) & is_last_A
     frame.warn_about_rows(
         np.isin(np.arange(len(frame)), job_A[is_unfinished_A]), "the job was still running, and ends with the log", context.warn
     )
     latest = np.nanmax(np.concatenate([start_A, end_A, values.seconds(frame, "arrival")]), initial=0)
     run_A = np.where(is_unfinished_A, latest, end_A) - start_A
     is_timed_A = run_A >= 0
-    counts, sums = (np.bincount(job_A[is_timed_A], weights, len(frame)) for weights in (None, run_A[is_timed_A]))
+    counts = np.bincount(job_A[is_timed_A], minlength=len(frame))
+    sums = np.bincount(job_A[is_timed_A], weights=run_A[is_timed_A], minlength=len(frame))
     return np.where(counts > 0, sums, np.nan)
 
 

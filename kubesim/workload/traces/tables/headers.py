@@ -20,9 +20,10 @@ from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.grid import Grid
 
 Columns = Mapping[str, Column | None]  # by header; None is a column to skip without a warning
+# The fields that the simulation itself uses. All other columns of a file are also kept by header, in ``Frame.others``.
 MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu", "memory", "gpu", "instances", "nodes", "owner"))
 UNKNOWN_COLUMNS = "ignoring unknown columns: "
-_EXTENDED = re.compile(r"\S+\.\S+/\S+")
+_EXTENDED_RESOURCE = re.compile(r"\S+\.\S+/\S+")  # such as "nvidia.com/gpu"
 _TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 _FILLER_WORDS = (  # words that may surround the name of a resource in a header
     "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size)"
@@ -61,15 +62,17 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     where = f"{grid.source}:{grid.header_line}"
     user_columns = {column.field: (_column_index(grid, title, where), column) for title, column in mapping.columns}
     taken = {index for index, _ in user_columns.values()} | {_column_index(grid, title, where) for title in mapping.ignored}
-    found = user_columns | _match_layout(grid.header, layout, taken, set(user_columns), where)
+    found = user_columns | _match_layout(grid.header, layout, taken, set(user_columns), where)  # field -> (column index, Column)
     _check_required(found, layout, grid, where)
     silent = {header_key(title) for title, column in layout.columns.items() if column is None}
     used = taken | {index for index, _ in found.values()}
-    if ignored := [index for index, title in enumerate(grid.header) if title and index not in used and header_key(title) not in silent]:
-        for index in ignored:
+    unknown = [index for index, title in enumerate(grid.header) if title and index not in used and header_key(title) not in silent]
+    if unknown:
+        for index in unknown:
             _reject_unknown_request(grid.header[index], grid.columns[index], found, layout, where)
-        warn(f"{where}: {UNKNOWN_COLUMNS}{', '.join(repr(grid.header[index]) for index in ignored)}")
-    if unnamed := [index + 1 for index in range(1, len(grid.header)) if index not in used and _is_unnamed_data(grid, index)]:
+        warn(f"{where}: {UNKNOWN_COLUMNS}{', '.join(repr(grid.header[index]) for index in unknown)}")
+    unnamed = [index + 1 for index in range(1, len(grid.header)) if index not in used and _is_unnamed_data(grid, index)]
+    if unnamed:
         warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(map(str, unnamed))}")
     cells = {field: grid.columns[index] for field, (index, _) in found.items()}
     headers = {field: (grid.header[index], column.unit) for field, (index, column) in found.items()}
@@ -101,6 +104,7 @@ def _is_unnamed_data(grid: Grid, index: int) -> bool:
 
 
 def _column_index(grid: Grid, title: str, where: str) -> int:
+    """Return the index of the column that the user named: by its exact header, its normalized header, or its position from 1."""
     for titles, wanted in ((grid.header, title), (list(map(header_key, grid.header)), header_key(title))):
         if wanted in titles:
             return titles.index(wanted)
@@ -115,7 +119,7 @@ def _match_layout(header: Sequence[str], layout: Layout, taken: set[int], given:
     free = {index: title for index, title in enumerate(header) if index not in taken}
     found: dict[str, tuple[int, Column]] = {}
     for index, title in free.items():
-        column = by_key.get(header_key(title), Column(title.lower()) if _EXTENDED.fullmatch(title) else None)
+        column = by_key.get(header_key(title), Column(title.lower()) if _EXTENDED_RESOURCE.fullmatch(title) else None)
         if column is not None and column.field not in given:
             if column.field in found:
                 other = header[found[column.field][0]]
@@ -155,7 +159,8 @@ def _reject_unknown_request(title: str, cells: Cells, found: Mapping[str, Any], 
     if field is None or field in found or header_key(title) in _NOT_COUNTS or (field == "instances" and found.keys() & {"nodes", "count"}):
         return
     harmless = ("", "0", "0.0", *(("1", "1.0") if field == "instances" else ()))
-    if not any(text[0].isdigit() or text[0] == "." for text in cells.factorized[1] if text not in harmless):
+    _, distinct_texts = cells.factorized
+    if not any(text[0].isdigit() or text[0] == "." for text in distinct_texts if text not in harmless):
         return
     if not layout.can_map:
         target = "count or pods" if field == "instances" else field
@@ -168,14 +173,15 @@ def _reject_unknown_request(title: str, cells: Cells, found: Mapping[str, Any], 
 
 
 def _decimal_mark(cells: Mapping[str, Cells], separator: str) -> str:
+    """Guess whether the table's numbers use "." or "," as the decimal mark."""
     columns = [column for field, column in cells.items() if field != "name"]
-    may_use_commas = separator == ";" or any(column.has(",") or _groups_with_points(column) for column in columns)
+    may_use_commas = separator == ";" or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in columns)
     if not may_use_commas:
         return "."
     return decimal_mark({text for column in columns if column.has(".") or column.has(",") for text in column.factorized[1]})
 
 
-def _groups_with_points(column: Cells) -> bool:
+def _has_dots_as_thousands_separators(column: Cells) -> bool:
     return column.has(".") and column.as_floats is None and any(re.search(r"\.\d{3}\.", chunk) for chunk in column.chunks)
 
 
@@ -183,6 +189,7 @@ def reject_totals_row(frame: Frame) -> None:
     """Raise ValueError if the last row is an unlabelled totals row, in which each number is the sum of the cells above it."""
     last = frame.row(len(frame) - 1)
     totals = {field: float(total) for field in last.cells if field != "name" and (total := last.number(field))}
+    # The sum of a whole column includes the last row, so it is twice the total.
     if len(frame) > 3 and len(totals) > 1 and all(isclose(_sum(frame, field), 2 * total, rel_tol=1e-12) for field, total in totals.items()):
         raise ValueError(f"{last.location}: this looks like a totals row, since each number is the sum of its column; remove it")
 
