@@ -35,7 +35,11 @@ class Record(NamedTuple):
 
 
 class Checker:
-    """The problems of one document. ``at`` is a path such as ``pools[1].name``; with ``any_case``, field names match as in Go."""
+    """Checks the values of one document and collects their problems.
+
+    In every method, ``at`` is the path of a value, such as ``pools[1].name``. With ``any_case``, field names are matched
+    case-insensitively, as Go's JSON decoder does.
+    """
 
     def __init__(self, source: str = "", document: Document | None = None, *, any_case: bool = False) -> None:
         self.source, self.document = source, document
@@ -43,7 +47,7 @@ class Checker:
         self.problems: list[Problem] = []
 
     def problem(self, at: str, message: str) -> Problem:
-        """A message with its place, without recording it."""
+        """Build a ``Problem`` with the file and line of ``at``, without recording it."""
         number, line = (self.document.number, self.document.line_of(at)) if self.document else (0, 0)
         return Problem(self.source, f"{at}: {message}" if at else message, number, "", line)
 
@@ -61,7 +65,7 @@ class Checker:
             raise ManifestError(list(dict.fromkeys(self.problems)))
 
     def value(self, at: str, value: Any, shape: Any) -> Any:
-        """Return a value as its shape reads it, or None after recording why it does not fit."""
+        """Check a value against a shape and return the converted value. If it does not fit, record the problem and return None."""
         if isinstance(shape, Record):
             return self.record(at, value, shape)
         try:
@@ -81,7 +85,8 @@ class Checker:
         if not isinstance(value, Mapping):
             self.invalid(at, value, f"expected a mapping of {', '.join(record.fields)}")
             return None
-        before, names = len(self.problems), {self._fold(name): name for name in record.fields}
+        problems_before = len(self.problems)
+        names = {self._fold(name): name for name in record.fields}
         found: Object = {}
         for key, item in value.items():
             name = names.get(self._fold(str(key)))
@@ -92,11 +97,11 @@ class Checker:
         for name in record.required:
             if name not in found:
                 self.complain(join(at, name), "missing; this field is required")
-        return found if len(self.problems) == before else None
+        return found if len(self.problems) == problems_before else None
 
 
 def check(value: Any, shape: Any, source: str = "", document: Document | None = None, at: str = "") -> Any:
-    """Return a value as its shape reads it. Raises ManifestError with every problem."""
+    """Check a value against a shape and return the converted value. Raises ManifestError with every problem."""
     checker = Checker(source, document)
     found = checker.value(at, value, shape)
     checker.finish()
@@ -153,10 +158,12 @@ def mapping_of(shape: Any) -> Any:
 
 
 def choices(given: Any, known: list[str]) -> str:
-    """The allowed words for a message, with the closest to a misspelt one first."""
+    """Format the allowed words for an error message. A word that closely resembles ``given`` comes first."""
     close = get_close_matches(str(given), known, 1, 0.75)
     others = ", ".join(word for word in known if word not in close)
-    return f'"{close[0]}"{others and ", or one of " + others}' if close else f"one of {others}" if len(known) > 1 else f'"{others}"'
+    if close:
+        return f'"{close[0]}", or one of {others}' if others else f'"{close[0]}"'
+    return f"one of {others}" if len(known) > 1 else f'"{others}"'
 
 
 def join(at: str, name: object) -> str:

@@ -7,34 +7,38 @@ from kubesim.api import quantity
 from kubesim.api.conditions import get_condition
 from kubesim.types import Object
 
-LISTS = (("containers", "containerStatuses"), ("initContainers", "initContainerStatuses"))
+SPEC_AND_STATUS_FIELDS = (("containers", "containerStatuses"), ("initContainers", "initContainerStatuses"))
 
 
 def held_spec(pod: Object, counts_spec: bool = True) -> Object:
-    """The spec with its effective requests, which differ only if the status reports other values.
+    """Return the Pod's spec with each container's requests replaced by what it effectively occupies on the Node.
 
-    Per resource: max(spec, status.resources, status.allocatedResources). The spec is ignored if the resize is infeasible, and for the
-    kubelet (``counts_spec=False``), which has not admitted the resize yet.
+    For each resource that is max(spec, status.resources, status.allocatedResources). The spec's CPU and memory are left out of the maximum
+    if the resize is infeasible, or with ``counts_spec=False``. The kubelet passes that, because it has not admitted the resize yet.
     """
     spec, status = pod["spec"], pod.get("status") or {}
-    for field, reports in LISTS:
-        if reports in status and field in spec:
-            reported = {each["name"]: each for each in status[reports] or () if each.get("resources") is not None}
-            held = [_held(each, reported[each["name"]], pod, counts_spec) if each["name"] in reported else each for each in spec[field]]
-            spec = spec if held == spec[field] else {**spec, field: held}
+    for field, status_field in SPEC_AND_STATUS_FIELDS:
+        if status_field in status and field in spec:
+            reported = {each["name"]: each for each in status[status_field] or () if each.get("resources") is not None}
+            effective = [
+                _with_effective_requests(each, reported[each["name"]], pod, counts_spec) if each["name"] in reported else each
+                for each in spec[field]
+            ]
+            spec = spec if effective == spec[field] else {**spec, field: effective}
     result: Object = spec
     return result
 
 
-def _held(container: Object, reported: Object, pod: Object, counts_spec: bool) -> Object:
+def _with_effective_requests(container: Object, reported: Object, pod: Object, counts_spec: bool) -> Object:
     resources = container.get("resources") or {}
-    asked, actual = resources.get("requests") or {}, reported["resources"].get("requests") or {}
+    requested, actual = resources.get("requests") or {}, reported["resources"].get("requests") or {}
     allocated = reported.get("allocatedResources") or actual
-    if asked == actual == allocated:
+    if requested == actual == allocated:
         return container
     is_infeasible = "Infeasible" in ((get_condition(pod, "PodResizePending") or {}).get("reason"), pod["status"].get("resize"))
-    held = {name: amount for name, amount in asked.items() if (counts_spec and not is_infeasible) or name not in ("cpu", "memory")}
+    includes_spec = counts_spec and not is_infeasible
+    effective = {name: amount for name, amount in requested.items() if includes_spec or name not in ("cpu", "memory")}
     for name, amount in (*actual.items(), *allocated.items()):
-        if name not in held or quantity.compare(amount, held[name]) > 0:
-            held[name] = amount
-    return container if held == asked else {**container, "resources": {**resources, "requests": held}}
+        if name not in effective or quantity.compare(amount, effective[name]) > 0:
+            effective[name] = amount
+    return container if effective == requested else {**container, "resources": {**resources, "requests": effective}}

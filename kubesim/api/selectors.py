@@ -72,7 +72,8 @@ def _format_requirement(requirement: Requirement) -> str:
         return f"!{key}"
     if operator in (IN, NOT_IN):
         return f"{key} {operator} ({','.join(values)})"
-    return f"{key}{ {GREATER: '>', LESS: '<'}.get(operator, operator) }{values[0]}".replace(" ", "")
+    symbol = {GREATER: ">", LESS: "<"}.get(operator, operator)
+    return f"{key}{symbol}{values[0]}".replace(" ", "")
 
 
 def _everything(_: Labels) -> bool:
@@ -260,6 +261,7 @@ class _Parser:
         return values
 
     def _identifiers(self) -> set[str]:
+        """Parse comma-separated values up to the closing parenthesis. As upstream, an omitted value is the empty string."""
         values: set[str] = set()
         while True:
             token = self.take()

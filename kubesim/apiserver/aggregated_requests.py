@@ -17,7 +17,7 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.apiserver.api_services import ApiServices, Backend
 
-METHODS = {"get": "GET", "list": "GET", "create": "POST", "update": "PUT", "patch": "PATCH"}  # else DELETE
+METHODS = {"get": "GET", "list": "GET", "create": "POST", "update": "PUT", "patch": "PATCH"}  # any other verb is sent as DELETE
 PATCH_TYPES = {
     "json": "application/json-patch+json", "merge": "application/merge-patch+json",
     "strategic": "application/strategic-merge-patch+json", "apply": "application/apply-patch+yaml",

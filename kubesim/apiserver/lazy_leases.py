@@ -24,16 +24,19 @@ def renewed(lease: Object, now_ns: int) -> Object:
     renew_time = (lease.get("spec") or {}).get("renewTime")
     if not period or not renew_time:
         return lease
-    begun_ns, period_ns = parse_time(renew_time), parse_duration(period)
-    if now_ns < begun_ns + period_ns:
+    last_written_ns, period_ns = parse_time(renew_time), parse_duration(period)
+    if now_ns < last_written_ns + period_ns:
         return lease
-    due_ns = begun_ns + (now_ns - begun_ns) // period_ns * period_ns
+    due_ns = last_written_ns + (now_ns - last_written_ns) // period_ns * period_ns
     metadata = {**lease["metadata"], "resourceVersion": ""}
     return {**lease, "metadata": metadata, "spec": {**lease["spec"], "renewTime": format_micro_time(due_ns)}}
 
 
 def renew(storage: Storage, resource: Resource, record: Any) -> Generator[Any, Any, Object]:
-    """Return the Lease of an etcd record, after writing the renewal that is due, if any."""
+    """Return the Lease of an etcd record, after writing the renewal that is due, if any.
+
+    Like all request handlers of the apiserver, this is a generator, so that it can wait for etcd. Call it with ``yield from``.
+    """
     old = stored_object(record)
     lease = renewed(old, storage.kernel.now_ns)
     if lease is old:

@@ -1,13 +1,16 @@
-"""The watch cache: one pass over etcd's change log serves all watches.
+"""The apiserver's watch cache, which turns etcd's change log into watch events. One pass over the log serves all watches.
 
-Watches with the same resource, namespace and selectors share a ``Selection``. Each change is matched once per selection and yields at most
-one ``WatchEvent``. A ``Watch`` is a cursor into its selection's events. Its ``on_ready`` is called once, and not again until after the next
-``take``. All writes of one instant are handled in one pass.
+Watches with the same resource, namespace and selectors share a ``Selection``, which is a list of events. Each change is matched once per
+selection and yields at most one ``WatchEvent``. A ``Watch`` is a cursor into that list. The watch's ``on_ready`` callback is called when
+new events arrive, and then not again until the client has fetched them with ``take``. All writes of one simulated instant are handled in
+one pass.
 
 Events are kept until the slowest watch has taken them, up to ``EVENTS_MAX``. A watch that falls further behind gets 410, as upstream.
 
 A watch from an older revision is served from etcd's log, back to the last compaction. Beyond that, the cache keeps the last
 ``history_events_max`` compacted changes.
+
+To save work, the watch of an empty resource can be *deferred*: it is opened only when the resource is first used (see ``defer``).
 
 Upstream: storage/cacher/{cacher,watch_cache,cache_watcher}.go.
 """
@@ -63,7 +66,7 @@ class Selection:
 
 
 class Watch:
-    """A cursor into a selection. ``take`` gives what happened since the last ``take``."""
+    """A cursor into a selection's events. ``take`` returns the events that are new since its last call."""
 
     __slots__ = ("_backlog", "_cache", "_is_open", "_is_waiting", "_selection", "on_ready", "position")
 
@@ -117,7 +120,7 @@ class Watch:
 
 
 class WatchCache:
-    """Distributes a store's change log to the selections. ``revision`` is the last one that it has distributed."""
+    """Distributes a store's change log to the selections. ``revision`` is the last revision that has been distributed."""
 
     def __init__(
         self,
@@ -131,7 +134,7 @@ class WatchCache:
         # Compacted changes from which a watch can still resume, as in upstream's cache: (revision, resource, new, old).
         self._retained: deque[tuple[int, Resource, Object | None, Object | None]] = deque()
         self._retained_max = history_events_max
-        # The deque has all changes after the first of these revisions, up to and including the second.
+        # ``_retained`` has every change with ``_retained_after < revision <= _retained_until``.
         self._retained_after = self._retained_until = max(store.compact_revision, 0)
         self._store = store
         self._by_type = registry.by_type
@@ -140,7 +143,7 @@ class WatchCache:
         self._policies: dict[Resource, Callable[[Any], object]] = {
             each: partial(_notify_policy_change, on_policy_change, each) for each in policies
         }
-        # A callback for each change of a resource: it invalidates admission caches, ends a deferral, or feeds indexed selections.
+        # Per resource, a callback for each change. It invalidates admission caches, ends a deferral, or updates ``_indexed`` selections.
         self._on_change: dict[Resource, Callable[[Any], object]] = dict(self._policies)
         self._by_key: dict[tuple[Resource, tuple[str, str, str]], Selection] = {}
         self._indexed: dict[Resource, IndexedSelections] = {}  # selections by name or node; ``_selections`` has the others
@@ -149,8 +152,9 @@ class WatchCache:
         self._wakeup = Wakeup(kernel, self.drain)
         # The store notifies listeners before the writer has set the object's resourceVersion, so ``drain`` is scheduled, not called.
         self._listener = store.on_change(self._wakeup.set)
-        self._listener.skips_lazy_values = True  # skip lazily built Event objects until the resource "events" is watched
-        self._listener.arm()
+        # Event objects are stored unbuilt and are built on first read. Skip them until the resource "events" is watched.
+        self._listener.skips_lazy_values = True
+        self._listener.arm()  # a listener fires once, and must then be armed again
         store.before_compact(self._before_compact)
 
     def watch(
@@ -179,7 +183,7 @@ class WatchCache:
         """Defer the watches of the resources that are empty and not watched yet, and return their names.
 
         ``on_needed(resource name)`` is called before the first change of such a resource is distributed, or when another watch of it opens.
-        A ``watch_deferred`` at that point misses nothing.
+        It should call ``watch_deferred``, which opens the watch without missing any change.
         """
         self.drain()
         names = []
@@ -226,7 +230,8 @@ class WatchCache:
         if self._by_key.get((resource, key)) is not selection:
             return
         del self._by_key[resource, key]
-        term = indexed_term(key[2])
+        _, _, field_selector = key
+        term = indexed_term(field_selector)
         if term is None:
             del self._selections[resource][key]
         else:
@@ -234,9 +239,11 @@ class WatchCache:
 
     def _add_selection(self, selection: Selection) -> None:
         resource, key = selection.resource, selection.key
-        self._listener.skips_lazy_values &= resource.name != EVENTS
+        if resource.name == EVENTS:
+            self._listener.skips_lazy_values = False
         self._by_key[resource, key] = selection
-        term = indexed_term(key[2])
+        _, _, field_selector = key
+        term = indexed_term(field_selector)  # the selector's condition on the name or the node, if it has one
         if term is None:
             self._selections.setdefault(resource, {})[key] = selection
             return
@@ -300,7 +307,7 @@ class WatchCache:
             return None  # not an API object, such as the record of node ports
 
     def drain(self) -> None:
-        """Bring every selection up to the head of the store. O(new changes x distinct selections that may want them)."""
+        """Distribute all new changes of the store, and wake the watches. O(new changes x selections that may match them)."""
         if self._store.revision == self.revision:
             self._listener.arm()
             return

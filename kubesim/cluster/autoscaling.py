@@ -25,7 +25,7 @@ AUTOSCALER_SIGNS = {
 
 
 def start_autoscaler(config: ClusterConfig, plane: ControlPlane, objects: ObjectsOf, warnings: list[Problem]) -> "Autoscaler | None":
-    """Start the autoscaler of a configuration, if it has one. Raises ValueError for a pool without a size."""
+    """Start the autoscaler that ``config`` specifies, if any. Raises ValueError for a node pool without a machine size."""
     settings = config.autoscaler
     if settings is None:
         return None
@@ -33,9 +33,11 @@ def start_autoscaler(config: ClusterConfig, plane: ControlPlane, objects: Object
 
     if settings.name == KARPENTER:
         _install_karpenter_crds(plane)
-    link = plane.link(settings.name)
-    absent = config.snapshot.absent_owners if config.snapshot else ()  # uids of owners that the dump lacks
-    return component.start_autoscaler(settings, link, plane.kubelets, objects, warnings, config.scheduler, config.scheduler_plugins, absent)
+    link = plane.link(settings.name)  # the autoscaler's API client
+    absent_owners = config.snapshot.absent_owners if config.snapshot else ()  # uids of owners that the cluster dump lacks
+    return component.start_autoscaler(
+        settings, link, plane.kubelets, objects, warnings, config.scheduler, config.scheduler_plugins, absent_owners
+    )
 
 
 def _install_karpenter_crds(plane: ControlPlane) -> None:
@@ -69,13 +71,13 @@ def why_stays(autoscaler: "Autoscaler | None", node: str) -> Object:
     """Explain why the autoscaler keeps a node, or when and why it removed it. Raises ValueError for an unknown node or no autoscaler."""
     if autoscaler is None:
         raise ValueError(f"only an autoscaler removes nodes; give one (--autoscaler, or autoscaler= in Python) to ask why {node} stays")
-    retention = autoscaler.why_stays(node)
+    keep_reason = autoscaler.why_stays(node)
     explanation = {
         "node": node,
         "autoscaler": autoscaler.name,
-        "reason": retention.reason,
-        "message": retention.message,
-        "setting": retention.setting,
+        "reason": keep_reason.reason,
+        "message": keep_reason.message,
+        "setting": keep_reason.setting,
     }
     return explanation | {"launch": autoscaler.why_launched(node)}
 

@@ -97,7 +97,7 @@ def health_of(node: Object) -> Health:
 def heartbeat_deadline_ns(node: Object, lease: Object | None) -> int | None:
     """Return when the node becomes Unknown without another heartbeat, or None while its Lease is renewed lazily.
 
-    The first monitor tick after a heartbeat observes it, and the first tick more than 50 s after that is the deadline.
+    As upstream, a heartbeat is noticed only at the next 5 s tick. The deadline is the first tick more than 50 s after that one.
     """
     if lease is not None and (lease["metadata"].get("annotations") or {}).get(LAZY_RENEWAL_ANNOTATION):
         return None
@@ -160,6 +160,7 @@ class NodeLifecycleController(ControllerBase):
         labels = beta_label_updates(node)
         if labels:
             actions.append(patch("nodes", "", key, {"metadata": {"labels": labels}}, "strategic"))
+        # While evictions are stopped, retry on a background timer, which does not keep the simulation from becoming idle.
         if deadline_ns is None and wait_ns is not None and self._zones.is_halted(key):
             self._halted[key] = None
             return Result([*actions, Requeue(wait_ns, is_background=True)])
@@ -271,7 +272,7 @@ class Zones:
 
     def __init__(self) -> None:
         self._nodes: dict[str, tuple[str, bool]] = {}  # node -> (zone, whether it is ready)
-        self._counts: dict[str, list[int]] = {}  # zone -> [not ready, ready]
+        self._counts: dict[str, list[int]] = {}  # zone -> [number of nodes not ready, number ready], so a bool can be the index
         self._allowed_ns: dict[str, int] = {}  # zone -> the earliest time for its next NoExecute taint
 
     def update_node(self, name: str, node: Object, ready: bool) -> None:
@@ -291,7 +292,7 @@ class Zones:
             self._counts[zone][ready] -= 1
 
     def wait_ns(self, name: str, now_ns: int) -> int | None:
-        """Take a token and return None if the node may be tainted NoExecute now; else return the ns until the next attempt."""
+        """Return the delay before the node may get a NoExecute taint. If it may now, count that against the zone's rate and return None."""
         zone = self._nodes[name][0]
         interval_ns = self._interval_ns(zone)
         if interval_ns is None:

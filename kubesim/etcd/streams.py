@@ -1,4 +1,4 @@
-"""The watch streams that a member serves to clients on the simulated network. ``api/watch_stream.py`` is the counterpart for gRPC clients.
+"""The watch streams that an etcd member serves to clients on the simulated network. ``api/watch_stream.py`` serves gRPC clients.
 
 The client chooses a stream's ID. The member numbers the messages of a stream from 1. A client that sees a gap reopens the stream after its
 last revision, at any member, so that no event is lost, repeated or reordered. A revision is never split between messages.
@@ -100,7 +100,7 @@ class Streams:
         """Watch the member's store for a stream, and confirm this to the client with an empty batch."""
         if self._hub is None:
             self._hub = WatchHub(self.member.kernel, self.member.state.store)
-        epoch = self.member.epoch
+        epoch = self.member.epoch  # changes when the member restarts
 
         def ready() -> None:
             if epoch == self.member.epoch:

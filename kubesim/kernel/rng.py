@@ -1,6 +1,6 @@
-"""Named random streams, one per purpose, so that an extra draw in one place changes nothing elsewhere.
+"""Named streams of random numbers. Each purpose has its own stream, so that drawing an extra number in one place changes nothing elsewhere.
 
-The seed and the name decide a stream's draws; the order in which streams are created does not.
+A stream's numbers depend only on the seed and the stream's name, and not on the order in which streams are created.
 """
 
 from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream

@@ -12,9 +12,10 @@ from typing import NamedTuple
 from kubesim.kernel.time import DAY, parse_duration
 
 SHELLS = ("sh", "bash", "ash", "dash")
-FOR_EVER_NS = 3650 * DAY  # a command that takes this long never ends
+FOR_EVER_NS = 3650 * DAY  # a run time of at least this long is treated as infinite
 SCRIPT_SIZE_MAX = 1024
 _SECONDS = re.compile(r"\d+(\.\d+)?[smhd]?", re.ASCII)
+# One simple shell command (no pipe, redirection, substitution or comment), and the operator that ends it.
 _STATEMENT = re.compile(r"""((?:'[^']*'|"[^"`(\\]*"|[^;&|<>()`#'"\\\n])*)(;|&&|\|\||\n|\Z)""")
 
 
@@ -60,7 +61,7 @@ def _script_exit(text: str, stops_on_error: bool) -> CommandExit | None:
     for words, next_operator in _statements(text):
         if words is None:
             return None
-        is_skipped = previous_operator == ("&&" if code else "||")
+        is_skipped = previous_operator == ("&&" if code else "||")  # the shell skips what follows && after a failure, or || after a success
         if not is_skipped:
             program = words[0]
             if program == "exit":

@@ -3,6 +3,10 @@
 While the new resources do not fit, the Pod keeps its old ones and has the condition PodResizePending. The node retries whenever a Pod frees
 resources. The containers apply an allocation within one PLEG relist period, or restart if their ``resizePolicy`` requires it.
 
+``worker`` is the kubelet's context for one Pod. ``worker.allocated`` is the parsed spec whose resources the node has allocated,
+``worker.state.resizes`` has the Pod's resize conditions by type, and ``worker.state.dirty`` requests a status update. ``node.resizes`` has
+the workers whose resize is deferred.
+
 Upstream: pkg/kubelet/allocation/allocation_manager.go, pkg/kubelet/events/event.go, kuberuntime_manager.go (computePodResizeAction).
 """
 
@@ -50,7 +54,7 @@ def allocate(worker: PodContext, wanted: ParsedPodSpec) -> ParsedPodSpec:
     if rejection is not None:
         node.resources.allocate(current)
         _defer(worker, wanted, *rejection)
-        return _with_resources(wanted, current)
+        return _reporting_old_resources(wanted, current)
     node.resources.allocate(wanted)
     worker.allocated = wanted
     node.resizes.pop(worker.uid, None)
@@ -59,7 +63,7 @@ def allocate(worker: PodContext, wanted: ParsedPodSpec) -> ParsedPodSpec:
     worker.state.dirty = True
     worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(wanted, generation)}", None)
     node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
-    return _with_resources(wanted, current, are_allocated=True)
+    return _reporting_old_resources(wanted, current, are_allocated=True)
 
 
 def revert(worker: PodContext) -> None:
@@ -122,7 +126,7 @@ def _resources(parsed: ContainerFacts) -> Object:
     return resources
 
 
-def _with_resources(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated: bool = False) -> ParsedPodSpec:
+def _reporting_old_resources(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated: bool = False) -> ParsedPodSpec:
     """Return the spec ``wanted``, changed so that its container statuses still report the resources of the old spec ``current``.
 
     If the new resources ``are_allocated``, a status reports them as ``allocatedResources``, and only its ``resources`` are the old ones.
@@ -136,6 +140,7 @@ def _with_resources(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated
     parsed = ParsedPodSpec(spec, [each.name for each in wanted.containers])
     if are_allocated:
         for container, before in zip(parsed.containers, current.containers):
+            # ``running`` has the fields of the container's status while it runs.
             if not must_restart(before, container) and "resources" in before.running:
                 container.running["resources"] = before.running["resources"]
     return parsed

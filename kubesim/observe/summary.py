@@ -9,7 +9,10 @@ from kubesim.types import Object
 
 
 def summarize(objects: Lister, metrics: Metrics, waiting: Sequence[Wait]) -> Object:
-    """Return the counts of nodes, Pods, replicas, endpoints and writes, the latencies, and the ``waiting`` objects. O(objects)."""
+    """Return the counts of nodes, Pods, replicas, endpoints and API writes, and the latencies. O(objects).
+
+    ``objects(resource)`` lists the stored objects. ``waiting`` describes the objects that do not run, each with the cause.
+    """
     nodes = list(objects("nodes"))
     return {
         "nodes": {"count": len(nodes), "ready": sum(condition_is_true(node, "Ready") for node in nodes)},

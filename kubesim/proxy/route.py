@@ -1,4 +1,7 @@
-"""Routes one connection on a node: forward it to a backend, reject it or drop it. Only the balancer has state.
+"""The simulated kube-proxy's decision for one new connection on a node: forward it to a backend, reject it or drop it.
+
+The node's ``Table`` has a ``Rule`` for each Service address, and a ``Balancer`` chooses among the rule's endpoints. Only the balancer keeps
+state between connections.
 
 Upstream: the chains of pkg/proxy/iptables/proxier.go: KUBE-SVC (cluster policy), KUBE-SVL (local policy), KUBE-EXT (external traffic with
 its short circuit for traffic from inside), KUBE-FW (source ranges).
@@ -44,6 +47,7 @@ def route(table: Table, flow: Flow, balancer: Balancer, now_ns: int, draw: Calla
     port = rule.port
     if rule.kind == LOAD_BALANCER and port.source_ranges and not _within(flow.source_ip, port.source_ranges):
         return Route(DROP, None, rule, f"{port.name} does not let {flow.source_ip} in (loadBalancerSourceRanges)")
+    # externalTrafficPolicy: Local does not apply to connections that start inside the cluster.
     is_local = rule.is_local and not (rule.kind != CLUSTER_IP and flow.is_inside)
     endpoints = rule.usable.local if is_local else rule.usable.cluster
     if endpoints:

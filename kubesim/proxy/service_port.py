@@ -26,8 +26,8 @@ class ServicePort:
     load_balancer_ips: tuple[str, ...] = ()
     source_ranges: tuple[str, ...] = ()
     affinity_seconds: int = 0
-    internal_local: bool = False
-    external_local: bool = False
+    internal_local: bool = False  # internalTrafficPolicy is Local
+    external_local: bool = False  # externalTrafficPolicy is Local
     health_check_node_port: int = 0
 
     @property
@@ -57,7 +57,7 @@ class ServicePort:
 
 
 def ports_of(service: Mapping[str, Any]) -> Iterator[ServicePort]:
-    """The ports of a Service in its order; none for one that kube-proxy leaves alone (headless, ExternalName, another proxy's)."""
+    """Yield the ports of a Service in order. As in kube-proxy, a Service is skipped if it is headless, ExternalName or another proxy's."""
     metadata, spec = service["metadata"], service.get("spec") or {}
     cluster_ip = spec.get("clusterIP") or ""
     if cluster_ip in ("", "None") or spec.get("type") == "ExternalName" or PROXY_NAME in (metadata.get("labels") or {}):

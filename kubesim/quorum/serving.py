@@ -1,4 +1,7 @@
-"""The methods of ``Quorum`` that let real etcd clients reach its members. The servers are in ``kubesim.server.etcd.simulated``."""
+"""The methods of ``Quorum``, a simulated etcd cluster, that let real etcd clients connect to its members.
+
+The servers themselves are in ``kubesim.server.etcd.simulated``.
+"""
 
 from typing import Literal, NamedTuple, Protocol, Self
 
@@ -62,7 +65,7 @@ class ServingMethods(MembershipMethods):
 
         servers = self._servers = Endpoints(environment, environment.processes)
         environment.on_member.append(servers.add_member)
-        environment.copy_obstacle = lambda: "it is served"
+        environment.copy_obstacle = lambda: "it is served"  # the reason that is reported on an attempt to copy the quorum
         environment.closing.callback(setattr, self, "_servers", _ClosedServers())
         servers.wait_until_published()
         if time == "real":
@@ -80,8 +83,8 @@ class ServingMethods(MembershipMethods):
 
         Args:
             member: The member's name.
-            client: The host on which a client that uses this address runs, for faults such as ``partition``. In a spawned function
-                the default is the function's host, and otherwise ``"external"``.
+            client: The simulated host to which connections to this address are attributed, so that faults such as ``partition`` apply
+                to them. The default is ``"external"``, or the function's host inside a function started by ``spawn``.
         """
         if self._servers is None:
             raise RuntimeError("the quorum is not served; call serve() first")

@@ -17,9 +17,9 @@ from kubesim.results.gantt import jobs_on_nodes
 from kubesim.results.jobs import by_owner
 from kubesim.results.table import Table
 
-KIND = "run"
+KIND = "run"  # the type of result, as recorded in a saved folder's manifest
 DATA = "tables.zip"  # ``load`` reads this, because CSV files lose types and may be overwritten by a spreadsheet
-DATA_VERSION_1 = "tables.json.gz"
+DATA_VERSION_1 = "tables.json.gz"  # the corresponding file in version 1 of the format
 
 
 @dataclass(frozen=True, repr=False)
@@ -34,11 +34,11 @@ class Results:
         metrics: Waits, makespan, utilisation, fragmentation, preemptions and cost.
         warnings: What was assumed or ignored in the input.
         jobs: A row per job of a replayed trace; empty for any other run.
-        mode: "direct" or "cluster" for a replay, and ``mode_reason`` why.
+        mode: How a trace was replayed: "direct" (with the scheduler only) or "cluster" (in a full cluster). ``mode_reason`` says why.
         services: A row per Service and workload: availability, downtime, replica-hours and unserved demand.
         replicas: A row per change of a workload's replicas or a Service's endpoints.
-        demand: A row per change of a demand, or of the capacity that serves it.
-        accounting: The rows, core-hours and GPU-hours of a trace that were read, left out (with the reason) and replayed.
+        demand: A row per change of a demand (a simulated load on a workload), or of the capacity that serves it.
+        accounting: How many of a trace's rows, core-hours and GPU-hours were read, left out (with the reason) and replayed.
     """
 
     pods: Table
@@ -64,7 +64,7 @@ class Results:
     def tables(self) -> dict[str, Table]:
         """The tables by name. ``pods``, ``nodes``, ``series`` and ``faults`` are always present, the others only if the run has them."""
         names = ("jobs", "owners", "accounting", "services", "replicas", "demand")
-        optional = {name: table for name in names if (table := getattr(self, name)).names}
+        optional = {name: table for name in names if (table := getattr(self, name)).names}  # ``names`` is empty without columns
         return {"pods": self.pods, "nodes": self.nodes, "series": self.series, "faults": self.faults, **optional}
 
     def to_pandas(self) -> dict[str, Any]:
@@ -97,7 +97,7 @@ class Results:
             raise ValueError(f"{path} is missing or damaged: {error}") from error
 
     def lead(self) -> str:
-        """Return the summary of the Services and workloads if the run had a demand (a modelled load) or faults; otherwise ""."""
+        """Return the sentences about Services and workloads that open the summary, or "" if the run had neither a demand nor faults."""
         is_about_services = len(self.services) and (len(self.demand) or len(self.faults))
         return service_sections.answer(self.services, self.metrics) if is_about_services else ""
 
@@ -114,6 +114,7 @@ class Results:
 
     def sections(self) -> list[Section]:
         """Return the report's charts and tables, for use in another ``Report``."""
+        # The Services come first if the summary opens with them, and otherwise near the end.
         first, last = (self._service_sections(), []) if self.lead() else ([], self._service_sections())
         return [
             *first,

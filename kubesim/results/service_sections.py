@@ -1,7 +1,8 @@
-"""Build the summary sentences, charts and table about Services and workloads in a run's report.
+"""Build the summary sentences, charts and table about Services and workloads for the report of a simulation run.
 
-``services`` has a row per Service or workload. A demand is a modelled load on a workload; it is unserved where it exceeds the capacity of
-the ready replicas.
+The table ``services`` has a row per Service or workload. A *demand* is a simulated load on a workload, such as requests per second. It is
+*unserved* where it exceeds the capacity of the ready replicas. ``unserved_demand`` is that share, or None for a row without a demand.
+``counted(2, "outage")`` formats a number with its noun, as "2 outages".
 """
 
 from collections.abc import Mapping
@@ -25,7 +26,11 @@ def name_of(row: Row) -> str:
 
 
 def by_interest(services: Table) -> list[Row]:
-    """Sort the rows: those with a demand first, then by unserved demand, by downtime, and by how much their ready count varies."""
+    """Sort the rows so that the most noteworthy come first.
+
+    Rows with a demand come first. Within each group the order is by unserved demand, then by downtime, and then by the range of the ready
+    count, all descending.
+    """
 
     def rank(row: Row) -> tuple[float, ...]:
         return row["unserved_demand"] is None, -(row["unserved_demand"] or 0), -row["downtime_seconds"], row["ready_min"] - row["ready_max"]
@@ -38,14 +43,14 @@ def _format_metric(metric: str, values: Row) -> str:
 
 
 def answer(services: Table, metrics: Row) -> str:
-    """Summarize how well the demand was served, and how available the Services were."""
+    """Return the report's summary sentences: how well the demand was served, and how available the Services were."""
     rows = by_interest(services)
     rows_with_demand = [row for row in rows if row["unserved_demand"] is not None]
     measured = [row for row in rows if row["availability"] is not None]
-    rated_rows = [row for row in measured if row["kind"] == "Service"] or measured
+    availability_rows = [row for row in measured if row["kind"] == "Service"] or measured
     sentences = [_demand_sentence(rows_with_demand)] if rows_with_demand else []
-    if rated_rows and (not rows_with_demand or metrics["downtime_seconds"]):
-        sentences.append(_availability_sentence(rated_rows, metrics))
+    if availability_rows and (not rows_with_demand or metrics["downtime_seconds"]):
+        sentences.append(_availability_sentence(availability_rows, metrics))
     return " ".join(sentences)
 
 
@@ -58,17 +63,18 @@ def _demand_sentence(rows_with_demand: list[Row]) -> str:
     return f"{name_of(row)} {outcome}{others}, with {ready} ready replicas and {_format_metric('replica_hours', row)} replica-hours."
 
 
-def _availability_sentence(rated_rows: list[Row], metrics: Row) -> str:
-    worst = min(rated_rows, key=lambda row: row["availability"])
+def _availability_sentence(availability_rows: list[Row], metrics: Row) -> str:
+    worst = min(availability_rows, key=lambda row: row["availability"])
     if not metrics["downtime_seconds"]:
-        several = counted(len(rated_rows), "Service" if worst["kind"] == "Service" else "workload")
-        return f"{name_of(worst)} was always available." if len(rated_rows) == 1 else f"All {several} were always available."
+        several = counted(len(availability_rows), "Service" if worst["kind"] == "Service" else "workload")
+        return f"{name_of(worst)} was always available." if len(availability_rows) == 1 else f"All {several} were always available."
     down = f"down for {duration(worst['downtime_seconds'])} in {counted(worst['outages'], 'outage')}"
     state = (
         f"was available {_format_metric('availability', worst)} of the time, and {down}" if worst["ready_max"] else "never had a ready Pod"
     )
-    others = sum(row["downtime_seconds"] > 0 for row in rated_rows) - 1
-    return f"{name_of(worst)} {state}{f'; {others:,} more had downtime' if others else ''}."
+    others = sum(row["downtime_seconds"] > 0 for row in availability_rows) - 1
+    suffix = f"; {others:,} more had downtime" if others else ""
+    return f"{name_of(worst)} {state}{suffix}."
 
 
 def table_section(services: Table, charts: list[Chart] | None = None) -> Section:
@@ -89,12 +95,13 @@ def lines(table: Table, row: Row, *columns: str, **more: str) -> dict[str, Line]
     ``more`` has further column values that rows must match. A column with missing values is left out.
     """
     wanted = {name: row[name] for name in ("namespace", "kind", "name")} | more
-    matching = table.take(np.logical_and.reduce([table.coded(name).where(value.__eq__) for name, value in wanted.items()]))
+    masks = [table.coded(name).where(value.__eq__) for name, value in wanted.items()]  # per column: the rows that have the wanted value
+    matching = table.take(np.logical_and.reduce(masks))
     return {name: thin(matching["time"], matching[name]) for name in columns if len(matching) and None not in matching[name]}
 
 
 def charts(services: Table, replicas: Table, demand: Table, spans: list[Span]) -> list[Chart]:
-    """Return charts of the replicas and the demand over time, for the first few rows of ``by_interest``."""
+    """Return charts of the replicas and the demand over time, for the first few rows of ``by_interest``. ``spans`` are periods to mark."""
     found = []
     for row in by_interest(services)[:CHARTED_MAX]:
         for metric in dict.fromkeys(demand["metric"]) if row["unserved_demand"] is not None else ():

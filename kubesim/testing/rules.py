@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 
 class Rule(NamedTuple):
-    """A rule's code and name. Calling it formats a violation: ``E1: ReplicaSet web wants 3 Pods [replicas-converge]``."""
+    """An invariant's code and name. Calling it formats a violation: ``E1: ReplicaSet web wants 3 Pods [replicas-converge]``."""
 
     code: str
     name: str

@@ -29,7 +29,7 @@ PATIENCE_NS = 2 * HOUR  # how long to wait without progress in a cluster that ne
 
 @dataclass(kw_only=True)
 class Drain(Impact, Answer):
-    """The result of a drain, with the attributes of its ``Impact``.
+    """The result of a drain. It inherits from ``Impact`` the effects on Pods, workloads and Services, such as ``moved`` and ``pending``.
 
     Attributes:
         nodes: The nodes to drain.
@@ -38,7 +38,7 @@ class Drain(Impact, Answer):
         terminating: Pods that stay terminating, so that kubectl would keep waiting.
         slow: The nodes that were emptied, but took longer than the timeout, with their seconds.
         steps: The batches of a rolling upgrade: ``nodes``, ``replacements``, ``evicted``, ``seconds`` and ``completed``.
-        strict: Whether every loss counts as harmful.
+        strict: Whether lost Pods, interruptions and delays also count as ``harmful``.
     """
 
     nodes: list[str]
@@ -55,6 +55,7 @@ class Drain(Impact, Answer):
 
         With ``strict``, any lost Pod, interruption or delay is harmful too.
         """
+        # ``services`` has the downtime of each interrupted Service, or None for one that never recovers.
         is_lossy = self.lost or self.degraded or self.services or self.terminating or self.slow
         return bool(self.blocked or self.pending or self.refused or None in self.services.values() or (self.strict and is_lossy))
 
@@ -106,9 +107,10 @@ class Drains(Answer):
         return bool(self.harmful_nodes)
 
     def __str__(self) -> str:
-        fine, blocked = len(self.scenarios) - len(self.harmful_nodes), sum(bool(each.blocked) for each in self.scenarios)
+        harmless = len(self.scenarios) - len(self.harmful_nodes)
+        blocked = sum(bool(each.blocked) for each in self.scenarios)
         rest = f"; {blocked:,} blocked, and {len(self.harmful_nodes) - blocked:,} harmful in another way" if self.harmful else ""
-        return f"{fine:,} of {counted(len(self.scenarios), 'node')} can be drained{rest}."
+        return f"{harmless:,} of {counted(len(self.scenarios), 'node')} can be drained{rest}."
 
     def sections(self) -> Sequence[Section]:
         """The tables of what makes each node's drain harmful."""
@@ -150,7 +152,7 @@ def drain(
     """Drain nodes on a copy of the cluster, and let the controllers react. A drain goes on for as long as it makes progress.
 
     Args:
-        cluster: It stays unchanged.
+        cluster: The cluster to examine, which is not modified.
         nodes: Node names.
         selector: A label selector, in place of names.
         rolling: Rehearse an upgrade: add this many fresh nodes, drain and remove as many old ones, and repeat until one is blocked.
@@ -166,12 +168,14 @@ def drain(
         raise ValueError(f'each is {each!r}; expected "node"')
     if rolling is not None and rolling < 1:
         raise ValueError(f"rolling is {rolling}; expected 1 or more nodes at a time")
-    chosen = nodes if nodes or selector or not each else list(map(name_of, cluster.objects("nodes")))
-    names, timeout_ns = select_nodes(cluster.apiserver, chosen, selector), duration_ns("timeout", timeout)
+    selects_all = each and not nodes and not selector
+    chosen = list(map(name_of, cluster.objects("nodes"))) if selects_all else nodes
+    names = select_nodes(cluster.apiserver, chosen, selector)
+    timeout_ns = duration_ns("timeout", timeout)
 
     def experiment(show_progress: Progress) -> Drain | Drains:
         pods, competing_pods = pods_on(cluster, names), competing_pod_keys(cluster)
-        model_warnings = placement_warnings(cluster, pods)
+        model_warnings = placement_warnings(cluster, pods)  # about Pods whose current node the simulated scheduler would reject
         run = partial(_drain, cluster, ImpactTracker(cluster), rolling, timeout_ns, strict)
         answer: Drain | Drains = _drain_each(cluster, run, names, show_progress) if each else run(names, show_progress)
         has_pending_pods = any(one.pending for one in (answer.scenarios if isinstance(answer, Drains) else [answer]))
@@ -203,22 +207,27 @@ def _drain_each(cluster: Cluster, run: partial[Drain], names: list[str], show_pr
 
 
 def _drain(
-    cluster: Cluster, observer: ImpactTracker, rolling: int | None, timeout_ns: int, strict: bool, names: list[str], show_progress: Progress
+    cluster: Cluster, tracker: ImpactTracker, rolling: int | None, timeout_ns: int, strict: bool, names: list[str], show_progress: Progress
 ) -> Drain:
+    """Drain or replace the nodes ``names``, let the cluster become idle, and collect the result."""
     show_progress(f"draining {counted(len(names), 'node')}")
     templates = replacement_templates(cluster, names) if rolling else {}
-    labels = ((labels_of(cluster.get("Node", name)), labels_of(template.named(name))) for name, template in templates.items())
-    dropped_labels = sorted({key for old, new in labels for key in old if key not in new})
-    drained, steps = _rolling_upgrade(cluster, templates, rolling, show_progress) if rolling else (drain_patiently(cluster, names), [])
+    old_and_new_labels = ((labels_of(cluster.get("Node", name)), labels_of(template.named(name))) for name, template in templates.items())
+    dropped_labels = sorted({key for old, new in old_and_new_labels for key in old if key not in new})
+    steps: list[Object] = []
+    if rolling:
+        drained, steps = _rolling_upgrade(cluster, templates, rolling, show_progress)
+    else:
+        drained = drain_patiently(cluster, names)
     run_until_idle(cluster, PATIENCE_NS)
     unfinished = {*drained.blocked, *drained.terminating}
     remaining_pods = {key_of(pod): pod for pod in cluster.objects("pods") if key_of(pod) in unfinished}
     stuck = [key for key in drained.terminating if key in remaining_pods and "deletionTimestamp" in remaining_pods[key]["metadata"]]
-    occupied = {remaining_pods[key]["spec"].get("nodeName") for key in (*drained.blocked, *stuck) if key in remaining_pods}
-    slow = {name: seconds for name, seconds in drained.seconds.items() if seconds * SECOND > timeout_ns and name not in occupied}
+    occupied_nodes = {remaining_pods[key]["spec"].get("nodeName") for key in (*drained.blocked, *stuck) if key in remaining_pods}
+    slow = {name: seconds for name, seconds in drained.seconds.items() if seconds * SECOND > timeout_ns and name not in occupied_nodes}
     answer = Drain(
         nodes=names, blocked_by=drained.blocked_by, blocked=drained.blocked, terminating=stuck, slow=slow, steps=steps, strict=strict,
-        **vars(observer.impact()),
+        **vars(tracker.impact()),
     )  # fmt: skip
     subjects_by_warning = {
         f"the drain is not blocked, but takes longer than the timeout of {format_duration(timeout_ns)}": list(slow),
@@ -237,7 +246,7 @@ def _rolling_upgrade(
     for start in range(0, len(names), size):
         show_progress(f"replacing node {start + 1} of {len(names)}")
         batch = names[start : start + size]
-        replacements = join(cluster, [(templates[name], "replacement-", 1) for name in batch])
+        replacements = join(cluster, [(templates[name], "replacement-", 1) for name in batch])  # (template, name prefix, count)
         drained = drain_patiently(cluster, batch)
         total = Drained(drained.evicted, drained.blocked, drained.terminating, total.seconds | drained.seconds)
         outcome = {"evicted": len(drained.evicted), "seconds": round(sum(drained.seconds.values())), "completed": not drained.blocked}

@@ -1,4 +1,8 @@
-"""Run a what-if experiment on a copy of a cluster (``Cluster.branch``), so that the original stays unchanged."""
+"""Run a what-if experiment on a copy of a cluster (``Cluster.branch``), so that the original stays unchanged.
+
+The copy is a forked child process. Code that runs there can therefore keep using its references to the cluster, which now refer to the
+copy.
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -22,7 +26,7 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
     removes no healthy node, and adds nodes only with ``autoscales``.
     """
 
-    def prepared(cluster: Cluster) -> Result:
+    def prepare_and_run(cluster: Cluster) -> Result:
         cluster.__enter__()  # also works on a closed cluster
         cluster.callbacks.clear()
         if cluster.autoscaler is not None:
@@ -36,13 +40,14 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
         run_until_idle(cluster, LEAD_IN)
         return experiment(report)
 
-    return cluster.branch(prepared, progress=progress)
+    return cluster.branch(prepare_and_run, progress=progress)
 
 
 def _stop_endpoint_controllers(cluster: Cluster) -> None:
-    """Stop the endpoint controllers, unless the user's code may read their objects.
+    """Stop the endpoint controllers, unless the user's controllers or webhooks may read their objects, or the control plane runs on several
+    hosts.
 
-    Answers derive a Service's availability from its Pods, so writing endpoints would only double the cost.
+    Experiments derive a Service's availability from its Pods, so writing endpoints would only double the run time.
     """
     if cluster.parts.hosts is None and not cluster.supervisor.controllers and not any(any(cluster.objects(each)) for each in WEBHOOKS):
         for worker in cluster.parts.controllers.workers:

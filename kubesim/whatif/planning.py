@@ -1,6 +1,10 @@
 """``whatif.plan``: find the cheapest nodes to add so that all Pods run, or else the nodes that can be removed.
 
-A pool is a configured type of machine with a price. ``growing.py`` and ``shrinking.py`` do the two searches; this module builds the result.
+``growing.py`` and ``shrinking.py`` do the two searches; this module runs them on a copy of the cluster and builds the result.
+
+- A *pool* is a configured type of machine with a price. An *offer* is a pool in one zone, and its *supply* is what one new node provides.
+- The *demand* is the Pods that the manifests will create. Demand that cannot be simulated is *uncounted*.
+- *Spare capacity* is what the user wants left over: unrequested headroom, or enough to survive the loss of a node or zone.
 """
 
 from collections import Counter
@@ -34,14 +38,14 @@ from kubesim.workload.manifests import Manifest
 from kubesim.workload.pools import Pool, PoolSource, read_pools
 
 SIMULATIONS = 100
-SIMULATED_PODS_MAX = 500  # in a larger cluster, or with spare capacity, simulations only verify
+SIMULATED_PODS_MAX = 500  # with more Pods, or with spare capacity, simulations only verify a plan and do not search for a cheaper one
 SEARCH_PODS = 10_000  # limits the total number of Pods over all simulations in the search for a cheaper plan
-DIGITS = 6
+DIGITS = 6  # costs are rounded to this many decimal places
 
 
 @dataclass(kw_only=True)
 class Plan(Answer):
-    """A plan that has been simulated. Costs are the prices of all nodes in the pools together.
+    """The nodes to add or remove, verified by simulation. A cost is the total price of all nodes that belong to a pool.
 
     Attributes:
         add: The nodes to add: ``pool``, ``zone``, ``count``, and per node the ``price`` and the DaemonSets' ``overhead``.
@@ -82,11 +86,11 @@ class Plan(Answer):
         added = sum(each["count"] for each in self.add)
         action = f"Add {counted(added, 'node')}" if added else f"Remove {counted(len(self.remove), 'node')}"
         change = f"{action}: the cost goes from {self.cost_before:g} to" if added or self.remove else "Keep the nodes: the cost stays at"
-        rest = f" {counted(len(self.unplaceable), 'workload')} cannot run completely on these pools." if self.unplaceable else ""
-        rest += " The pools cannot give all the spare capacity." if self.spare_lacking else ""
-        rest += f" The plan has no room for {counted(len(self.uncounted), 'uncounted workload')}." if self.uncounted else ""
+        gaps = f" {counted(len(self.unplaceable), 'workload')} cannot run completely on these pools." if self.unplaceable else ""
+        gaps += " The pools cannot give all the spare capacity." if self.spare_lacking else ""
+        gaps += f" The plan has no room for {counted(len(self.uncounted), 'uncounted workload')}." if self.uncounted else ""
         quality = "every cheaper plan was ruled out" if self.exhaustive else "a cheaper plan may exist"
-        return f"{change} {self.cost:g} (lower bound {self.lower_bound:g}).{rest} Found by a heuristic, verified by simulation; {quality}."
+        return f"{change} {self.cost:g} (lower bound {self.lower_bound:g}).{gaps} Found by a heuristic, verified by simulation; {quality}."
 
     def sections(self) -> Sequence[Section]:
         """Return the tables of the nodes to add, remove and keep, and of what the plan does not achieve."""
@@ -115,12 +119,12 @@ def plan(
     """Find cheap nodes to add so that all Pods are placed; if none are needed, find nodes that can go.
 
     Args:
-        cluster: It stays unchanged.
+        cluster: The cluster to plan for, which is not modified.
         sources: Manifests to apply, as for ``Cluster.apply``.
         pools: A pools file, or its content.
         headroom: The share of allocatable CPU and memory that stays unrequested: ``"20%"``, 20 or 0.2.
-        survive: ``"node"`` or ``"zone"``: keep room for the Pods of any one that is lost.
-        simulations: In a small cluster, how many may be spent on making the first verified plan cheaper.
+        survive: ``"node"`` or ``"zone"``: keep enough capacity to reschedule the Pods of any single lost node or zone.
+        simulations: How many simulations may be spent on finding a cheaper plan than the first verified one. Applies to small clusters.
         progress: Called with a line of text from time to time.
 
     Raises:
@@ -151,18 +155,20 @@ class _Planner:
         self._answer = Plan(unplaceable={}, cost_before=cost, cost=cost, lower_bound=cost, exhaustive=False, simulations=0)
 
     def plan(self, manifest: Manifest) -> Plan:
-        cluster, answer, involved_keys = self._cluster, self._answer, competing_pod_keys(self._cluster)
+        cluster, answer = self._cluster, self._answer
+        involved_keys = competing_pod_keys(cluster)  # the objects that the plan depends on; they determine which warnings are relevant
         demand = as_simulated(cluster, manifest, is_applied=True)
         add_namespaces(cluster, demand.manifest)
         pods = self._plan_additions(demand)
         involved_keys += sorted({namespace_of(pod) for pod in pods})
         answer.uncounted = demand.uncounted | waiting_demand(cluster)
         answer.warnings += Demand(manifest, answer.uncounted, demand.rewritten).warnings
-        if not answer.add and (reason := self._why_no_removals(demand)):
-            answer.kept = {name_of(node): reason for node in cluster.objects("nodes")}
-        elif not answer.add:
-            pods += self._plan_removals()
-        if self._spare != SpareCapacity():
+        if not answer.add:
+            if reason := self._why_no_removals(demand):
+                answer.kept = {name_of(node): reason for node in cluster.objects("nodes")}
+            else:
+                pods += self._plan_removals()
+        if self._spare != SpareCapacity():  # the user has asked for spare capacity
             self._check_spare()
         involved_keys += (key_of(each) for resource in ("nodes", "cronjobs.batch") for each in cluster.objects(resource))
         add_warnings(answer, cluster, pods, ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume"), involved_keys)
@@ -184,8 +190,9 @@ class _Planner:
         growth = NodeAdditionSearch(self._cluster, demand.manifest, self._pools, self._spare, self._runner)
         search = growth.search(self._simulation_budget)
         self._answer.unplaceable = growth.outcome(search.best).reasons
-        if any(search.best):
-            self._answer.add = [_addition_row(*each) for each in zip(growth.offers, growth.supplies, search.best) if each[2]]
+        if any(search.best):  # ``best`` has the number of nodes to add for each offer
+            choices = zip(growth.offers, growth.supplies, search.best)
+            self._answer.add = [_addition_row(offer, supply, count) for offer, supply, count in choices if count]
             self._record_costs(search, self._answer.cost_before)
         growth.apply(search.best)
         return growth.new_pods()
@@ -194,7 +201,8 @@ class _Planner:
         """Find the nodes that can go; return the Pods that the answer depends on."""
         cluster, answer = self._cluster, self._answer
         shrinkage = NodeRemovalSearch(cluster, self._pools, self._spare, self._runner)
-        pods, candidates = [pod for node_pods in shrinkage.movable.values() for pod in node_pods], shrinkage.candidates
+        pods = [pod for node_pods in shrinkage.movable.values() for pod in node_pods]
+        candidates = shrinkage.candidates  # the pool of each node that may be removable, by node name
         search = shrinkage.search(self._simulation_budget(len(pods)))
         names = shrinkage.removed(search.best)
         answer.remove = [{"node": name, "pool": candidates[name].name, "price": candidates[name].price} for name in names]
@@ -208,6 +216,7 @@ class _Planner:
         return pods
 
     def _record_costs(self, search: Search, base: float) -> None:
+        """Copy the search's result into the answer. ``base`` is the cost of the nodes that the search does not decide on."""
         answer = self._answer
         answer.cost, answer.lower_bound = round(base + search.cost(search.best), DIGITS), round(base + search.lower_bound, DIGITS)
         answer.exhaustive = search.exhaustive
@@ -228,6 +237,7 @@ class _Planner:
 
 
 def _addition_row(offer: Offer, supply: Supply, count: int) -> Object:
+    """Return an entry of ``Plan.add``. Its overhead is what the DaemonSets take of one new node."""
     taken = Counter(node_amounts(supply.node["status"]["allocatable"])) - supply.free
     memory = quantity.from_value(taken["memory"], quantity.BINARY)
     overhead = {"cpu": quantity.from_milli(taken["cpu"]), "memory": memory, "pods": str(taken["pods"])}

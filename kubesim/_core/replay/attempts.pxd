@@ -1,6 +1,7 @@
 # Declarations for attempts.pyx, which stands in for the API server, the watch and the kubelets when a trace is replayed without them.
-# An attempt is one Pod object; a Pod of the trace gets a new attempt each time it is recreated.
-# Dimension key: P Pods of the trace, A attempts, F fields of the log.
+# A trace is a recorded workload. An attempt is one Pod object; a Pod of the trace gets a new attempt each time it is recreated.
+# The log is a table with the times and the state of every attempt. A write is a change of a Pod on its way to the scheduler and kubelets.
+# The suffix of an array's name gives its dimensions: P Pods of the trace, A attempts, F fields of the log.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -12,10 +13,10 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 cdef class Attempt:
     cdef readonly Py_ssize_t number, pod  # the index of the attempt, and that of its Pod in the trace
-    cdef public PodInfo info
+    cdef public PodInfo info              # the scheduler's record of the Pod
     cdef object failure, nominated        # the stored status: the PodScheduled condition as (is an error, message), and the nominated node
     cdef object seen_failure              # the condition that the scheduler has seen
-    cdef bint is_seen_bound
+    cdef bint is_seen_bound               # whether the binding has been delivered to the scheduler
     cdef int outcome                      # the state that its kubelet is about to report
 
 
@@ -31,8 +32,8 @@ cdef class Fifo:
 
 @cython.final
 cdef class DirectPods:
-    cdef EventQueue kernel
-    cdef Feed feed                          # has the user's callbacks, and is notified when an attempt ends
+    cdef EventQueue kernel                  # the simulation's main event queue and clock
+    cdef Feed feed                          # creates the Pods when due, has the user's callbacks, and is notified when an attempt ends
     cdef list attempts                      # by number, which is also the uid; None once the scheduler has seen the attempt end
     cdef dict current                       # index of a Pod in the trace -> its attempt, until that ends
     cdef readonly Py_ssize_t attempt_count
@@ -44,7 +45,7 @@ cdef class DirectPods:
     cdef Py_ssize_t unsent_count, in_transit_count  # the writes that wait for the next batch, and the earlier ones in transit
     cdef Fifo pending_reports               # the attempts whose kubelet has a status to report
     cdef Wakeup send_wakeup, report_wakeup  # schedule ``_send_writes`` and ``_write_reports``
-    cdef EventQueue exits                       # a separate event queue for the times at which Pods complete
+    cdef EventQueue exits                   # a separate event queue for the times at which Pods complete
     cdef int64_t next_exit_ns
     cdef object deliver_call, exits_call, exit_call, end_call  # bound methods, created once
     cdef public dict node_numbers           # node name -> the number that the log stores

@@ -1,3 +1,8 @@
+"""Type stubs for attempts.pyx, which stands in for the API server, the watch and the kubelets when a workload trace is replayed.
+
+An ``Attempt`` is one Pod object; a Pod of the trace (``pod`` is its index) gets a new attempt each time it is recreated.
+"""
+
 from collections.abc import Iterable
 
 import numpy as np

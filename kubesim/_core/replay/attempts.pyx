@@ -5,7 +5,8 @@ batch, which arrives ``latency_ns`` later. A kubelet starts a Pod immediately, a
 An *attempt* is one Pod object; a Pod of the trace gets a new attempt each time it is recreated. The log records the times and the state
 of every attempt. tests/property/test_replay_modes.py compares the results with a replay in a full cluster.
 
-Dimension key: P Pods of the trace, A attempts, F fields of the log.
+The suffix of an array's name gives its dimensions: P Pods of the trace, A attempts, F fields of the log. ``NEVER`` marks a value that is
+not set. Times in the log are relative to the start of the replay (``feed.origin_ns``).
 """
 
 cimport cython
@@ -20,16 +21,16 @@ import numpy as np
 from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim._core.replay.feed import integers
 
-cdef enum:  # the fields of the log, in the order of ``Attempts``
+cdef enum:  # the fields of the log, in the order of the result class ``Attempts``; FIELDS is their number
     POD, CREATED_NS, BOUND_NS, READY_NS, ENDED_NS, NODE, STATE, WAIT_REASON, SHARED_GPU, FIELDS
 
-cdef enum:  # the kinds of write
+cdef enum:  # the kinds of write; FAILED is a status update of a Pod that is still pending
     CREATED, FAILED, BOUND, STARTED, ENDED
 
 cdef enum:
-    POPPED_MAX = 1024  # a Fifo is compacted only when it has more popped positions than this
+    POPPED_MAX = 1024  # a Fifo drops the slots of its popped items only when there are more than this many
 
-cdef int PRIORITY_LATE = 100
+cdef int PRIORITY_LATE = 100  # runs after the ordinary events of the same instant
 cdef int64_t SECOND = 1_000_000_000
 
 
@@ -71,7 +72,10 @@ cdef class Fifo:
 
 @cython.final
 cdef class DirectPods:
-    """Stores the Pods that a ``Feed`` creates. ``watcher`` delivers each write to the scheduler, whose record is ``attempt.info``."""
+    """The Pods of a direct replay, from creation to end.
+
+    A ``Feed`` calls ``create`` when a Pod of the trace is due. ``watcher`` delivers each write to the scheduler.
+    """
 
     def __init__(self, EventQueue kernel not None, Feed feed not None, pods, int64_t latency_ns):
         self.kernel, self.feed, self.endless, self.latency_ns = kernel, feed, pods.endless, latency_ns
@@ -88,7 +92,7 @@ cdef class DirectPods:
         """Return the attempt with a uid. Raise KeyError once the scheduler has seen it end."""
         cdef Py_ssize_t number = 0
         cdef Py_UCS4 digit
-        for digit in uid:
+        for digit in uid:  # the uid is the attempt's number in decimal
             number = 10 * number + <int> digit - <int> ord("0")
         if not 0 <= number < len(self.attempts) or self.attempts[number] is None:
             raise KeyError(uid)
@@ -101,7 +105,7 @@ cdef class DirectPods:
     # ---- the apiserver -------------------------------------------------------------------------------------------------------
 
     def create(self, Py_ssize_t pod):
-        """Create a Pod of the trace."""
+        """Create a new attempt for the Pod of the trace that has the index ``pod``."""
         cdef Attempt attempt = Attempt.__new__(Attempt)
         cdef Py_ssize_t field, number = self.attempt_count
         if number == self.log_FA.shape[1]:

@@ -1,4 +1,5 @@
 # Declarations for cycle.pyx, the compiled scheduling cycle. A Pod's node rules are its node selector, node affinity and tolerations.
+# A row is a node's index in the scheduler's node table. Errors are returned as -3, because the methods have negative results too.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -12,16 +13,16 @@ from kubesim._core.scheduler.availability cimport AvailabilityCache
 @cython.final
 cdef class CompiledCycle:
     cdef object source     # a ``CycleSource``, which describes the scheduler profile
-    cdef object table, objects
+    cdef object table, objects  # the node table, and the scheduler's cache of API objects other than Pods and Nodes
     cdef dict pod_terms    # the affinity terms of the Pods that are on nodes
-    cdef AvailabilityCache availability
+    cdef AvailabilityCache availability  # the resources that are available on each node
     cdef GpuColumns gpus   # None unless the profile filters by shared GPUs
     cdef object post_filter  # a ``PostFilter``; None until the first rejection
-    cdef ChangeLog node_log
+    cdef ChangeLog node_log  # the rows whose Node object has changed
     cdef dict rule_sets    # address of the node rules -> ``CachedRules``; the entry keeps the rules alive so that the address is not reused
     cdef int64_t nodes_version  # the position in ``node_log`` for which ``rule_sets`` is valid
     cdef Py_ssize_t capacity  # the capacity of the node table for which ``rule_sets`` is valid
-    cdef list recent_fits  # a hash table of ``NodeFits`` (or None) by request; a collision replaces the entry
+    cdef list recent_fits  # cached filter results (``NodeFits`` or None), hashed by the Pod's requests; a collision replaces the entry
 
     cpdef Py_ssize_t choose(self, PodInfo info) except -3
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3

@@ -2,8 +2,15 @@
 
 It handles only *simple* Pods, whose feasibility depends on nothing but their *node rules* (node selector, node affinity and tolerations),
 resource requests, shared GPUs and the Pods nominated to a node. For any other Pod the methods return UNDECIDED or None, and the caller
-runs the Python cycle. Nothing here changes the cluster; ``outcomes.pyx`` acts on the results. A row is a node's index in the node table.
-The reference implementation is ``SchedulingEngine.decide`` without ``brief``.
+runs the Python cycle. Nothing here changes the cluster; ``outcomes.pyx`` acts on the results.
+
+- A *row* is a node's index in the node table. Arrays that end in ``_N`` have an item per row, and ``_NR`` per row and resource.
+- ``info`` is the scheduler's record of a Pod, ``info.facts`` is its parsed spec, and a ``Demand`` is its resource requests.
+- A ``Scan`` filters and scores all rows with vector operations. Its ``totals`` are the score of each row, or -inf for a rejected one.
+  It first checks the resources, and then applies a ``Step`` for each further filter or score.
+- A ``NodeFits`` caches, for one set of requests, why each row is rejected. A *candidate* is a row on which preemption would succeed.
+
+The reference implementation is ``SchedulingEngine.decide``.
 """
 
 cimport cython
@@ -27,7 +34,7 @@ from numpy import bool_ as BOOL, empty
 
 cdef enum:
     RULE_SETS_MAX = 1024
-    RECENT_FITS = 127
+    RECENT_FITS = 127  # the number of buckets in ``CompiledCycle.recent_fits``
 
 
 @cython.final
@@ -146,7 +153,7 @@ cdef class CompiledCycle:
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3:
         """Return whether the Pod fits on one row together with the Pods that are nominated to it, or UNDECIDED."""
         cdef CachedRules rules = cached_rules(self, info)
-        cdef Demand demand = None if rules is None else fitted(self, rules, info)
+        cdef Demand demand = None if rules is None else required_demand(self, rules, info)
         if demand is None:
             return UNDECIDED
         if row < 0 or not rules.mask.allows(row):
@@ -192,7 +199,7 @@ cdef class CompiledCycle:
             return None
         if rules.messages is None:
             rules.messages = self.source.wording(info)
-        if not rules.messages.node_count:
+        if not rules.messages.node_count:  # the cluster has no nodes
             return None
         cdef Failure failure = Failure.__new__(Failure)
         failure.plugins, failure.reasons, failure.victims = rules.messages.plugins(fits), rules.messages.reasons(fits), ()
@@ -217,12 +224,12 @@ cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
     if info.facts.features or cycle.pod_terms or info.node_name:
         return None
     if info.facts.demand is None:
-        cycle.table.demand(info.facts)
+        cycle.table.demand(info.facts)  # computes and stores ``info.facts.demand``
     cdef Py_ssize_t capacity = cycle.availability.rows.count_N.shape[0]
     if cycle.nodes_version != cycle.node_log.end or cycle.capacity != capacity or len(cycle.rule_sets) > RULE_SETS_MAX:
         cycle.nodes_version, cycle.capacity = cycle.node_log.end, capacity
         cycle.rule_sets.clear()
-    key = <size_t> <void *> info.facts.node_rules
+    key = <size_t> <void *> info.facts.node_rules  # the object's address; the entry keeps it alive
     cdef CachedRules rules = cycle.rule_sets.get(key)
     if rules is None:
         rules = cycle.rule_sets[key] = CachedRules.__new__(CachedRules)
@@ -232,7 +239,8 @@ cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
 
 cdef FixedPlan plan_for(CompiledCycle cycle, CachedRules rules, PodInfo info):
     """Return the steps for a Pod, or None if its scores depend on more than its node rules."""
-    # Services and controllers add default spread constraints, and images on the nodes add an ImageLocality score.
+    # Services and controllers add default spread constraints (``signature_version`` is then nonzero), and images on the nodes add an
+    # ImageLocality score.
     if cycle.objects.signature_version or cycle.table.has_images:
         return None
     if not rules.has_plan:
@@ -244,7 +252,7 @@ cdef inline int64_t gpu_need(CompiledCycle cycle, PodInfo info) except -1:
     return 0 if cycle.gpus is None else cycle.gpus.need(info)
 
 
-cdef Demand fitted(CompiledCycle cycle, CachedRules rules, PodInfo info):
+cdef Demand required_demand(CompiledCycle cycle, CachedRules rules, PodInfo info):
     """Return the requests that must fit on a node, or None if these requests and ``rules.mask`` do not suffice to filter the nodes."""
     if not rules.has_mask:
         rules.mask, rules.has_mask = cycle.source.mask(info), True
@@ -265,7 +273,7 @@ cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info
     """
     if cycle.recent_fits is None and not must_compute:
         return None
-    cdef Demand demand = fitted(cycle, rules, info)
+    cdef Demand demand = required_demand(cycle, rules, info)
     if demand is None:
         return None
     if cycle.recent_fits is None:
@@ -350,7 +358,7 @@ cdef bint awaits_victims(CompiledCycle cycle, PodInfo info, NodeFits fits) excep
 
 cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, PodInfo info, NodeFits fits, Failure failure) except -1:
     """Choose the best node for preemption, and store it and its victims in ``failure``. There must be a candidate node."""
-    cdef Py_ssize_t resolvable_count = fits.resolvable_count(), start = 0
+    cdef Py_ssize_t resolvable_count = fits.resolvable_count(), start = 0  # a node is resolvable if preemption might help on it
     cdef Py_ssize_t wanted = max(resolvable_count * post_filter.percentage // 100, post_filter.absolute)
     if post_filter.stream is not None and resolvable_count > wanted:
         start = fits.resolvable_row(post_filter.stream.draw_below(resolvable_count))
@@ -360,6 +368,7 @@ cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, 
     cdef Py_ssize_t row = fits.best_candidate(evictable, available, selector, start, wanted)
     cdef EvictablePods node_pods = evictable.pods_on(evictable.for_priority(fits.priority), row, fits.priority)
     availability.update(available, row)
+    # PREEMPTED_PLANE selects the amounts that are free once all Pods of lower priority are gone.
     failure.victims = selector.victims_in(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0])
     failure.nominated, failure.violation_count = node_pods.node_name, fits.victim_stats_N[row].violations
     return 0

@@ -1,5 +1,6 @@
-# Declarations for fits.pyx, which caches the result of the filters and of preemption on every node for one kind of request.
-# A verdict is that result for one row (node), as a bit set; 0 means that the Pod fits. Dimension key: N rows.
+# Declarations for fits.pyx, which caches the result of the scheduler's filters and of preemption on every node. One ``NodeFits`` serves all
+# Pods with the same resource requests, priority and allowed nodes. A verdict is the result for one node, as a bit set; 0 means that the
+# Pod fits. A row is a node's index in the node table, and an array that ends in ``_N`` has an item per row.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 
@@ -24,10 +25,10 @@ cdef enum:  # The bits of a verdict. Bit i below AMOUNTS_MAX means that the node
 @cython.final
 cdef class NodeFits(Step):
     # The request:
-    cdef Mask mask
-    cdef Demand demand
-    cdef int64_t priority, gpu_need
-    cdef bint preempts
+    cdef Mask mask                   # the nodes that the Pod's selector, node affinity and tolerations allow
+    cdef Demand demand               # its resource requests
+    cdef int64_t priority, gpu_need  # ``gpu_need`` is in thousandths of a GPU
+    cdef bint preempts               # whether it may preempt
     # The verdicts:
     cdef int64_t layout_version           # the value of ``AvailabilityCache.layout_version`` for which the arrays were allocated
     cdef int64_t evaluated_at             # the clock of ``AvailabilityCache.changes`` at the last ``refresh``; -1 to evaluate all rows
@@ -36,7 +37,7 @@ cdef class NodeFits(Step):
     cdef Py_ssize_t counts[VERDICT_BITS]  # for each bit, the number of rows that have it
     cdef Py_ssize_t feasible_count
     # The preemption victims on each candidate node:
-    cdef uint8_t[::1] has_stats_N
+    cdef uint8_t[::1] has_stats_N     # whether the row's entry in ``victim_stats_N`` is up to date
     cdef VictimStats *victim_stats_N  # NULL until the first search
     cdef int64_t stats_at             # the clock of ``EvictablePodsCache.changes`` when stale entries were last invalidated
 

@@ -1,3 +1,5 @@
+"""Type stubs for fits.pyx, which caches the scheduler's filter results for every node. Only compiled code calls its methods."""
+
 from kubesim._core.scheduler.scan import Step
 
 class NodeFits(Step): ...

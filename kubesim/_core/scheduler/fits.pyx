@@ -5,7 +5,12 @@ node table: a bit set of the reasons why the Pod does not fit, which fits.pxd li
 evaluated again. The rows are also counted per reason, so a failure message needs no pass over the nodes.
 The reference implementations are ``Nominations.diagnosis`` and ``DefaultPreemption``.
 
-Dimension key: N rows of the node table (its capacity), W resource columns (as in ``AvailabilityCache``).
+A ``Demand`` is a Pod's resource requests, and a ``Mask`` the nodes that its selector, affinity and tolerations allow. A *candidate* is a
+node on which the Pod would fit after preemption. ``available.amounts_N2W`` has two planes of amounts per row: what is free now
+(FREE_PLANE), and what would be free without the Pods of lower priority (PREEMPTED_PLANE).
+
+The suffix of an array's name gives its dimensions: N rows of the node table (its capacity), W resource columns. The last two of the W
+columns are the largest GPU request that may fit (GPU_FROM_END) and the number of further Pods that fit (SLOTS_FROM_END).
 """
 
 cimport cython
@@ -42,6 +47,7 @@ cdef class NodeFits(Step):
         """Return whether these verdicts are for the given request."""
         if mask is not self.mask or priority != self.priority or gpu_need != self.gpu_need or preempts != self.preempts:
             return False
+        # ``amounts`` follows ``columns`` in the same allocation, so one memcmp compares both.
         return demand.size == self.demand.size and not memcmp(demand.columns, self.demand.columns, 2 * demand.size * sizeof(int64_t))
 
     cdef void reset(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept:
@@ -60,7 +66,7 @@ cdef class NodeFits(Step):
         if self.evaluated_at < 0:
             for row in range(len(availability.pods)):
                 self.evaluate_row(availability, available, row)
-        else:
+        else:  # the changed rows form a linked list, from the latest change to the oldest
             while row >= 0 and changes.changed_at[row] > self.evaluated_at:
                 self.evaluate_row(availability, available, row)
                 row = changes.older_N[row]
@@ -201,7 +207,7 @@ cdef inline uint32_t preemption_verdict(
     for index in range(demand.size):
         if demand.amounts[index] > availability.rows.allocatable_NR[row, demand.columns[index]]:
             return TOO_SMALL
-    if not available.lower_count_N[row]:
+    if not available.lower_count_N[row]:  # the number of Pods of lower priority
         return ONE << NO_VICTIMS_BIT
     cdef uint32_t bits = shortage_bits(&available.amounts_N2W[row, PREEMPTED_PLANE, 0], available.width, demand)
     if not bits and gpu_need and largest_without_lower(availability, row, available.priority) < gpu_need:

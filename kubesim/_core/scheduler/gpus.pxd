@@ -1,4 +1,6 @@
-# Declarations for gpus.pyx, which tracks the free part of each GPU. Dimension key: N rows (nodes), G GPUs of the largest node.
+# Declarations for gpus.pyx, which tracks the free part of each GPU for the scheduler, so that several Pods can share a GPU.
+# A Pod requests whole GPUs or a share of one GPU. Its need is that request in thousandths of a GPU.
+# A row is a node's index in the node table. The suffix of an array's name gives its dimensions: N rows, G GPUs of the largest node.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -12,14 +14,14 @@ cdef enum:
 
 @cython.final
 cdef class GpuColumns:
-    cdef object table
-    cdef Rows rows
+    cdef object table                 # the scheduler's node table
+    cdef Rows rows                    # the table's arrays of allocatable and used resources
     cdef list pods                    # for each row of the node table, its Pods by uid
     cdef object resource              # the name of the resource that counts whole GPUs
     cdef object share_of, devices_of  # functions that parse a Pod's GPU label and its GPU annotation
     cdef Py_ssize_t column            # the table's column for ``resource``; -1 while it has none
     cdef Py_ssize_t column_count      # the table's number of columns when ``column`` was looked up
-    cdef RowChanges changes           # None until the first ``sync``
+    cdef RowChanges changes           # tracks which rows have changed; None until the first ``sync``
     cdef int64_t synced_at            # the clock of ``changes`` at the last ``sync``
     cdef int64_t[:, ::1] free_NG      # the free thousandths of each GPU; 0 beyond a node's last GPU
     cdef double[::1] largest_N        # the largest GPU request that fits, in thousandths

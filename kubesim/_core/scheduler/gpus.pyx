@@ -4,7 +4,8 @@ A Pod requests either whole GPUs or a share of one GPU; its *need* is that reque
 of its unused GPUs or, if it has none, the largest free part of a shared GPU. A Pod fits if its need is at most that. The arrays are
 updated when they are read, and only for changed rows. The reference implementation is ``GpuDevices.free_row``.
 
-Dimension key: N rows of the node table (one per node, up to its capacity), G GPUs of the largest node.
+A *row* is a node's index in the scheduler's node table. The suffix of an array's name gives its dimensions: N rows (as many as the table
+has capacity for), G GPUs of the largest node. ``info.gpus`` is a Pod's assignment: (GPU indexes, thousandths of each), or None.
 """
 
 cimport cython
@@ -36,6 +37,7 @@ cdef class GpuColumns:
     # ---- requests ------------------------------------------------------------------------------------------------------------
 
     cdef int find_column(self) except -1:
+        """Look up the table's resource column for whole GPUs, if it is still unknown and the table has gained columns."""
         if self.column < 0 and self.column_count != self.rows.column_count:
             self.column_count = self.rows.column_count
             self.column = self.table.columns.find(self.resource)
@@ -61,7 +63,7 @@ cdef class GpuColumns:
         """Return a Pod's whole GPUs, and its thousandths of one GPU."""
         return self.whole_count(info), self.share(info)
 
-    # ---- the columns ---------------------------------------------------------------------------------------------------------
+    # ---- the arrays ----------------------------------------------------------------------------------------------------------
 
     def free(self):
         """Return the current free thousandths: int64 (N, G), valid until the table changes."""
@@ -74,7 +76,7 @@ cdef class GpuColumns:
         return np.asarray(self.largest_N)
 
     cpdef int sync(self) except -1:
-        """Bring the columns up to date. O(Pods on the changed rows)."""
+        """Bring the arrays up to date. O(Pods on the changed rows)."""
         cdef Py_ssize_t row, capacity = self.rows.count_N.shape[0]
         if self.changes is None:
             self.changes = RowChanges(self.table, (), tracks_amounts=True)
@@ -84,7 +86,7 @@ cdef class GpuColumns:
         if self.largest_N.shape[0] != capacity:
             self.free_NG, self.largest_N = np.zeros((capacity, self.free_NG.shape[1]), np.int64), np.zeros(capacity)
             self.synced_at = 0
-        row = self.changes.newest
+        row = self.changes.newest  # the changed rows form a linked list, from the latest change to the oldest
         while row >= 0 and self.changes.changed_at[row] > self.synced_at:
             self.update(row)
             row = self.changes.older_N[row]
@@ -155,7 +157,8 @@ cdef class GpuColumns:
             info.gpus = tuple(unused[:whole_count]), <int> WHOLE_GPU
         else:
             info.gpus = (best_fit_gpu(free, count, need),), need
-        if self.changes.amounts_position == self.rows.position:  # the columns were read after the Pod was assumed
+        # If the arrays were synced after the Pod was assumed, mark its row as changed again, so that they pick up this assignment.
+        if self.changes.amounts_position == self.rows.position:
             self.rows.touch(info.row)
         return True
 

@@ -1,7 +1,7 @@
-"""Helpers for filter results on the rows (nodes) of the node table.
+"""Helpers for the results of the scheduler's filters. A *row* is a node's index in the node table, and ``_N`` arrays have an item per row.
 
-``Mask`` gives compiled code access to the rows that a Pod is allowed on. ``record`` is the inner loop of ``Diagnosis``, which notes the
-first filter that rejects each row and counts the rows per reason. Dimension key: N rows.
+``Mask`` gives compiled code access to the rows that a Pod is allowed on. ``record`` is the inner loop of the Python class ``Diagnosis``,
+which notes the first filter that rejects each row, and counts the rows per reason.
 """
 
 from libc.stdint cimport int16_t, int64_t
@@ -10,7 +10,7 @@ import numpy as np
 
 cdef enum:
     RECENT_BITS = 6
-    RECENT_SIZE = 64
+    RECENT_SIZE = 64  # 2 ** RECENT_BITS: the number of slots in the table of recently seen codes
 
 
 cdef class Mask:
@@ -30,8 +30,9 @@ def record(int16_t[::1] filter_N, int64_t[::1] code_N, const int64_t[::1] codes_
     ``codes_N`` is the filter's result, with 0 for rows that pass. ``filter_N`` has the first filter that rejected each row, or the value
     ``fits`` if none has. For each newly rejected row, ``index`` is written to ``filter_N`` and the reason code to ``code_N``.
     """
-    cdef int64_t codes[RECENT_SIZE]    # a small hash table in front of ``counts``
-    cdef int64_t pending[RECENT_SIZE]  # for each of ``codes``, the rows that are not yet added to ``counts``
+    # Updating the dict ``counts`` for each row would be slow, so rows are first counted in a small hash table of recently seen codes.
+    cdef int64_t codes[RECENT_SIZE]    # the code in each slot
+    cdef int64_t pending[RECENT_SIZE]  # the number of rows with that code that are not yet added to ``counts``
     cdef Py_ssize_t row, slot
     cdef int64_t code
     cdef dict counts = {}
@@ -43,7 +44,8 @@ def record(int16_t[::1] filter_N, int64_t[::1] code_N, const int64_t[::1] codes_
         code = codes_N[row]
         if code and filter_N[row] == fits:
             filter_N[row], code_N[row] = index, code
-            slot = (code ^ code >> (62 - RECENT_BITS)) & (RECENT_SIZE - 1)  # NodeResourcesFit sets the lowest bits and bit 61
+            # The hash mixes in the high bits, because the codes of NodeResourcesFit differ in their lowest bits and in bit 61.
+            slot = (code ^ code >> (62 - RECENT_BITS)) & (RECENT_SIZE - 1)
             if codes[slot] != code:
                 flush(counts, codes[slot], pending[slot])
                 codes[slot], pending[slot] = code, 0

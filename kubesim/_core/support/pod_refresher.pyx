@@ -12,10 +12,11 @@ cdef class PodRefresher:
     """An informer handler that sets ``records[uid].obj`` to the new version of a Pod.
 
     ``cache`` is the Pod informer, and ``cache.changed`` is the bit mask of the fields that the current update has changed. If that mask has
-    ``start_time_bit``, the ``row`` of the record is also appended to ``started_rows``.
+    ``start_time_bit``, the record's ``row`` (the index of the Pod's node in the scheduler's node table) is appended to ``started_rows``.
 
     Some changes need the scheduler's full handler. For them this handler only sets ``signal_bit`` in ``cache.changed``, which triggers that
-    handler. This happens if the mask has a bit of ``relevant_mask``, or if the Pod was deleted, has no record, or is in ``assumed``.
+    handler. This happens if the mask has a bit of ``relevant_mask``, or if the Pod was deleted, has no record, or is in ``assumed``
+    (the Pods that the scheduler has assigned to a node, but whose binding is not confirmed yet).
     """
 
     cdef Cache cache

@@ -76,7 +76,7 @@ def _combine_errors(errors: Sequence[CompileError]) -> CompileError:
 class _Checker:
     def __init__(self, source: str, fields: Fields, has_bind: bool) -> None:
         self._has_bind = has_bind
-        self._format_depth = 0  # the number of enclosing format() calls, inside which a list may mix types
+        self._enclosing_format_calls = 0  # inside the arguments of format(), a list may mix types
         self.calls: list[Node] = []
         self._source = source
         self._fields = fields
@@ -145,7 +145,7 @@ class _Checker:
             return ERROR
         found: Type | None = None
         inner = container.parameters[0] if container.name == "optional" else container
-        if inner in (DYN,) or key_type == DYN:
+        if inner in (DYN,) or key_type == DYN:  # DYN is CEL's dynamic type, which is checked only at run time
             found = inner.parameters[-1] if inner.parameters else DYN
             self.overloads[id(node)] = ("index_list",) if inner.name == "list" else ("index_map",)
         elif inner.name == "list" and key_type == INT:
@@ -163,22 +163,22 @@ class _Checker:
 
     def _list(self, node: Node, names: Names) -> Type:
         item: Type | None = None
-        for each, is_optional in node.parts:
-            found = self.type_of(each, names)
+        for element, is_optional in node.parts:
+            found = self.type_of(element, names)
             if is_optional and found.name == "optional":
                 found = found.parameters[0]
-            item = self._element_type(each, item, found)
+            item = self._element_type(element, item, found)
         return list_of(item if item is not None else EMPTY_ELEMENT)
 
     def _map(self, node: Node, names: Names) -> Type:
         key: Type | None = None
         value: Type | None = None
-        for each_key, each, is_optional in node.parts:
-            key = self._element_type(each_key, key, self.type_of(each_key, names))
-            found = self.type_of(each, names)
+        for key_node, value_node, is_optional in node.parts:
+            key = self._element_type(key_node, key, self.type_of(key_node, names))
+            found = self.type_of(value_node, names)
             if is_optional and found.name == "optional":
                 found = found.parameters[0]
-            value = self._element_type(each, value, found)
+            value = self._element_type(value_node, value, found)
         return map_of(key or EMPTY_ELEMENT, value or EMPTY_ELEMENT)
 
     def _element_type(self, node: Node, before: Type | None, found: Type) -> Type:
@@ -191,7 +191,7 @@ class _Checker:
             return DYN if DYN in (before, found) else before
         if Bindings().accepts(found, before):
             return found
-        if self._format_depth:
+        if self._enclosing_format_calls:
             return DYN
         return self._fail(node, f"expected type '{before}' but found '{found}'")
 
@@ -213,7 +213,7 @@ class _Checker:
 
     def _bind(self, node: Node, names: Names) -> Type:
         name, value, body = node.parts
-        if not self._has_bind and name != SORTED:
+        if not self._has_bind and name != SORTED:  # SORTED is the hidden variable that the sortBy macro binds
             return self._fail(node, "undeclared reference to 'bind' (in container '')")
         return self.type_of(body, {**names, name: self.type_of(value, names)})
 
@@ -221,14 +221,15 @@ class _Checker:
 
     def _call(self, node: Node, names: Names) -> Type:
         function, receiver = resolve_callee(node, names)
-        arguments = node.parts[2]
+        written_name, written_receiver, arguments = node.parts
         self.calls.append(node)
-        self._format_depth += function == "format"
+        self._enclosing_format_calls += function == "format"
         argument_types = [self.type_of(each, names) for each in ((receiver, *arguments) if receiver is not None else arguments)]
-        self._format_depth -= function == "format"
-        if receiver is None and node.parts[1] is not None and function not in FUNCTION_OVERLOADS:
-            self._fail(node.parts[1], f"undeclared reference to '{function.partition('.')[0]}' (in container '')")
-            return self._fail(node, f"undeclared reference to '{node.parts[0]}' (in container '')")
+        self._enclosing_format_calls -= function == "format"
+        # In ``a.f()``, ``a`` was taken for a namespace, but there is no function ``a.f``. Both names are reported.
+        if receiver is None and written_receiver is not None and function not in FUNCTION_OVERLOADS:
+            self._fail(written_receiver, f"undeclared reference to '{function.partition('.')[0]}' (in container '')")
+            return self._fail(node, f"undeclared reference to '{written_name}' (in container '')")
         overloads_by_name = METHOD_OVERLOADS if receiver is not None else FUNCTION_OVERLOADS
         if function not in FUNCTION_OVERLOADS and function not in METHOD_OVERLOADS:
             return self._fail(node, f"undeclared reference to '{function}' (in container '')")
@@ -270,6 +271,7 @@ class _Checker:
         body_types = [self.type_of(expression, body_scope) for expression in expressions]
         if container == ERROR or ERROR in body_types:
             return ERROR
+        # cel-go expands each macro to a loop around ``&&``, ``||`` or the conditional operator ``_?_:_``, and reports errors on that.
         if macro in ("all", "exists"):
             return self._check_expansion(node, "&&" if macro == "all" else "||", [BOOL, body_types[0]], BOOL)
         if macro in ("exists_one", "existsOne"):

@@ -1,4 +1,7 @@
-"""Kubernetes' named formats: ``format.dns1123Label().validate(name)``. Upstream: apiserver/pkg/cel/library/format.go."""
+"""The named string formats of Kubernetes' CEL library, as in ``format.dns1123Label().validate(name)``.
+
+Importing this module registers the CEL functions. Upstream: apiserver/pkg/cel/library/format.go.
+"""
 
 import re
 from collections.abc import Callable
@@ -28,7 +31,7 @@ def _prefix_check(check: names.Check) -> Callable[[str], list[str]]:
 
 
 def _predicate_check(test: Callable[[str], object], message: str) -> Callable[[str], list[str]]:
-    """Turn a predicate into a check that returns the message ``message``, formatted with the text, if the predicate fails."""
+    """Turn a predicate into a check. If the predicate fails, the check returns ``message`` with the text in place of ``{}``."""
     return lambda text: [] if test(text) else [message.format(text)]
 
 

@@ -20,20 +20,21 @@ CostCounter = list[int]  # one item: the cost so far
 APPEND_COST = LIST_BASE + 2  # the cost of ``accumulator + [item]``
 
 
-def comprehension(macro: str, get: Closure, variables: Sequence[str], bodies: Sequence[Closure]) -> Closure:
-    """Build the closure of a loop over the result of ``get``. ``bodies`` are the expressions that use the loop variables."""
+def comprehension(macro: str, operand: Closure, variables: Sequence[str], bodies: Sequence[Closure]) -> Closure:
+    """Build the closure of a loop over the value of ``operand``. ``bodies`` are the expressions that use the loop variables."""
     if macro in ("optMap", "optFlatMap"):
-        return _optional_macro(get, variables[0], bodies[0], macro == "optMap")
+        return _optional_macro(operand, variables[0], bodies[0], macro == "optMap")
     run = _MACROS[macro]
     first_variable, last_variable = variables[0], variables[-1]
-    is_single = len(variables) == 1
+    has_one_variable = len(variables) == 1
 
     def comprehend(scope: Scope) -> Any:
-        spent, values = scope[""], get(scope)
+        cost_counter = scope[""]
+        values = operand(scope)
         loop_scope = dict(scope)
 
         def with_one_variable(body: Closure, item: Any) -> Any:
-            if spent[0] > CALL_COST_MAX:
+            if cost_counter[0] > CALL_COST_MAX:
                 raise Cancelled
             loop_scope[first_variable] = item
             return body(loop_scope)
@@ -42,17 +43,18 @@ def comprehension(macro: str, get: Closure, variables: Sequence[str], bodies: Se
             loop_scope[last_variable] = pair[1]
             return with_one_variable(body, pair[0])
 
-        spent[0] += 1  # for the result
-        return run(_loop_elements(values, is_single), with_one_variable if is_single else with_two_variables, bodies, spent)
+        cost_counter[0] += 1  # for the result
+        evaluate: Evaluate = with_one_variable if has_one_variable else with_two_variables
+        return run(_loop_elements(values, has_one_variable), evaluate, bodies, cost_counter)
 
     return comprehend
 
 
-def _loop_elements(values: Any, is_single: bool) -> Sequence[Any]:
+def _loop_elements(values: Any, has_one_variable: bool) -> Sequence[Any]:
     if isinstance(values, list):
-        return values if is_single else list(enumerate(values))
+        return values if has_one_variable else list(enumerate(values))
     if isinstance(values, Mapping):
-        return list(values) if is_single else list(values.items())
+        return list(values) if has_one_variable else list(values.items())
     raise CelError("no such overload")
 
 
@@ -61,14 +63,14 @@ def _quantifier(short_circuit_value: bool) -> Callable[..., bool]:
     # cel-go evaluates the loop condition @not_strictly_false(accumulator), negated for ``exists``, before every iteration.
     condition_cost = 3 if short_circuit_value else 2
 
-    def run(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> bool:
+    def run(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], cost_counter: CostCounter) -> bool:
         error: CelError | None = None
         for iteration, element in enumerate(elements, 1):
-            spent[0] += condition_cost + 1
+            cost_counter[0] += condition_cost + 1
             try:
                 value = evaluate(bodies[0], element)
                 if value is short_circuit_value:
-                    spent[0] += condition_cost if iteration < len(elements) else 0
+                    cost_counter[0] += condition_cost if iteration < len(elements) else 0
                     return short_circuit_value
                 if not isinstance(value, bool):
                     raise CelError("no such overload")
@@ -93,36 +95,37 @@ def _matching(elements: Sequence[Any], evaluate: Evaluate, test: Closure) -> lis
     return found
 
 
-def _exists_one(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> bool:
+def _exists_one(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], cost_counter: CostCounter) -> bool:
     count = len(_matching(elements, evaluate, bodies[0]))
-    spent[0] += 2 * count + 1  # accumulator + 1; accumulator == 1
+    cost_counter[0] += 2 * count + 1  # cel-go evaluates ``accumulator + 1`` for each match, and ``accumulator == 1`` at the end
     return count == 1
 
 
-def _filter(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> list[Any]:
+def _filter(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], cost_counter: CostCounter) -> list[Any]:
     found = _matching(elements, evaluate, bodies[0])
-    spent[0] += (APPEND_COST + 1) * len(found)
+    cost_counter[0] += (APPEND_COST + 1) * len(found)
     return found
 
 
-def _transform(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> list[Any]:
-    """``map(x, transform)``, ``map(x, test, transform)`` and transformList."""
+def _transform(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], cost_counter: CostCounter) -> list[Any]:
+    """Evaluate ``map(x, transform)``, ``map(x, test, transform)`` or ``transformList``."""
     matching = _matching(elements, evaluate, bodies[0]) if len(bodies) == 2 else elements
-    spent[0] += APPEND_COST * len(matching)
+    cost_counter[0] += APPEND_COST * len(matching)
     return [evaluate(bodies[-1], element) for element in matching]
 
 
-def _transform_map(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> dict[Any, Any]:
+def _transform_map(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], cost_counter: CostCounter) -> dict[Any, Any]:
+    """Evaluate ``transformMap``, which keeps each key and transforms its value. The elements are (key, value) pairs."""
     matching = _matching(elements, evaluate, bodies[0]) if len(bodies) == 2 else elements
-    spent[0] += 3 * len(matching)  # the cost of inserting each key and value
+    cost_counter[0] += 3 * len(matching)  # the cost of inserting each key and value
     return {element[0]: evaluate(bodies[-1], element) for element in matching}
 
 
-def _transform_entries(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> dict[Any, Any]:
+def _transform_entries(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], cost_counter: CostCounter) -> dict[Any, Any]:
     found: dict[Any, Any] = {}
     for element in _matching(elements, evaluate, bodies[0]) if len(bodies) == 2 else elements:
         entries = evaluate(bodies[-1], element)
-        spent[0] += 2  # the cost of inserting the entries
+        cost_counter[0] += 2  # the cost of inserting the entries
         if not isinstance(entries, Mapping):
             raise CelError("no such overload")
         for key in entries.keys() & found.keys():
@@ -144,24 +147,26 @@ _MACROS: dict[str, Callable[..., Any]] = {
 }
 
 
-def _optional_macro(get: Closure, name: str, run: Closure, wraps: bool) -> Closure:
-    """Build ``optMap`` (``wraps`` is True) or ``optFlatMap``. The operand ``x`` is charged twice, because cel-go expands ``optMap`` to
+def _optional_macro(operand: Closure, name: str, body: Closure, wraps_result: bool) -> Closure:
+    """Build ``optMap`` (``wraps_result`` is True) or ``optFlatMap``.
 
+    The cost of the operand ``x`` is counted twice, because cel-go expands ``optMap`` to
     ``x.hasValue() ? optional.of(cel.bind(name, x.value(), expression)) : optional.none()``.
     """
 
     def apply(scope: Scope) -> Any:
-        spent = scope[""]
-        before = spent[0]
-        found = get(scope)
-        if not isinstance(found, Optional):
+        cost_counter = scope[""]
+        cost_before = cost_counter[0]
+        optional = operand(scope)
+        if not isinstance(optional, Optional):
             raise CelError("no such overload")
-        spent[0] += 1
-        if not found.values:
-            spent[0] += 1
+        cost_counter[0] += 1
+        if not optional.values:
+            cost_counter[0] += 1
             return NONE
-        spent[0] += spent[0] - before + wraps  # the operand again with value(), plus 1 if optional.of wraps the result
-        value = run({**scope, name: found.values[0]})
-        return Optional((value,)) if wraps else value
+        # ``x.value()`` costs as much as ``x.hasValue()`` did, and ``optional.of`` costs 1.
+        cost_counter[0] += cost_counter[0] - cost_before + wraps_result
+        value = body({**scope, name: optional.values[0]})
+        return Optional((value,)) if wraps_result else value
 
     return apply

@@ -1,4 +1,7 @@
-"""AlwaysPullImages: every container of a new Pod gets the pull policy Always. Upstream: plugin/pkg/admission/alwayspullimages."""
+"""The AlwaysPullImages admission plugin, which gives every container of a new Pod the pull policy Always.
+
+Upstream: plugin/pkg/admission/alwayspullimages.
+"""
 
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object

@@ -15,21 +15,23 @@ from kubesim.api.memo import IdentityMemo, make_room
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
-TEMPLATES_MAX, PROFILES_MAX = 4096, 16
+TEMPLATES_MAX = 4096  # the size limit of each cache; ``make_room`` evicts from a full one
+PROFILES_MAX = 16  # for how many distinct lists of plugins the tables are kept
 PluginGroups = tuple[tuple[bool, tuple[Plugin, ...]], ...]  # consecutive mutating plugins, as (whether they are cacheable, the plugins)
 
 
 class _Tables:
-    """The lookup tables that depend only on the plugins, shared by all chains with the same profile."""
+    """The lookup tables that depend only on the list of plugins. All chains with the same list share them."""
 
     def __init__(self, plugins: Sequence[Plugin]) -> None:
         # (operation, resource, names of the skipped plugins) -> (groups of mutating plugins, validating plugins)
-        self.selections: dict[tuple[str, str, tuple[str, ...]], tuple[PluginGroups, tuple[Plugin, ...]]] = {}
-        # The resources of which a cacheable plugin reads more than the namespace; "" stands for all.
+        self.selected_plugins: dict[tuple[str, str, tuple[str, ...]], tuple[PluginGroups, tuple[Plugin, ...]]] = {}
+        # The resources whose cached results must be keyed by the spec, because a cacheable plugin reads it. "" stands for all resources.
         readers = (plugin for plugin in plugins if plugin.cache_by_spec and not plugin.cache_by_namespace)
         self.spec_resources = {resource for plugin in readers for resource in plugin.resources or ("",)}
-        # The resources of plugins that have an ``applies`` test; "" stands for all.
-        self.conditional = {resource for plugin in plugins if plugin.applies is not None for resource in plugin.resources or ("",)}
+        # The resources that have a plugin which runs only in some namespaces (``Plugin.applies``). "" stands for all resources.
+        conditional = (plugin for plugin in plugins if plugin.applies is not None)
+        self.conditional_resources = {resource for plugin in conditional for resource in plugin.resources or ("",)}
 
 
 _tables_of = IdentityMemo(_Tables, PROFILES_MAX)
@@ -40,37 +42,37 @@ class AdmissionChain:
 
     def __init__(self, plugins: Sequence[Plugin], cluster: ClusterReader) -> None:
         self.plugins = tuple(plugins)
-        self.disabled: frozenset[str] = frozenset()  # the disabled names among ``admission.IMPLEMENTED_ELSEWHERE``
+        self.disabled: frozenset[str] = frozenset()  # the disabled plugins among those that are implemented outside this chain
         self.policy_revision = 0
         self._cluster = cluster
         tables = _tables_of(self.plugins)
-        self._selections = tables.selections
+        self._selected_plugins = tables.selected_plugins
         self._spec_resources = tables.spec_resources
-        self._conditional = tables.conditional
-        # (index of the plugin group, resource, namespace, id of the template) -> (policy revision, template, admitted spec, whether this
-        # group is all that applies to the request)
+        self._conditional_resources = tables.conditional_resources
+        # Key: (index of the plugin group, resource, namespace, id of the template).
+        # Value: (policy revision, template, admitted spec, whether no other plugin has to run for the request).
         self._results: dict[tuple[int, str, str, int], tuple[int, Any, Any, bool]] = {}
         self._skipped: dict[str, tuple[int, tuple[str, ...]]] = {}  # namespace -> (policy revision, names of the skipped plugins)
 
     def _skipped_in(self, namespace: str) -> tuple[str, ...]:
-        """Return the names of the plugins whose ``applies`` is false in a namespace. Skipping them allows caching there."""
+        """Return the names of the plugins that have nothing to do in a namespace. Without them, more results there can be cached."""
         return tuple(each.name for each in self.plugins if each.applies is not None and not each.applies(self._cluster, namespace))
 
     def _plugins_for(self, operation: str, resource: str, namespace: str) -> tuple[PluginGroups, tuple[Plugin, ...]]:
         """Return the groups of mutating plugins and the validating plugins for a request. The result is cached."""
-        if resource not in self._conditional and "" not in self._conditional:
+        if resource not in self._conditional_resources and "" not in self._conditional_resources:
             key: tuple[str, str, tuple[str, ...]] = (operation, resource, ())
-            return self._selections.get(key) or self._selections.setdefault(key, self._select(*key))
+            return self._selected_plugins.get(key) or self._selected_plugins.setdefault(key, self._select(*key))
         entry = self._skipped.get(namespace)
         if entry is None or entry[0] != self.policy_revision:
             make_room(self._skipped, TEMPLATES_MAX)
             entry = self._skipped[namespace] = (self.policy_revision, self._skipped_in(namespace))
         _, skipped = entry
         key = (operation, resource, skipped)
-        return self._selections.get(key) or self._selections.setdefault(key, self._select(*key))
+        return self._selected_plugins.get(key) or self._selected_plugins.setdefault(key, self._select(*key))
 
     def _select(self, operation: str, resource: str, skipped: tuple[str, ...]) -> tuple[PluginGroups, tuple[Plugin, ...]]:
-        make_room(self._selections, TEMPLATES_MAX)
+        make_room(self._selected_plugins, TEMPLATES_MAX)
         matching = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
         matching = [plugin for plugin in matching if plugin.name not in skipped]
         if not matching:
@@ -81,7 +83,7 @@ class AdmissionChain:
         return mutating_groups, tuple(_validating_plugins(matching, operation, resource))
 
     def cached_result(self, resource: str, namespace: str, obj: Object) -> Object | None:
-        """Return a new object as admission would leave it, if the cache holds the complete result. O(1).
+        """Return the object of a create request as admission would leave it, if the cache has the result of the whole chain. O(1).
 
         Otherwise return None; the caller must then run ``mutate`` and ``validate``.
         """
@@ -148,7 +150,8 @@ class AdmissionChain:
     def _template_of(self, resource: str, obj: Object) -> Any:
         """Return the template of an object, whose identity keys the cache.
 
-        That is its spec, for a Pod without the fields that differ between replicas. It is None if the plugins read only the namespace.
+        The template is the object's spec. For a Pod, the fields that differ between replicas are left out. The result is None if the
+        plugins for this resource read only the namespace.
         """
         if resource not in self._spec_resources and "" not in self._spec_resources:
             return None

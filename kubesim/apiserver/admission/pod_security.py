@@ -32,7 +32,11 @@ def level_of(namespace: Object | None, mode: str) -> tuple[str, str]:
 
 
 def validate(attributes: Attributes, cluster: ClusterReader) -> None:
-    """Refuse or warn about a Pod; warn about a template; check the labels of a namespace."""
+    """Check a Pod, a workload's Pod template or a Namespace.
+
+    A Pod that violates the namespace's enforce level is denied. A Pod or template that violates its warn level gets a warning. A Namespace
+    must have valid Pod Security labels.
+    """
     name, obj = attributes.resource.name, attributes.obj
     if name == "namespaces":
         _check_namespace(attributes, cluster)
@@ -77,18 +81,19 @@ def _check_namespace(attributes: Attributes, cluster: ClusterReader) -> None:
 
 def _warn_of_existing(attributes: Attributes, cluster: ClusterReader) -> None:
     """When a namespace's enforce level becomes stricter, warn about the existing Pods that violate it."""
-    before, after = level_of(attributes.old, "enforce"), level_of(attributes.obj, "enforce")
-    if before == after or LEVELS.index(after[0]) <= LEVELS.index(before[0]):
+    old_level, old_version = level_of(attributes.old, "enforce")
+    level, version = level_of(attributes.obj, "enforce")
+    if (old_level, old_version) == (level, version) or LEVELS.index(level) <= LEVELS.index(old_level):
         return
     reasons: dict[str, list[str]] = {}
     for pod in list(cluster.peek_all("pods", attributes.obj["metadata"]["name"]))[:PODS_MAX]:
-        found = violations(pod, after[0])
+        found = violations(pod, level)
         if found:
             reasons.setdefault(", ".join(violation.reason for violation in found), []).append(pod["metadata"]["name"])
     if not reasons:
         return
     request = attributes.request
-    request.warn(f'existing pods in namespace "{attributes.name}" violate the new PodSecurity enforce level "{after[0]}:{after[1]}"')
+    request.warn(f'existing pods in namespace "{attributes.name}" violate the new PodSecurity enforce level "{level}:{version}"')
     lines = []
     for reason, names in reasons.items():
         others = len(names) - 1
@@ -99,6 +104,7 @@ def _warn_of_existing(attributes: Attributes, cluster: ClusterReader) -> None:
 
 
 def _applies(cluster: ClusterReader, name: str) -> bool:
+    """Whether the plugin must run in the namespace ``name``. It must for "" (cluster scope), and if enforce or warn is not privileged."""
     return not name or any(level_of(cluster.peek("namespaces", "", name), mode)[0] != PRIVILEGED for mode in ("enforce", "warn"))
 
 

@@ -1,4 +1,4 @@
-"""RuntimeClass: a Pod of a class gets the class's overhead and node selector; the class must exist.
+"""The RuntimeClass admission plugin: it gives a Pod the overhead, node selector and tolerations of its RuntimeClass, which must exist.
 
 Upstream: plugin/pkg/admission/runtimeclass/admission.go.
 """
@@ -18,10 +18,10 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
         if spec.get("overhead"):
             raise refuse(attributes, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
         return pod
-    found = cluster.peek(CLASSES, "", name)
-    if found is None:
+    runtime_class = cluster.peek(CLASSES, "", name)
+    if runtime_class is None:
         raise refuse(attributes, f'pod rejected: RuntimeClass "{name}" not found')
-    changes = {**_overhead(attributes, spec, found), **_scheduling(attributes, spec, found)}
+    changes = {**_overhead(attributes, spec, runtime_class), **_scheduling(attributes, spec, runtime_class)}
     return {**pod, "spec": {**spec, **changes}} if changes else pod
 
 

@@ -1,7 +1,15 @@
 """The scale-down half of Cluster Autoscaler's loop: track how long each node has been unneeded, and remove it when its time is up.
 
-``scale_down.py`` decides which nodes are unneeded. Nodes are identified by their row in the scheduler's node table, and a pool is a
-configured type of machine with a ``min`` size. Upstream: core/scaledown/{unneeded,budgets,actuation}.
+Each loop calls ``plan``, which simulates removals (``scale_down.py``) on a ``Trial``, a set of hypothetical changes that is rolled back. It
+then calls ``act``, which removes the nodes that are due.
+
+- The *view* is the autoscaler's model of the cluster, and the *fleet* starts, drains and deletes machines.
+- A *row* is a node's index in the scheduler's node table. ``view.at[row]`` is that node, and arrays that end in ``_N`` are indexed by row.
+- A *pool* is a configured set of machines with a ``min`` size. Each node group has an *offering*: one type of machine from one pool.
+- ``node.movable`` has the Pods that must be evicted before the node is removed. A node without any is *empty*.
+- A *blocker* is a reason why a node cannot be drained.
+
+Upstream: core/scaledown/{unneeded,budgets,actuation}.
 """
 
 from collections import Counter
@@ -21,7 +29,7 @@ from kubesim.autoscaler.records import DELETING, LONG_AGO_NS, UNREADY, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.kernel.time import SECOND, format_duration
 
-CANDIDATE = "DeletionCandidateOfClusterAutoscaler"
+CANDIDATE_TAINT = "DeletionCandidateOfClusterAutoscaler"
 
 
 class ScaleDownController:
@@ -32,12 +40,13 @@ class ScaleDownController:
         self._view, self._fleet, self._kernel = autoscaler.view, autoscaler.fleet, autoscaler.kernel
         self._columns = autoscaler.view.columns
         self._unneeded_since_ns: dict[Node, int] = {}  # in the order in which their removal was simulated
-        self._soft_tainted: dict[Node, None] = {}  # an ordered set of the nodes that have the CANDIDATE taint
+        self._soft_tainted: dict[Node, None] = {}  # an ordered set of the nodes that have CANDIDATE_TAINT
         self._has_minimum = any(group.offering.pool.min for group in groups)
-        self._paused_until_ns, self._pausing_flag = LONG_AGO_NS, ""
+        self._paused_until_ns = LONG_AGO_NS
+        self._pausing_flag = ""  # the name of the option that caused the pause
         self._risky: set[Node] = set()  # unneeded nodes whose drain must wait for a PodDisruptionBudget
         self._blocker_expiries_ns: dict[int, int] = {}  # by row: when to recheck a node whose blocker expires
-        self._draining: set[str] = set()
+        self._draining: set[str] = set()  # the names of the non-empty nodes that are being removed
         self._failed_drains: set[str] = set()  # node names
         self._policy = DrainPolicy(
             self._protected_until_ns,
@@ -65,7 +74,8 @@ class ScaleDownController:
         for row in self._view.rows(DELETING):
             offering = self._view.at[row].offering
             removable[offering.pool.name if offering else ""] -= 1
-        removable.subtract(offering.pool.name for name in self._fleet.starting if (offering := self._view.nodes[name].offering))
+        starting_offerings = (self._view.nodes[name].offering for name in self._fleet.starting)
+        removable.subtract(offering.pool.name for offering in starting_offerings if offering)
         return removable
 
     def _eligible_rows(self) -> list[int]:
@@ -82,7 +92,7 @@ class ScaleDownController:
         blockers = (budget_blocker(self._view, pod) for pod in node.movable.values()) if node.name in self._failed_drains else ()
         return next((KeepReason("ScaleDownFailed", f"its drain failed: {blocker.message}") for blocker in blockers if blocker), None)
 
-    def _trial_order(self, row: int) -> tuple[bool, int]:
+    def _simulation_order(self, row: int) -> tuple[bool, int]:
         """Sort key: empty nodes first, then those that have been unneeded for the longest."""
         node = self._view.at[row]
         return bool(node.movable), self._unneeded_since_ns.get(node, NEVER_NS)
@@ -95,8 +105,8 @@ class ScaleDownController:
         rows = self._eligible_rows()
         if not (rows or previous or self._blocker_expiries_ns):
             return
-        recheck_times_ns = list(map(self._columns.held_ns_N.item, rows))
-        due = sorted([row for row, time_ns in zip(rows, recheck_times_ns) if time_ns <= now_ns], key=self._trial_order)
+        recheck_times_ns = list(map(self._columns.held_ns_N.item, rows))  # a node that was found to be needed is skipped until then
+        due = sorted([row for row, time_ns in zip(rows, recheck_times_ns) if time_ns <= now_ns], key=self._simulation_order)
         # Limit the search to as many unneeded nodes as the parallelism can remove, and let that number grow only gradually.
         parallelism = options.max_scale_down_parallelism
         loops_until_due = max(options.scale_down_unneeded_time_ns // options.scan_interval_ns, 1)
@@ -107,18 +117,22 @@ class ScaleDownController:
         if len(previous) < len(unneeded) == count_max:  # the search stopped at its limit, so the next loop may find more
             self._wake_at(now_ns, False)
         self._unneeded_since_ns = {node: previous.get(node, now_ns) for node in map(self._view.at.__getitem__, unneeded)}
-        self._postpone_rechecks(min([time_ns for time_ns in recheck_times_ns if time_ns > now_ns], default=NEVER_NS), needed)
+        next_recheck_ns = min([time_ns for time_ns in recheck_times_ns if time_ns > now_ns], default=NEVER_NS)
+        self._postpone_rechecks(next_recheck_ns, needed)
 
     def _postpone_rechecks(self, next_recheck_ns: int, needed: dict[int, int]) -> None:
         """Exclude the ``needed`` rows from simulation for ``unremovable-node-recheck-timeout``, and schedule the loops that recheck nodes.
 
-        ``next_recheck_ns`` is when the first earlier exclusion ends. That needs a loop only if the cluster has changed since it began.
+        ``needed`` maps each row to the time at which its blocker expires, or to 0. ``next_recheck_ns`` is when the first of the existing
+        exclusions ends. A loop is scheduled for that time only if the cluster has changed since that exclusion began.
         """
-        now_ns, recheck_ns, held_ns_N = self._kernel.now_ns, self._options.unremovable_node_recheck_timeout_ns, self._columns.held_ns_N
+        now_ns = self._kernel.now_ns
+        recheck_ns = self._options.unremovable_node_recheck_timeout_ns
+        excluded_until_ns_N = self._columns.held_ns_N
         if next_recheck_ns <= self._autoscaler.changed_ns + recheck_ns:
             self._wake_at(next_recheck_ns, False)
         for row, until_ns in needed.items():
-            held_ns_N[row] = now_ns + recheck_ns
+            excluded_until_ns_N[row] = now_ns + recheck_ns
             if until_ns:
                 self._blocker_expiries_ns[row] = max(until_ns, now_ns + recheck_ns)
         if self._blocker_expiries_ns:
@@ -170,9 +184,10 @@ class ScaleDownController:
         return chosen
 
     def _capacity_above_min(self) -> dict[str, int]:
-        lows = {name: low for name, (low, _) in resource_limits(self._options).items() if low}
-        staying = [node for node in self._view.nodes.values() if self._view.phase(node) != DELETING] if lows else []
-        return {name: total_capacity(staying, name) - low for name, low in lows.items()}
+        """Return, for each resource that has a cluster-wide minimum, by how much the cluster's capacity exceeds that minimum."""
+        minimums = {name: minimum for name, (minimum, _) in resource_limits(self._options).items() if minimum}
+        staying = [node for node in self._view.nodes.values() if self._view.phase(node) != DELETING] if minimums else []
+        return {name: total_capacity(staying, name) - minimum for name, minimum in minimums.items()}
 
     def _remove(self, node: Node) -> None:
         now_ns, was_cordoned = self._kernel.now_ns, bool(node.obj.get("spec", {}).get("unschedulable"))
@@ -204,19 +219,19 @@ class ScaleDownController:
         self._autoscaler.environment.event(node, "Warning", "ScaleDownFailed", "failed to drain the node, aborting ScaleDown")
 
     def _update_taints(self) -> None:
-        """Add the CANDIDATE taint to unneeded nodes and remove it from others, for at most ``max-bulk-soft-taint-count`` nodes."""
+        """Add the candidate taint to unneeded nodes and remove it from others, for at most ``max-bulk-soft-taint-count`` nodes."""
         view, unneeded = self._view, self._unneeded_since_ns
         self._soft_tainted = soft_tainted = {node: None for node in self._soft_tainted if view.at.get(node.row) is node}
-        stale = [
+        stale = [  # the nodes that have the taint but are needed, or lack it but are unneeded
             node for node in (*soft_tainted, *unneeded) if (node in soft_tainted) != (node in unneeded) and view.phase(node) != DELETING
         ]
         for node in sorted(stale, key=lambda each: (each not in soft_tainted, each.row))[: self._options.max_bulk_soft_taint_count]:
-            taint = {"key": CANDIDATE, "value": str(self._kernel.now_ns // SECOND), "effect": "PreferNoSchedule"}
+            taint = {"key": CANDIDATE_TAINT, "value": str(self._kernel.now_ns // SECOND), "effect": "PreferNoSchedule"}
             if node in soft_tainted:
                 del soft_tainted[node]
             else:
                 soft_tainted[node] = None
-            self._autoscaler.environment.update_node(node, [taint] if node in soft_tainted else [], [CANDIDATE])
+            self._autoscaler.environment.update_node(node, [taint] if node in soft_tainted else [], [CANDIDATE_TAINT])
 
     # ---- explaining ----------------------------------------------------------------------------------------------------------
 
@@ -241,6 +256,7 @@ class ScaleDownController:
                 return KeepReason(
                     "NotUnderutilized", f"its Pods request {share:.0%} of it, and the threshold is {threshold:.0%}", setting=flag
                 )
+            # Repeat the simulated removals that come before this node's, because their Pods take up space on other nodes.
             earlier = takewhile(lambda each: each is not node, self._unneeded_since_ns)
             earlier_rows = [each.row for each in earlier if self._view.at.get(each.row) is each]
             removals = RemovalSimulator(trial, options, self._kernel.now_ns)
@@ -249,9 +265,11 @@ class ScaleDownController:
 
     def _why_not_removed_yet(self, node: Node) -> KeepReason:
         now_ns = self._kernel.now_ns
-        if short := [name for name, left in self._capacity_above_min().items() if capacity_of(node.obj).get(name, 0) > left]:
-            flag = "cores-total" if "cpu" in short else "memory-total"
-            return KeepReason("MinimalResourceLimitExceeded", f"the cluster would fall below its least {' and '.join(short)}", setting=flag)
+        below_min = [name for name, surplus in self._capacity_above_min().items() if capacity_of(node.obj).get(name, 0) > surplus]
+        if below_min:
+            flag = "cores-total" if "cpu" in below_min else "memory-total"
+            message = f"the cluster would fall below its least {' and '.join(below_min)}"
+            return KeepReason("MinimalResourceLimitExceeded", message, setting=flag)
         if node not in self._unneeded_since_ns:
             return KeepReason("NotUnneededYet", "it could go, and its timer starts when it is next tried")
         due_ns = self._removal_due_ns(node)

@@ -1,4 +1,4 @@
-"""Decide whether two node groups are similar enough for ``balance-similar-node-groups`` to split a scale-up between them.
+"""Decide whether two node groups are similar enough for Cluster Autoscaler's ``balance-similar-node-groups`` to split a scale-up.
 
 Upstream: processors/nodegroupset.
 """
@@ -14,7 +14,8 @@ from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.view import View
 from kubesim.workload.node_pool import POOL_LABEL
 
-MEMORY_TOLERANCE, TOLERANCE = 0.015, 0.05
+MEMORY_TOLERANCE = 0.015  # the relative difference that is allowed in memory capacity
+TOLERANCE = 0.05  # the relative difference that is allowed in allocatable and free resources
 AZURE_POOL_LABELS = ("kubernetes.azure.com/agentpool", "agentpool")
 ALWAYS_IGNORED = frozenset((
     HOSTNAME, ZONE, OLD_ZONE, "topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region",
@@ -66,10 +67,12 @@ def _provider_of(labels: Mapping[str, str]) -> str:
 
 
 def _label_difference(key: str, labels: Mapping[str, str], other_labels: Mapping[str, str]) -> str:
+    """Describe how the label ``key`` differs, or return "" if ``key`` is empty."""
     return key and f"the label {key} ({labels.get(key, 'none')} and {other_labels.get(key, 'none')})"
 
 
 def _amount_difference(what: str, pair: Sequence[Mapping[str, int]], tolerance: float, memory_tolerance: float) -> str:
+    """Describe the first resource whose two amounts differ beyond the tolerance, or return "". ``what`` ends the description."""
     one, other = pair
     for name in sorted({*one, *other}):
         allowed = memory_tolerance if name == "memory" else tolerance

@@ -46,10 +46,12 @@ class Budget(NamedTuple):
 
     def state(self, now_ns: int) -> tuple[bool, int]:
         """Return whether the budget is active, and the time at which that may change."""
+        # The start, in seconds, of the first scheduled window that has not ended yet.
         begin = self.schedule and next_time(self.schedule, (now_ns - self.duration) // SECOND, zone("UTC"))
-        if not begin:
+        if not begin:  # without a schedule the budget is always active; with one that never fires, it never is
             return self.schedule is None, NEVER_NS
-        return (True, begin * SECOND + self.duration) if begin * SECOND <= now_ns else (False, begin * SECOND)
+        begin_ns = begin * SECOND
+        return (True, begin_ns + self.duration) if begin_ns <= now_ns else (False, begin_ns)
 
     def count(self, node_count: int) -> int:
         """Return how many of ``node_count`` nodes may be disrupted. A percentage is rounded up."""
@@ -74,7 +76,7 @@ class NodePool:
     expire_after_ns: int = 720 * HOUR
     termination_grace_ns: int = NEVER_NS
     budgets: Sequence[Budget] = (Budget("10%"),)
-    is_static: bool = False
+    is_static: bool = False  # whether it has ``spec.replicas``
 
     def allowed_disruptions(self, reason: str, node_count: int, now_ns: int) -> int:
         """Return how many of ``node_count`` nodes the strictest active budget allows to be disrupted for ``reason``."""
@@ -126,6 +128,7 @@ REQUIREMENT = Record({"key": str, "operator": OPERATORS, "values": list[str], "m
 BUDGET = Record(
     {"nodes": _budget_nodes, "reasons": list_of((EMPTY, UNDERUTILIZED, "Drifted")), "schedule": _schedule, "duration": read_duration}
 )
+# The modelled fields, by their path under ``spec``. Each value tells ``Checker`` how to validate and convert the field.
 FIELD_READERS: dict[str, Any] = {
     "weight": whole(0, 100),
     "limits": mapping_of(satisfying(lambda value: quantity.is_quantity(str(value)), "a quantity such as 100 or 400Gi")),
@@ -140,13 +143,13 @@ FIELD_READERS: dict[str, Any] = {
     "template.spec.expireAfter": _duration_or_never,
     "template.spec.terminationGracePeriod": read_duration,
 }
-ATTRIBUTE_BY_PATH = {
+ATTRIBUTE_BY_PATH = {  # the fields that are copied unchanged to an attribute of ``NodePool``
     "weight": "weight", "disruption.consolidationPolicy": "policy", "disruption.consolidateAfter": "consolidate_after_ns",
     "template.metadata.labels": "labels", "template.metadata.annotations": "annotations", "template.spec.taints": "taints",
     "template.spec.expireAfter": "expire_after_ns", "template.spec.terminationGracePeriod": "termination_grace_ns",
     "template.spec.startupTaints": "startup_taints",
 }  # fmt: skip
-NOT_MODELLED = {
+NOT_MODELLED = {  # explanations to add to the warning about a field that is not modelled
     "template.spec.nodeClassRef": "the pools describe the machines",
     "replicas": "a static NodePool keeps the nodes that it has, and launches none",
 }
@@ -156,11 +159,11 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
     """Read a NodePool, and warn of each field that is not modelled. Raises ManifestError for a wrong value."""
     checker, spec = Checker(f"NodePool {name_of(obj)}"), obj.get("spec") or {}
     given = {path: value for path in FIELD_READERS if (value := value_at(spec, path)) is not None}
-    found = {path: checker.value(f"spec.{path}", value, FIELD_READERS[path]) for path, value in given.items()}
+    parsed = {path: checker.value(f"spec.{path}", value, FIELD_READERS[path]) for path, value in given.items()}
     checker.finish()
-    given_requirements = found.get("template.spec.requirements", ())
+    given_requirements = parsed.get("template.spec.requirements", ())
     requirements = [_requirement(each, checker) for each in given_requirements]
-    budgets = [Budget(**{"nodes": "10%", **each}) for each in found.get("disruption.budgets", [{}])]
+    budgets = [Budget(**{"nodes": "10%", **each}) for each in parsed.get("disruption.budgets", [{}])]
     if any((budget.schedule is None) != (not budget.duration) for budget in budgets):
         checker.complain("spec.disruption.budgets", "a budget needs both a schedule and a duration, or neither")
     checker.finish()
@@ -168,16 +171,17 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
         problem = checker.problem(f"spec.{path}", "not modelled" + (f"; {NOT_MODELLED[path]}" if path in NOT_MODELLED else ""))
         if problem not in warnings:
             warnings.append(problem)
-    if is_static := spec.get("replicas") is not None:
-        found |= {"disruption.consolidateAfter": NEVER_NS, "template.spec.expireAfter": NEVER_NS}
+    is_static = spec.get("replicas") is not None
+    if is_static:
+        parsed |= {"disruption.consolidateAfter": NEVER_NS, "template.spec.expireAfter": NEVER_NS}
     return NodePool(
         name_of(obj),
         is_static=is_static,
         requirements=requirements,
         min_values={current_key(each["key"]): each["minValues"] for each in given_requirements if "minValues" in each},
-        limits=amounts_of({name: str(amount) for name, amount in found.get("limits", {}).items()}),
+        limits=amounts_of({name: str(amount) for name, amount in parsed.get("limits", {}).items()}),
         budgets=budgets,
-        **{attribute: found[path] for path, attribute in ATTRIBUTE_BY_PATH.items() if path in found},
+        **{attribute: parsed[path] for path, attribute in ATTRIBUTE_BY_PATH.items() if path in parsed},
     )
 
 
@@ -204,6 +208,7 @@ def _requirement(given: Object, checker: Checker) -> Requirement:
 
 
 def _unmodelled_paths(value: Any, prefix: str) -> list[str]:
+    """Return the dotted paths of the non-empty fields in ``value`` that are not in ``FIELD_READERS``."""
     paths = []
     for key, inner in value.items() if isinstance(value, dict) else ():
         if any(known.startswith(f"{prefix}{key}.") for known in FIELD_READERS) and (inner is None or isinstance(inner, dict)):

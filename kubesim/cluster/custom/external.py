@@ -1,4 +1,7 @@
-"""The interface of an operator that runs as a separate OS process. ``Cluster`` and the fault explorer (``explore``) use it."""
+"""The base class of a user's operator that runs as a separate OS process against a simulated cluster.
+
+``Cluster`` uses this interface, and so does ``explore``, which reruns a test with different injected faults.
+"""
 
 from collections.abc import Callable
 
@@ -15,11 +18,11 @@ class ExternalProgram(Controller):
     """
 
     is_deterministic = False
-    combinations = 2
+    combinations = 2  # how many combinations of faults ``explore`` tries by default
     wall_clock_ns: Callable[[], int] | None = None
 
     def listening_ports(self) -> frozenset[int]:
-        """The TCP ports on which it listens, or did before a crash."""
+        """Return the TCP ports on which the program listens, or listened before it crashed."""
         raise NotImplementedError
 
     def date_warnings(self, now_ns: int) -> list[Problem]:
@@ -29,5 +32,5 @@ class ExternalProgram(Controller):
         return [Problem(self.name, "it runs on the real clock, but the cluster has another date; pass start_time=datetime.now(UTC)")]
 
     def caveats(self) -> dict[str, str]:
-        """Return a description of each aspect that could not be checked so far, keyed by a short name."""
+        """Return the aspects of the program's behaviour that could not be checked so far, as a description by short name."""
         raise NotImplementedError

@@ -1,7 +1,7 @@
 """Cron schedule arithmetic: the next scheduled time, and the most recent missed one.
 
 Like robfig/cron, ``next_time`` advances field by field, month first, in the zone's local time. A time skipped by daylight saving never
-fires, and a repeated hour fires twice.
+fires, and a repeated hour fires twice. Times are Unix seconds: ``local`` converts one to a local date and time, and ``instant`` back.
 
 Upstream: robfig/cron v3 (spec.go, constantdelay.go), pkg/controller/cronjob/utils.go (mostRecentScheduleTime).
 """

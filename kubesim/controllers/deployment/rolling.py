@@ -4,6 +4,9 @@ The sum of all ``spec.replicas`` never grows beyond replicas + maxSurge, and a s
 maxUnavailable. As upstream, a reconcile takes one step: it scales up if it can, or else removes unavailable old Pods, or else available
 old Pods.
 
+A ``Rollout`` is a Deployment with its new and old ReplicaSets. ``spec_sum`` adds up the ``spec.replicas`` of ReplicaSets, and
+``fenceposts`` (upstream's name) returns maxSurge and maxUnavailable as numbers of Pods.
+
 Upstream: pkg/controller/deployment/rolling.go, util (NewRSNewReplicas).
 """
 
@@ -54,21 +57,21 @@ def _shrink_old(rollout: Rollout, new: Object) -> list[Action]:
         return []
     available_min = replicas_of(rollout.deployment) - max_unavailable(rollout.deployment)
     new_unavailable = replicas_of(new) - status_of(new, "availableReplicas")
-    count_max = spec_sum(rollout.all) - available_min - new_unavailable
-    if count_max <= 0:
+    removals_max = spec_sum(rollout.all) - available_min - new_unavailable
+    if removals_max <= 0:
         return []
-    return _shrink_unhealthy(rollout, old, count_max) or _shrink_healthy(rollout, old, available_min)
+    return _shrink_unhealthy(rollout, old, removals_max) or _shrink_healthy(rollout, old, available_min)
 
 
-def _shrink_unhealthy(rollout: Rollout, old: list[Object], count_max: int) -> list[Action]:
+def _shrink_unhealthy(rollout: Rollout, old: list[Object], removals_max: int) -> list[Action]:
     """Scale down unavailable Pods, oldest ReplicaSet first. This does not reduce availability."""
     actions: list[Action] = []
     for replica_set in old:
         size = replicas_of(replica_set)
-        count = min(count_max, size - status_of(replica_set, "availableReplicas"))
+        count = min(removals_max, size - status_of(replica_set, "availableReplicas"))
         if count > 0:
             actions += resize_if_changed(rollout.deployment, replica_set, size - count)
-            count_max -= count
+            removals_max -= count
     return actions
 
 

@@ -1,6 +1,6 @@
 """Computes the status of a Deployment: its replica counts, and its Available, Progressing and ReplicaFailure conditions.
 
-Reasons and messages are upstream's.
+The input is a ``Rollout``: a Deployment with its new and old ReplicaSets, and the current time. Reasons and messages are upstream's.
 
 Upstream: pkg/controller/deployment/progress.go, sync.go (calculateStatus, checkPausedConditions), util (SetDeploymentCondition).
 """

@@ -1,6 +1,8 @@
 """One full evaluation of a HorizontalPodAutoscaler (HPA): computes its metrics, the new scale and its status.
 
-The HPA controller creates an ``Evaluation`` whenever the sums cached from the last one (``steady.py``) cannot decide.
+Metric values come from the simulated load on the Pods (``controller.usage``). An evaluation that does not rescale may leave a
+``SteadyState`` (``steady.py``), which caches its per-Pod sums. The HPA controller uses that as a cheap check in later sync periods, and
+creates a new ``Evaluation`` only when the check is not enough.
 """
 
 from collections.abc import Sequence
@@ -110,6 +112,7 @@ class Evaluation:
         """Return the result of an evaluation that does not rescale the target."""
         if self.steady is not None:
             self.controller.steady[self.key] = self.steady
+        # If only the load varies, requeue on a background timer, which does not keep the simulation from becoming idle.
         requeue_ns = PERIOD_NS if self.depends_on_time or self.load_varies else None
         return Result([*self.actions, *self.status_update()], requeue_ns, is_background=not self.depends_on_time)
 
@@ -122,7 +125,7 @@ class Evaluation:
         return self.view.get(kind.resource, f"{namespace}/{reference['name']}")
 
     def handle_missing_target(self, reference: Object) -> Sequence[Action]:
-        """Handle a target that is not in the cache: GET its scale subresource and report the error."""
+        """Handle a target that is not in the informer cache: GET its scale subresource, and report the error that this returns."""
         kind = KINDS.find_gvk(reference.get("apiVersion", ""), reference["kind"])
         if kind is None:
             group = reference.get("apiVersion", "").rpartition("/")[0]
@@ -208,7 +211,7 @@ class Evaluation:
         return Proposal(estimate.replicas(value), status_entry, estimate=estimate)
 
     def estimate(self, metric: Object, pods: Sequence[Object], target: Object) -> Estimate:
-        """Build the estimator that turns one metric's value into a replica count. Raises NoMetric if the metric is unavailable."""
+        """Build the estimator that turns one metric's value into a replica count. Raises MetricUnavailable."""
         source = source_of(metric)
         namespace = self.autoscaler["metadata"]["namespace"]
         current = target["spec"].get("replicas", 1)
@@ -237,11 +240,12 @@ class Evaluation:
 
     def normalize(self, current: int, recommended: int) -> int:
         """Stabilize, rate-limit and bound the proposed count, set the matching conditions, and return the result."""
-        stable, reason = self.history.stabilize(self.spec, current, recommended)
+        stabilized, reason = self.history.stabilize(self.spec, current, recommended)
         self.put_condition("AbleToScale", "True", reason, MESSAGES[reason])
-        desired, reason = self.history.apply_limits(self.spec, current, stable)
-        self.put_condition("ScalingLimited", str(desired != stable), reason, MESSAGES[reason])
-        self.depends_on_time |= stable != recommended or (desired != stable and self.history.has_recent_scale_events(self.spec))
+        desired, reason = self.history.apply_limits(self.spec, current, stabilized)
+        self.put_condition("ScalingLimited", str(desired != stabilized), reason, MESSAGES[reason])
+        # A count that the stabilization window or a scaling policy holds back now may be allowed later.
+        self.depends_on_time |= stabilized != recommended or (desired != stabilized and self.history.has_recent_scale_events(self.spec))
         if self.steady is not None:
             self.steady.is_idle = not self.depends_on_time
         return desired

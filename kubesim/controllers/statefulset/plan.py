@@ -1,10 +1,15 @@
 """Plans the next changes to a StatefulSet's Pods, as a pure function of the set and its Pod index.
 
-It visits the desired ordinals in ascending order, then the condemned (out-of-range) ones in descending order, then updates from the highest
-ordinal down to the partition. OrderedReady stops at the first Pod that needs action or is unavailable. Parallel handles all at once, except
-that updates go one by one. Ordinals that need nothing are skipped.
+The ``PodIndex`` has the set's Pods by ordinal, and sorted lists of ordinals (all, unhealthy, in need of repair, by revision), so that
+ordinals that need nothing can be skipped. Planning has three steps:
 
-The MaxUnavailableStatefulSet gate is off: an outdated Pod is replaced, whatever its state, once all Pods above it are updated and
+1. Create, repair or replace the Pods of the desired ordinals, in ascending order.
+2. Delete the condemned Pods, whose ordinals are out of range, in descending order.
+3. Update one outdated Pod, from the highest ordinal down to the partition.
+
+With OrderedReady, planning stops at the first Pod that needs action or is unavailable. With Parallel, steps 1 and 2 handle all Pods.
+
+The feature gate MaxUnavailableStatefulSet is off: an outdated Pod is replaced, whatever its state, once all Pods above it are updated and
 available.
 
 Upstream: pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet, processReplica, processCondemned,
@@ -74,6 +79,7 @@ class _Planner:
         ordinals = self.pod_index.ordinals
         first, stop = bisect_left(ordinals, self.start), bisect_left(ordinals, self.end)
         shift = self.start - first  # before the first gap, ordinals[i] == i + shift
+        # Binary search for the first index at which that no longer holds.
         gap = bisect_left(range(stop), True, first, key=lambda index: ordinals[index] != index + shift)
         expected = gap + shift
         for index in range(gap, stop):

@@ -75,7 +75,7 @@ class Context:
         self.forwarder = Forwarder(member, service)
         self.hub: WatchHub  # the watches on the member's current store
         self.on_state: list[Callable[[], object]] = []  # called after a start or a snapshot has replaced the state
-        self.storage_old_until_ns = 0  # as in etcd, a member that has just joined reports storage v3.5, until this time
+        self.storage_old_until_ns = 0  # until this time the member reports storage version 3.5, as etcd does right after joining
         self.leader_changes = 0
         self.disk_error: EtcdError | None = None  # set while the log cannot be written
         self._last_leader_id = NONE

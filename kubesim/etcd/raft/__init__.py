@@ -1,4 +1,4 @@
-"""Raft as a pure library: ``step``, ``tick`` and ``ready`` take and return data, with no I/O and no clock.
+"""Raft as a pure library. The methods of ``Node`` (``step``, ``tick``, ``ready``) take and return data, with no I/O and no clock.
 
 It behaves as go.etcd.io/raft/v3 does and is tested against that library's data-driven cases: pre-vote, check-quorum, joint consensus,
 learners, leadership transfer, ReadIndex and lease reads, flow control, and asynchronous storage writes.

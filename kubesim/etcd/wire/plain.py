@@ -1,4 +1,4 @@
-"""A compact binary encoding of Python values, which real member processes use for their peer messages, logs and snapshots.
+"""A compact binary encoding of Python values, for the peer messages, logs and snapshots of etcd members that run as OS processes.
 
 It covers None, booleans, integers of any size, bytes, strings, tuples, lists, key-values, and the named tuples in ``RECORDS``. Unlike
 pickle, the decoder cannot build any other type. Each value starts with a tag byte. To keep old files readable, the numbers in ``RECORDS``
@@ -36,8 +36,9 @@ RECORDS: dict[int, type] = {
     14: Permission,
 }
 NUMBERS = {kind: number for number, kind in RECORDS.items()}
-# The tag bytes. The encoder writes them as literals: b"\x03" is POSITIVE, b"\x05" BYTES, b"\x09" RECORD, b"\x0b" API, and so on.
-# API is the request ("api", message, encoded), where ``encoded`` is the message in protobuf.
+# The tag bytes, from 0 to 11. The encoder writes them as literals: b"\x03" is POSITIVE, b"\x05" BYTES, b"\x09" RECORD, b"\x0b" API, etc.
+# A RECORD is one of the named tuples above. API stands for the tuple ("api", message, encoded): a request to etcd's API as a dict, and
+# the same request in protobuf.
 NONE, FALSE, TRUE, POSITIVE, NEGATIVE, BYTES, TEXT, TUPLE, LIST, RECORD, KEY_VALUE, API = range(12)
 DEPTH_MAX = 32
 INTERNAL_RAFT_REQUEST = MESSAGES["InternalRaftRequest"]
@@ -55,7 +56,7 @@ def pack(value: Any) -> bytes:
 def _pack_api_proposal(proposal: Proposal) -> bytes:
     """Encode the proposal of an API request, as nearly all log entries are. This fast path gives the same bytes as ``_pack``."""
     assert proposal.number is not None
-    member_id, epoch, count = proposal.number
+    member_id, epoch, count = proposal.number  # the proposal's ID; the epoch counts the member's starts
     encoded = proposal.request[2]
     return b"".join((_proposal_head(member_id, epoch), _unsigned_varint(count), b"\x0b", varint(len(encoded)), encoded))
 
@@ -97,7 +98,7 @@ def _pack(out: list[bytes], value: Any) -> None:
 
 def _pack_key_value(out: list[bytes], record: KeyValue) -> None:
     """A fast path for key-values, which are most of a snapshot. Only the lease can be negative."""
-    out += (b"\x0a\x05", varint(len(record.key)), record.key)
+    out += (b"\x0a\x05", varint(len(record.key)), record.key)  # KEY_VALUE, BYTES
     _pack(out, record.value)
     out += (b"\x03", varint(record.create_revision), b"\x03", varint(record.mod_revision), b"\x03", varint(record.version))
     _pack(out, record.lease)
@@ -192,7 +193,7 @@ def _unpack_items(data: bytes, offset: int, depth: int) -> tuple[list[Any], int]
 
 def _unpack_key_value(data: bytes, offset: int, depth: int) -> tuple[KeyValue, int]:
     items = []
-    for _ in range(7):  # key, value, create_revision, mod_revision, version, lease, sub
+    for _ in range(7):  # key, value, create_revision, mod_revision, version, lease, sub (etcd's sub-revision)
         item, offset = _unpack(data, offset, depth + 1)
         items.append(item)
     return record_of(*items), offset

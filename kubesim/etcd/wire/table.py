@@ -1,6 +1,8 @@
-"""The messages and services of etcd's v3 API: names, numbers and types of fields. One line per message.
+"""The protobuf definitions of etcd's v3 API, as compact text tables that ``schema.py`` parses. Each line is one enum, message or method.
 
-A field is ``name=number type``; ``type*`` is repeated, a leading ``?`` marks a member of a oneof, which is sent even at its default value.
+A field is written ``name=number type``. ``type*`` is a repeated field. ``?type`` is a member of a oneof, which is sent even if it has its
+default value.
+
 Upstream: ``api/etcdserverpb/{rpc,raft_internal}.proto``, ``api/mvccpb/kv.proto``, ``api/authpb/auth.proto``, ``v3lock.proto``,
 ``v3election.proto``.
 """
@@ -150,7 +152,7 @@ auth_role_delete=1201 AuthRoleDeleteRequest, auth_role_get=1202 AuthRoleGetReque
 auth_role_grant_permission=1203 AuthRoleGrantPermissionRequest, auth_role_revoke_permission=1204 AuthRoleRevokePermissionRequest
 """
 
-# service, method, request, response, gateway paths; ``*`` before a message: a stream of them.
+# Each line has the service, the method, the request, the response and the paths of the JSON gateway. ``*Message`` is a stream.
 METHODS = """
 etcdserverpb.KV Range RangeRequest RangeResponse /v3/kv/range
 etcdserverpb.KV Put PutRequest PutResponse /v3/kv/put

@@ -1,8 +1,11 @@
 """Simulates a Pod's running containers: their exits, resource usage, OOM kills and probes.
 
-The Pod's "behaviour" is the script for all this, and the node's model interprets it. ``index`` is a container's position in the Pod's
-state, and ``attempt`` identifies one start of it. ``keeps_running`` is true if the container is expected not to exit. A ``Call`` is a tuple
-in which the Pod's state machine requests an action.
+Simulated containers execute nothing. Instead each has a *behaviour*, a description of how long it runs, what it uses and what it writes,
+which ``node.model`` turns into exit times and probe results. These functions set timers for those outcomes, and pass them to the Pod's
+state machine with ``worker.handle``. The state machine requests an action with a ``Call`` tuple.
+
+Common arguments: ``worker`` is the kubelet's context for one Pod, ``index`` is a container's position in the Pod's state, and ``attempt``
+identifies one start of that container. ``keeps_running`` is true if the container is expected not to exit.
 """
 
 from collections.abc import Mapping
@@ -52,7 +55,7 @@ def plan_exit(worker: PodContext, index: int, attempt: int, started_ns: int, kee
     end_ns = max(started_ns + run_ns, node.kernel.now_ns)
     reason = "Completed" if exit_code == 0 else "Error"
     # "sleep" is the usual way to keep a container up, so its exit is a background timer, which lets the cluster count as idle.
-    command = container.parsed.predicted_exit if behaviour.run_for_ns is None else None
+    command = container.parsed.predicted_exit if behaviour.run_for_ns is None else None  # as predicted from its command line
     is_sleeping = command is not None and 0 < command.after_ns <= run_ns and (keeps_running or command.after_ns >= HOUR)
     priority = PRIORITY_BACKGROUND if is_sleeping else PRIORITY_NORMAL
     container.exit_timer = node.kernel.at(end_ns, exit_container, worker, index, attempt, exit_code, reason, end_ns, priority=priority)
@@ -69,7 +72,10 @@ def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int,
 
 
 def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
-    """Return a container's usage over time since its start, by resource: its behaviour's curves, with ``added_bytes`` added to memory."""
+    """Return a container's usage of each resource as a function of the time since its start.
+
+    These are the curves of its behaviour, plus the memory that a simulated load adds (``worker.added_bytes``).
+    """
     curves = worker.behaviour.of(container).usage
     added_bytes = worker.added_bytes(container)
     if not added_bytes:

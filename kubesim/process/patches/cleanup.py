@@ -2,7 +2,7 @@
 
 Exiting or signalling itself ends only the simulated process. Its subprocesses, listening sockets, log handlers and Prometheus metrics are
 registered in ``runtime.cleanups``, and are removed when it ends. Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread``
-and the original function, followed by the call's arguments.
+and the original function (``real``), followed by the call's arguments. ``thread.runtime`` is the state of the thread's simulated process.
 """
 
 import logging

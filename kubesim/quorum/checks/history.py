@@ -1,9 +1,13 @@
-"""Records the operations of a quorum's clients, and checks that this history is linearizable.
+"""Records the operations of the clients of a simulated etcd cluster (a quorum), and checks that this history is linearizable.
 
-Deciding linearizability is NP-complete in general, but etcd's responses carry their revision, which gives the order. Two linear checks
-remain. ``check_responses`` compares each response with the ``Reference``, a separate state that executes the committed log. ``check_order``
-verifies that no operation takes effect before another that had already returned when it was called. A violation involves two or three
-operations. Rule codes such as K1 (linearizable) are named in ``rules.py``.
+Deciding linearizability is NP-complete in general, but etcd's responses carry their revision, which gives the order. That leaves two
+checks, each in linear time:
+
+- ``check_responses`` compares each response with the ``Reference``, a separate copy of etcd's state that executes the committed log.
+- ``check_order`` verifies that if operation A returned before B was called, B does not see an older revision than A.
+
+A failed check raises ``Broken`` with the operations involved and a rule code from ``rules.py``, such as K1 (linearizable). A request is a
+tuple whose first item is its kind, such as "put".
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -24,7 +28,8 @@ from kubesim.quorum.checks.watches import WatchRecord
 
 Done = Callable[[Any, Exception | None], object]
 REVISION_CREATING_KINDS = ("put", "put_if", "delete_if")  # a nonzero response is a revision that the request created
-LOGGED_KINDS = (*REVISION_CREATING_KINDS, "delete_range", "txn", "compact", "revoke", "api")  # the log has these very tuples
+# The requests whose tuple is put into the Raft log as the same object, so that their log entries can be found by identity.
+LOGGED_KINDS = (*REVISION_CREATING_KINDS, "delete_range", "txn", "compact", "revoke", "api")
 
 
 class History:
@@ -62,7 +67,8 @@ class History:
 
     def _check_order(self, with_revisions: Sequence[tuple[Operation, int, bool]]) -> None:
         """Check the order of operations, each given as (operation, its revision, whether it created that revision)."""
-        # newest_revisions[n] is the highest revision among the first n responses.
+        # newest_revisions[n] is the highest revision among the first n responses. ``operation.returned_count`` is the number of responses
+        # that had arrived when the operation was called.
         newest_revisions = [0, *accumulate((each.revision for each in self._returned), max)]
         stale = []
         for operation, revision, created_it in with_revisions:
@@ -122,6 +128,7 @@ def _check_write(operation: Operation, entries: list[AppliedEntry]) -> AppliedEn
     if len(entries) > 1 and not may_be_retried:
         raise _violation("K1", f"a write was executed {len(entries)} times, at revisions {[each.revision for each in entries]}", operation)
     outcome = operation.response if operation.error is None else operation.error
+    # If the client cannot know the outcome, the write may or may not be in the log.
     if operation.is_unknown or (may_be_retried and operation.error is not None):
         return entries[0] if entries else None
     if not entries:

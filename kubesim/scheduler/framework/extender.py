@@ -1,7 +1,10 @@
-"""HTTP extenders: external services that filter, score, take part in preemption, or bind. They run as plugins after all others.
+"""Scheduler extenders: external HTTP services that filter, score, take part in preemption, or bind. They run as plugins after all others.
 
 Calls go through a transport, ``(url, body, timeout_ns) -> response``: a Python function, or real HTTP (drive/extender_http.py). An extender
 that binds writes to the apiserver itself. preemption/extenders.py calls the preempt verb.
+
+A *row* is a node's index in the scheduler's node table. A plugin's filter returns an integer *code* per row: 0 if the node passes, and
+otherwise a number that ``rejection`` translates to the reason.
 
 Upstream: pkg/scheduler/extender.go, k8s.io/kube-scheduler/extender/v1.
 """
@@ -52,7 +55,7 @@ class Extender:
 
 
 class ExtenderPlugin(Plugin):
-    """An extender wrapped as a plugin. Its results are never shared between Pods. A row is a node's index in the node table."""
+    """An extender wrapped as a scheduler plugin."""
 
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
     filter_scope = score_scope = Scope.CLUSTER
@@ -64,6 +67,7 @@ class ExtenderPlugin(Plugin):
         self._rejections: list[Rejection] = []
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Pods with equal signatures share cached results. ``UNSIGNABLE`` prevents that, so the extender is called for every Pod."""
         return UNSIGNABLE if self.is_interested(pod) else None
 
     def is_interested(self, pod: PodInfo) -> bool:
@@ -75,29 +79,29 @@ class ExtenderPlugin(Plugin):
         return Prepared(pod.obj) if self.extender.filter_verb and self.is_interested(pod) else SKIP
 
     def filter(self, state: Object, rows: RowsOrAll) -> Ints:
-        """Send all these nodes in one request."""
-        index = self.table.index(rows).tolist()
-        row_by_name = {self.table.names[row] or "": row for row in index if self.table.nodes[row] is not None}
+        """Call the filter verb once for all ``rows``, and return their codes. ``state`` is the Pod object."""
+        row_list = self.table.index(rows).tolist()
+        row_by_name = {self.table.names[row] or "": row for row in row_list if self.table.nodes[row] is not None}
         try:
             response = self._call(self.extender.filter_verb, state, row_by_name)
             if response.get("error"):
                 raise OSError(response["error"])
         except OSError as error:
             if self.extender.is_ignorable:
-                return np.zeros(len(index), np.int64)
+                return np.zeros(len(row_list), np.int64)
             code = self._code(Rejection(UNRESOLVABLE, (str(error),)))
-            return np.full(len(index), code, np.int64)
+            return np.full(len(row_list), code, np.int64)
         passed = response.get("nodenames")
         if passed is None:
             passed = [node["metadata"]["name"] for node in (response.get("nodes") or {}).get("items") or ()]
         unresolvable, failed = response.get("failedAndUnresolvableNodes") or {}, response.get("failedNodes") or {}
-        kept = dict.fromkeys(passed)
-        codes = np.zeros(len(index), np.int64)
-        for position, row in enumerate(index):
+        passed_names = dict.fromkeys(passed)
+        codes = np.zeros(len(row_list), np.int64)
+        for position, row in enumerate(row_list):
             name = self.table.names[row] or ""
             if name in unresolvable:
                 codes[position] = self._code(Rejection(UNRESOLVABLE, (unresolvable[name],)))
-            elif name in failed or name not in kept:
+            elif name in failed or name not in passed_names:
                 codes[position] = self._code(Rejection(UNSCHEDULABLE, (failed.get(name, "node(s) didn't pass the extender"),)))
         return codes
 
@@ -105,7 +109,7 @@ class ExtenderPlugin(Plugin):
         return int(self.filter(state, np.array([row], np.int64))[0])
 
     def filter_changed(self, state: Object, row: int, before: Any) -> int:
-        """Pass the row: as upstream, extenders do not filter during a preemption dry run."""
+        """Return 0, which passes the node. As upstream, extenders do not filter during a preemption dry run."""
         return 0
 
     def _code(self, rejection: Rejection) -> int:

@@ -22,7 +22,7 @@ from kubesim.types import Object
 
 
 def node_changes(old: Object, new: Object) -> list[ClusterEvent]:
-    """The events of a changed node, in upstream's order. An unchanged part costs only an identity test."""
+    """Return the cluster events for a changed Node, in upstream's order. A part that is the same object is not compared further."""
     events = []
     old_status, new_status = old.get("status") or {}, new.get("status") or {}
     if _differ(old_status, new_status, "allocatable"):
@@ -50,7 +50,7 @@ def assigned_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
 
 
 def waiting_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
-    """The events of an update of a Pod in the queue."""
+    """Return the cluster events for an update of a Pod that waits in the scheduling queue."""
     events = []
     if _differ(old["metadata"], new["metadata"], "labels"):
         events.append(POD_LABEL)

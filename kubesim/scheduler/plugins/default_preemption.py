@@ -1,6 +1,7 @@
 """DefaultPreemption: when a Pod fits nowhere, find the node where evicting Pods of lower priority makes room with the least harm.
 
-A row is a node's index in the scheduler's node table.
+A *dry run* removes lower-priority Pods from one node hypothetically, and checks whether the Pod would then fit. A node where it would is a
+*candidate*. A ``Diagnosis`` records why the filters rejected each node, and a *row* is a node's index in the scheduler's node table.
 
 Upstream: plugins/defaultpreemption/default_preemption.go, framework/preemption/preemption.go.
 """
@@ -63,22 +64,23 @@ class DefaultPreemption(Plugin):
         reason = self._ineligibility_reason(pod, diagnosis)
         if reason:
             return PostFilterResult(f"preemption: {reason}")
-        has_victims = diagnosis.pre_filter is None and self.table.has_pods_below(pod.facts.priority)
-        key = ("preempts", pod.facts.priority) if has_victims else ("preempts nobody", None)
+        # Victims are possible only if no PreFilter plugin rejected the Pod, and some Pod of lower priority is on a node.
+        may_have_victims = diagnosis.pre_filter is None and self.table.has_pods_below(pod.facts.priority)
+        key = ("preempts", pod.facts.priority) if may_have_victims else ("preempts nobody", None)
         # Pods that share a diagnosis and a priority get the same result, so it is cached on the diagnosis. The cache is bypassed while
         # any Pod is nominated, because a change of nominations does not invalidate it.
-        if has_victims and len(self._nominator):
-            return self._outcome(pod, diagnosis, state, True)
+        if may_have_victims and len(self._nominator):
+            return self._find_victims(pod, diagnosis, state, True)
         if key not in diagnosis.memo:
-            diagnosis.memo[key] = self._outcome(pod, diagnosis, state, has_victims)
+            diagnosis.memo[key] = self._find_victims(pod, diagnosis, state, may_have_victims)
         outcome: PostFilterResult = diagnosis.memo[key]
-        if outcome.node_name and self.handle.below is not None:  # the next search may begin at another node
+        if outcome.node_name and self.handle.below is not None:  # searches start at a random node, so the next result may differ
             del diagnosis.memo[key]
         return outcome
 
-    def _outcome(self, pod: PodInfo, diagnosis: Diagnosis, state: Any, has_victims: bool) -> PostFilterResult:
-        if not has_victims:
-            return PostFilterResult(f"preemption: {self._message(diagnosis, None)}", clears_nomination=True)
+    def _find_victims(self, pod: PodInfo, diagnosis: Diagnosis, state: Any, may_have_victims: bool) -> PostFilterResult:
+        if not may_have_victims:
+            return PostFilterResult(f"preemption: {self._failure_message(diagnosis, None)}", clears_nomination=True)
         dry_runs, found = self._search(pod, state, diagnosis.resolvable_rows())
         extenders = preempting_extenders(pod, self.handle.extenders)
         if found is not None and extenders:
@@ -88,25 +90,26 @@ class DefaultPreemption(Plugin):
                 return PostFilterResult(f"preemption: {error}", code=ERROR)
             if not remaining:
                 return PostFilterResult("preemption: no candidate node for preemption")
-            best = [candidate for candidate in remaining if candidate.ranking_key() == min(other.ranking_key() for other in remaining)]
+            best_key = min(candidate.ranking_key() for candidate in remaining)
+            best = [candidate for candidate in remaining if candidate.ranking_key() == best_key]
             found = Preemption(remaining, best, best[0])
         if found is None:
-            tried = dry_runs.rejections()
-            failures = [reason for rejection, _ in tried if rejection.code == ERROR for reason in rejection.reasons]
+            rejections = dry_runs.rejections()
+            failures = [reason for rejection, _ in rejections if rejection.code == ERROR for reason in rejection.reasons]
             if failures:
                 return PostFilterResult(f"preemption: {', '.join(failures)}", code=ERROR)
-            return PostFilterResult(f"preemption: {self._message(diagnosis, tried)}", clears_nomination=True)
+            return PostFilterResult(f"preemption: {self._failure_message(diagnosis, rejections)}", clears_nomination=True)
         return PostFilterResult("", found.chosen.node_name, "Success", preemption=found)
 
     def _ineligibility_reason(self, pod: PodInfo, diagnosis: Diagnosis) -> str:
-        """Why the Pod may not preempt, or ""."""
+        """Return the reason why the Pod may not preempt, or "" if it may."""
         if pod.facts.preemption_policy == "Never":
             return "not eligible due to preemptionPolicy=Never."
         row = self.table.find(pod.nominated_node)
         if row < 0:
             return ""
         rejected = diagnosis.rejection(row)
-        if rejected is not None and not rejected[1].is_resolvable:
+        if rejected is not None and not rejected[1].is_resolvable:  # the nominated node is of no use any more, so look for another
             return ""
         if self.awaits_victims(pod, row):
             return "not eligible due to a terminating pod on the nominated node."
@@ -117,8 +120,10 @@ class DefaultPreemption(Plugin):
         return awaits_victims(pod, self.table.pods[row].values())
 
     def _search(self, pod: PodInfo, state: Any, rows: Ints) -> tuple[DryRuns, Preemption | None]:
-        """Try the rows until there are enough candidates. The search starts at a random row if it can stop early and some row is a
-        candidate.
+        """Dry-run preemption on ``rows`` until there are enough candidates. Return the dry runs, and the preemption if one was found.
+
+        ``handle.below(n)``, if it is set, returns a random integer below ``n``. The search then starts at a random row, provided that the
+        start matters: there are more rows than candidates wanted, and at least one row is a candidate.
         """
         wanted = min(max(len(rows) * self.percentage // 100, self.absolute), len(rows))
         dry_runs = DryRuns(state, pod, self.evictable, rows)
@@ -126,13 +131,13 @@ class DefaultPreemption(Plugin):
             dry_runs = DryRuns(state, pod, self.evictable, np.roll(rows, -self.handle.below(len(rows))))
         return dry_runs, dry_runs.search(wanted)
 
-    def _message(self, diagnosis: Diagnosis, tried: list[tuple[Rejection, int]] | None) -> str:
-        """Return the message for a failed preemption. ``tried`` has the dry runs' rejections, or is None if no search was made."""
-        counts = list(tried or ())
+    def _failure_message(self, diagnosis: Diagnosis, rejections: list[tuple[Rejection, int]] | None) -> str:
+        """Return the message for a failed preemption. ``rejections`` come from the dry runs, and are None if no search was made."""
+        counts = list(rejections or ())
         for rejection, count in diagnosis.rejection_counts():
             if not rejection.is_resolvable:
                 counts.append((NOT_HELPFUL, count))
-            elif tried is None:
+            elif rejections is None:
                 counts.append((NOT_HELPFUL if diagnosis.pre_filter is not None else NO_VICTIMS, count))
         return fit_message(self.table.node_count, "", histogram_of(counts), "")
 

@@ -1,10 +1,14 @@
 """Dry-run preemption on each node: find the victims, or the reason why evicting all lower-priority Pods would not help.
 
-Nodes where only resource fit matters are evaluated together in compiled code. On the others, ``try_on_table`` removes the Pods from the
-node table and adds them back (reprieves them) one by one. It is also the reference implementation.
+A dry run removes all lower-priority Pods from a node, and then adds back (*reprieves*) as many as still let the Pod fit. The rest are the
+victims, and a node that has victims is a *candidate*. There are two implementations:
 
-A row is a node's index in the node table, and a position is an index into the rows being searched. Array suffixes: K rows in search order,
-W resources, 5 ranking criteria (``Candidate.ranking_key``).
+- Nodes where only resource fit matters are evaluated together in compiled code (``VictimSelector``).
+- On other nodes, ``try_on_table`` really removes the Pods from the scheduler's node table, runs the filters, and undoes its changes. It is
+  also the reference implementation.
+
+A *row* is a node's index in the node table, and a *position* is an index into the rows being searched. The suffix of an array's name gives
+its dimensions: K positions, W resources, 5 criteria by which candidates are ranked (``Candidate.ranking_key``).
 
 Upstream: pkg/scheduler/framework/preemption (DryRunPreemption, pickOneNodeForPreemption).
 """
@@ -54,30 +58,32 @@ class _Candidates(Sequence[Candidate]):
 
 
 class DryRuns:
-    """One search for victims on ``rows``, in that order, for one Pod. ``state`` must be up to date."""
+    """One search for victims on ``rows``, in that order, for one Pod. ``state`` is the Pod's cycle state, and must be up to date."""
 
     def __init__(self, state: SignatureState, pod: PodInfo, evictable: EvictablePodsCache, rows: Ints) -> None:
         self._state, self._pod, self._evictable, self._rows = state, pod, evictable, rows
         # The next three have one entry per row evaluated so far.
         self._criteria_K5 = np.zeros((0, CRITERIA_COUNT), np.int64)
-        self._lineups: list[EvictablePods] = []  # a snapshot of the row's lower-priority Pods
+        self._lower_pods_K: list[EvictablePods] = []  # a snapshot of the row's lower-priority Pods
         self._available_KW: list[Ints] = []  # free resources after preemption
         self._nominator = evictable.availability.nominator
         self._table_results: dict[int, Candidate | Rejection] = {}  # the results of try_on_table, by position
+        # ``filter_kernels`` has the compiled filters. That of NodeResourcesFit is a ``Demand``: the Pod's resource requests.
         demands = [demand for plugin, demand, _ in state.filter_kernels if plugin.name == "NodeResourcesFit"]
-        self._reprieve = VictimSelector(evictable.availability, demands[0] if demands else Demand((), ()))
+        self._victim_selector = VictimSelector(evictable.availability, demands[0] if demands else Demand((), ()))
         # With required affinity more than resources matters, because a victim may be the Pod that satisfies the affinity.
         has_required_affinity = any(term.kind == REQUIRED_AFFINITY for term in pod.facts.terms(pod.namespace))
         is_compiled = len(demands) == len(state.filter_kernels) == 1 and not has_required_affinity
-        # None means that every row needs ``try_on_table``.
+        # The rows that need ``try_on_table`` because of the Pods nominated to them. None means that every row needs it.
         self._rows_needing_node_check = entangled_rows(state, pod, self._nominator) if is_compiled else None
 
     def search(self, wanted: int) -> Preemption | None:
         """Try rows until ``wanted`` candidates are found and one violates no PodDisruptionBudget. Return None if there is no candidate."""
         found = without_violations = np.zeros(0, np.int64)
-        while (len(found) < wanted or not len(without_violations)) and len(self._lineups) < len(self._rows):
-            start = len(self._lineups)
-            self._evaluate(self._rows[start : start + max(wanted, start, 1)])
+        while (len(found) < wanted or not len(without_violations)) and len(self._lower_pods_K) < len(self._rows):
+            start = len(self._lower_pods_K)
+            batch_size = max(wanted, start, 1)  # at least doubles the number of evaluated rows
+            self._evaluate(self._rows[start : start + batch_size])
             found = np.flatnonzero(self._criteria_K5[:, VICTIM_COUNT])
             without_violations = np.flatnonzero(self._criteria_K5[found, VIOLATIONS] == 0)
         if not len(found):
@@ -85,20 +91,22 @@ class DryRuns:
         if len(without_violations):
             found = found[: max(wanted, without_violations[0] + 1)]  # drop what a search of one row at a time would not have reached
         best = found
-        for criterion_K in self._criteria_K5.T:
+        for criterion_K in self._criteria_K5.T:  # each criterion in turn keeps the positions with its lowest value
             values = criterion_K[best]
             best = best[values == values.min()]
-        chosen = self._candidate(int(best[self._rows[best].argmin()]))
+        chosen = self._candidate(int(best[self._rows[best].argmin()]))  # on a tie, the lowest row wins
         return Preemption(_Candidates(found, self._candidate), _Candidates(best, self._candidate), chosen)
 
     def _evaluate(self, rows: Ints) -> None:
-        priority, start = self._pod.facts.priority, len(self._lineups)
-        lineups = self._evictable.pods_on_rows(priority, rows.tolist())
+        """Dry-run the next batch of rows: all in compiled code, and then again on the table where more than resources matters."""
+        priority, start = self._pod.facts.priority, len(self._lower_pods_K)
+        lower_pods_K = self._evictable.pods_on_rows(priority, rows.tolist())
         available_KW = self._evictable.availability.of(priority, rows.tolist())[:, AFTER_PREEMPTION]
-        criteria = self._reprieve.measure(lineups, available_KW)
-        self._lineups += lineups
+        criteria = self._victim_selector.measure(lower_pods_K, available_KW)
+        self._lower_pods_K += lower_pods_K
         self._available_KW += list(available_KW)
-        needs_table = ~self._is_decided_by_resources(rows) & (criteria[:, 0] >= 0)  # negative: no Pod of lower priority
+        has_lower_pods = criteria[:, 0] >= 0  # the first criterion is -1 on a row without Pods of lower priority
+        needs_table = ~self._is_decided_by_resources(rows) & has_lower_pods
         for index in np.flatnonzero(needs_table).tolist():
             outcome = self._table_results[start + index] = self._cached_try_on_table(start + index)
             criteria[index] = outcome.ranking_key() if isinstance(outcome, Candidate) else 0
@@ -116,36 +124,39 @@ class DryRuns:
         for plugin, plugin_state in state.filters:
             if plugin.filter_scope is Scope.NODE:
                 passed &= state.framework.row_results.codes(plugin, pod, plugin_state).values_N[rows] == 0
-            elif plugin is not state.filter_kernels[0][0]:
+            elif plugin is not state.filter_kernels[0][0]:  # any filter but NodeResourcesFit
                 passed &= plugin.filter(plugin_state, rows) == 0
         return passed
 
     def _cached_try_on_table(self, position: int) -> Candidate | Rejection:
-        """Run ``try_on_table``, cached per signature until the row's ``EvictablePods`` changes or PreFilter runs again."""
-        state, row, lineup = self._state, int(self._rows[position]), self._lineups[position]
+        """Run ``try_on_table``, with a cache that is shared by all Pods that have the same cycle state.
+
+        A result is reused until the row's lower-priority Pods change or PreFilter runs again. A nominated Pod bypasses the cache.
+        """
+        state, row, lower_pods = self._state, int(self._rows[position]), self._lower_pods_K[position]
         if self._pod.uid in self._nominator:
             return try_on_table(state, self._pod, row, self._nominator)
-        known: dict[int, tuple[object, Candidate | Rejection]] = state.memo.setdefault("dry runs", {})
-        if row not in known or known[row][0] is not lineup:
-            known[row] = (lineup, try_on_table(state, self._pod, row, self._nominator))
-        return known[row][1]
+        cache: dict[int, tuple[object, Candidate | Rejection]] = state.memo.setdefault("dry runs", {})
+        if row not in cache or cache[row][0] is not lower_pods:
+            cache[row] = (lower_pods, try_on_table(state, self._pod, row, self._nominator))
+        return cache[row][1]
 
     def _candidate(self, position: int) -> Candidate:
         outcome = self._table_results.get(position)
         if isinstance(outcome, Candidate):
             return outcome
-        lineup = self._lineups[position]
-        victims = self._reprieve.victims(lineup, self._available_KW[position])
-        return Candidate(int(self._rows[position]), lineup.node_name, victims, int(self._criteria_K5[position, VIOLATIONS]))
+        lower_pods = self._lower_pods_K[position]
+        victims = self._victim_selector.victims(lower_pods, self._available_KW[position])
+        return Candidate(int(self._rows[position]), lower_pods.node_name, victims, int(self._criteria_K5[position, VIOLATIONS]))
 
     def rejections(self) -> list[tuple[Rejection, int]]:
         """Return (rejection, number of rows) pairs, after a search that found no candidate."""
         counts = Counter(self._table_results.values())
-        others = np.delete(np.arange(len(self._rows)), list(self._table_results))
+        compiled_positions = np.delete(np.arange(len(self._rows)), list(self._table_results))
         # On a row that is no candidate, the first criterion encodes the reason. One dry run per distinct reason gives its message.
-        _, firsts, sizes = np.unique(self._criteria_K5[others, 0], return_index=True, return_counts=True)
-        for position, size in zip(others[firsts].tolist(), sizes.tolist()):
-            counts[self._cached_try_on_table(position)] += size
+        _, first_indexes, row_counts = np.unique(self._criteria_K5[compiled_positions, 0], return_index=True, return_counts=True)
+        for position, row_count in zip(compiled_positions[first_indexes].tolist(), row_counts.tolist()):
+            counts[self._cached_try_on_table(position)] += row_count
         return [(outcome, count) for outcome, count in counts.items() if isinstance(outcome, Rejection)]
 
 

@@ -1,10 +1,17 @@
-"""Run a scheduling cycle with the numpy plugins, giving each node's rejection and each plugin's scores.
+"""The Filter and Score phases of a scheduling cycle, run with the NumPy plugins, which report each node's rejection and each plugin's
+scores.
 
 Pods that fit are placed by the faster compiled cycle (``placer.py``). This cycle diagnoses unschedulable Pods, serves preemption and
-explanations, and is the reference that the compiled cycle is tested against. Pods with an equal signature (the parts of a Pod that the
-plugins read) share one state.
+explanations, and is the reference that the compiled cycle is tested against.
 
-A row is a node's index in the node table. Array suffixes: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go.
+- A Pod's *signature* is the parts of it that the plugins read. Pods with equal signatures share one ``SignatureState``.
+- A *row* is a node's index in the node table. Arrays that end in ``_N`` have an item per row, and ``_F`` per feasible row.
+- The table records which rows have changed in two logs: ``node_log`` for Node objects and ``pod_log`` for the Pods on a node. The ``end``
+  of a log serves as a version number.
+- A filter returns a *code* per row: 0 if the node passes, and otherwise a number that identifies the reason.
+- A filter's ``Scope`` says what it reads. NODE is only the Node object, and CLUSTER includes other nodes and their Pods.
+
+Upstream: pkg/scheduler/schedule_one.go.
 """
 
 from collections.abc import Hashable
@@ -53,7 +60,7 @@ class SignatureState:
         pairs = [(plugin, states.get(plugin.name)) for plugin in plugins]
         self._cluster_scoped = [(plugin, state) for plugin, state in pairs if plugin.filter_scope is Scope.CLUSTER]
         self.filters: list[tuple[Plugin, Any]] = [(plugin, state) for plugin, state in pairs if not isinstance(state, Skip)]
-        pod_readers = [
+        pod_readers = [  # the filters that read more than the Node object, as (plugin, state, kernel or None)
             (plugin, state, plugin.filter_kernel(state)) for plugin, state in self.filters if plugin.filter_scope is not Scope.NODE
         ]
         self.filter_kernels: list[tuple[Plugin, Any, FitKernel]] = [(p, state, kernel) for p, state, kernel in pod_readers if kernel]
@@ -88,7 +95,8 @@ class SignatureState:
         """Whether PreFilter got as far as this plugin."""
         plugins = self.framework.pre_filter
         if self.pre_filter is not None and self.pre_filter[1].code == UNRESOLVABLE:
-            plugins = plugins[: [each.name for each in plugins].index(self.pre_filter[0]) + 1]
+            rejecting_position = [each.name for each in plugins].index(self.pre_filter[0])
+            plugins = plugins[: rejecting_position + 1]
         return plugin in plugins
 
     def _current_version(self) -> object:
@@ -97,8 +105,8 @@ class SignatureState:
         versions = [
             plugin.skip_version(pod) if isinstance(state, Skip) else plugin.version(state) for plugin, state in self._cluster_scoped
         ]
-        position = self._reads_cluster and (table.node_log.end, table.pod_log.end, pod.group_key())
-        return table.layout, table.index_of_pods.generation, versions, position
+        cluster_version = (table.node_log.end, table.pod_log.end, pod.group_key()) if self._reads_cluster else False
+        return table.layout, table.index_of_pods.generation, versions, cluster_version
 
     def refresh(self, pod: PodInfo) -> None:
         """Switch to another Pod with the same signature, and run PreFilter again if the state is stale."""
@@ -121,7 +129,10 @@ class SignatureState:
         return bool(self._node_filter_results[1][row])
 
     def verdict(self, row: int) -> tuple[int, int]:
-        """Return (filter index, code) for a row for which ``is_decided_by_kernels`` holds."""
+        """Return the index and the code of the first filter that rejects a row, or ``(FITS, 0)``.
+
+        Only the kernels are evaluated, so ``is_decided_by_kernels(row)`` must be true.
+        """
         for index, (plugin, _) in enumerate(self.filters):
             for kernel_plugin, _, kernel in self.filter_kernels:
                 if kernel_plugin is plugin and (code := kernel.at(row)):
@@ -140,17 +151,17 @@ class SignatureState:
         return self._diagnosis[1]
 
     def diagnose(self, nominated: Rows | None = None) -> Diagnosis:
-        """Return a new diagnosis, in which the ``nominated`` requests count as used. O(N)."""
+        """Return a new diagnosis, in which the requests of ``nominated`` Pods count as used on their nodes. O(N)."""
         table, filters = self.table, list(self.filters)
-        known: dict[int, Ints] = {}  # filter index -> its codes for all rows
+        precomputed_codes: dict[int, Ints] = {}  # filter index -> its codes for all rows
         for index, (plugin, state) in enumerate(filters):
             kernel = plugin.filter_kernel(state)
             if kernel is not None:
-                known[index] = kernel.codes(table.index(None), nominated)
+                precomputed_codes[index] = kernel.codes(table.index(None), nominated)
             elif not self.bypasses_caches and plugin.filter_scope is not Scope.CLUSTER and plugin.signature(self.pod) is not UNSIGNABLE:
                 cached = self.framework.row_results.codes(plugin, self.pod, state)
-                known[index], filters[index] = cached.values_N, (plugin, cached.state)
-        return Diagnosis(table, filters, self.node_names, self.restricting_plugins, self.pre_filter, known)
+                precomputed_codes[index], filters[index] = cached.values_N, (plugin, cached.state)
+        return Diagnosis(table, filters, self.node_names, self.restricting_plugins, self.pre_filter, precomputed_codes)
 
     def _changed_diagnosis(self) -> Diagnosis | None:
         """Return the last diagnosis updated for the few rows whose Pods changed, or None if a full diagnosis is needed."""
@@ -173,16 +184,16 @@ class SignatureState:
     # ---- scores --------------------------------------------------------------------------------------------------------------
 
     def scores(self) -> dict[str, Ints]:
-        """Plugin -> normalized and weighted scores, int64 (row_count,), 0 on infeasible rows. O(N) per plugin."""
+        """Return each Score plugin's normalized and weighted scores by plugin name: an array over all rows, with 0 for infeasible ones."""
         feasible = self.diagnosis().feasible_rows()
-        found: dict[str, Any] = {}
+        scores_by_plugin: dict[str, Any] = {}
         for plugin in self.framework.score:
             scores_F = scores_of(plugin, self.pod, feasible)
             if scores_F is not None or plugin not in self.framework.pre_score:  # only PreScore can skip
-                found[plugin.name] = np.zeros(self.table.row_count, np.int64)
+                scores_by_plugin[plugin.name] = np.zeros(self.table.row_count, np.int64)
             if scores_F is not None:
-                found[plugin.name][feasible] = scores_F * self.framework.weights[plugin.name]
-        return found
+                scores_by_plugin[plugin.name][feasible] = scores_F * self.framework.weights[plugin.name]
+        return scores_by_plugin
 
 
 class SignatureStateCache(dict[Hashable, SignatureState]):

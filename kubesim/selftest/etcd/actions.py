@@ -1,9 +1,13 @@
 """The actions of randomized etcd tests: client operations, faults of members, links, disks and clocks, and membership changes.
 
 A test case (a schedule) is a list of ``Step``s, and ``ACTIONS`` maps ``step.kind`` to the function that performs it on the current ``Run``.
-``step.target`` selects a client or a member: 0 is the leader, or the client that knows all members, and n is the n-th member, or the client
-that knows only that member. ``step.key`` selects a key, or how severe a fault is. Every function accepts any target and key, so that
-schedules can be generated and shrunk freely.
+A step has two integer parameters:
+
+- ``step.target``. For a fault, 0 is the leader and n is the n-th member. For a client operation, 0 is the client that connects to all
+  members, and n is the client that connects only to the n-th member.
+- ``step.key`` selects the etcd key of an operation, or the variant or severity of a fault.
+
+Every function accepts any values of the two, so that schedules can be generated at random, and a failing one can be minimized.
 """
 
 from __future__ import annotations
@@ -75,6 +79,7 @@ def _read_locally(run: Run, step: Step) -> None:
 
 
 def _grant(run: Run, step: Step) -> None:
+    """Grant a lease with a TTL of 2 to 4 seconds."""
     run.send(step.target, "grant", 2 + step.key % 3, then=run.leases.append)
 
 
@@ -169,7 +174,7 @@ def _cut_off(run: Run, hosts: list[str]) -> None:
 
 
 def _partition(run: Run, step: Step) -> None:
-    """Split the network in two. Each member and its client go to the side given by one bit of the target and the key."""
+    """Split the network in two. ``step.target`` and ``step.key`` form a mask, with a bit for the side of each member and its client."""
     bits = step.target + 8 * step.key
     groups: tuple[list[str], list[str]] = ([], [])
     for position, host in enumerate(run.cluster.hosts):
@@ -184,7 +189,8 @@ def _cut_one_way(run: Run, step: Step) -> None:
     """Drop the messages from the target to another member, or in the opposite direction if ``step.key`` is odd."""
     one, other = run.host(step.target), run.host(1 + step.key // 2)
     if one != other:
-        run.cluster.cut(*((other, one) if step.key % 2 else (one, other)), one_way=True)
+        sender, receiver = (other, one) if step.key % 2 else (one, other)
+        run.cluster.cut(sender, receiver, one_way=True)
 
 
 def _heal_network(run: Run, step: Step) -> None:

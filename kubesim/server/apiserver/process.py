@@ -91,7 +91,7 @@ HOST = "kubesim"  # the name of the server's simulated host
 BOOT_NS_MAX = 60 * SECOND  # the virtual time that a new cluster gets for its nodes to register
 READY_DELAY_NS = 2 * SECOND  # a real apiserver runs this long, renewing its Lease, before it is ready
 RESUME_NS = SECOND  # the virtual time that the components get to load a stored cluster
-ETCD_WRITE_SECONDS = 0.02  # a slow etcd write; test suites rely on seeing the state between a deletion's two writes
+ETCD_WRITE_SECONDS = 0.02  # the pause between a deletion's two writes under envtest, whose test suites rely on seeing the state in between
 WATCH_HISTORY_EVENTS_MAX = 10_000
 Authorizer = Rbac | AlwaysAllow
 
@@ -108,8 +108,8 @@ class Process:
         self._sources = sources
         self.socket: socket.socket
         self.app: App
-        self.guest: Guest | Stepped
-        self.server: Listener
+        self.guest: Guest | Stepped  # the driver that runs the kernel on the asyncio loop
+        self.server: Listener  # the HTTPS server; elsewhere in this class, a local ``server`` is the ApiServer behind it
         self.has_fallen_behind = False  # the external etcd compacted revisions that this server had not read
         self._remote: ExternalEtcd | None = None  # set with --etcd-servers
         self.certificates: certificates.Directory
@@ -248,13 +248,15 @@ class Process:
         server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.mark_stale()
-        if "kubelet" in flags.chosen_components():
+        if "kubelet" in flags.chosen_components():  # print the warnings about simulated webhooks; ``outside`` is the webhook client
             server.outside.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
         if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
             _warn(bootstrap(server, self._served_bootstrap_requests(server)))
         service_cidr = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
-        if service_cidr is not None and flags.service_cluster_ip_range not in (ranges := service_cidr["spec"]["cidrs"]):
-            _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
+        if service_cidr is not None:
+            ranges = service_cidr["spec"]["cidrs"]
+            if flags.service_cluster_ip_range not in ranges:
+                _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
         IdentityLease(server, HOST if remote is None else f"{HOST}-{self.socket.getsockname()[1]}", USER).renew()
         maintain_kubernetes_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
         return server
@@ -307,9 +309,9 @@ class Process:
         if runs_kubelets:
             pods = FunctionWebhooks(server.kernel)
             pods.register(metrics_api.PATH, metrics_api.MetricsApi(server, self.cluster_parts[1].usage if self.cluster_parts else None))
-        hooks = server.outside = HttpOutboundClient(server, self.guest.wake, self.certificates.pair_files(certificates.FRONT_PROXY), pods)
-        reserved = (flags.service_cluster_ip_range, Flags().advertise_address)
-        hooks.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
+        client = server.outside = HttpOutboundClient(server, self.guest.wake, self.certificates.pair_files(certificates.FRONT_PROXY), pods)
+        reserved = (flags.service_cluster_ip_range, Flags().advertise_address)  # addresses that exist only in the simulation
+        client.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
 
     def _start_app(
         self, server: ApiServer, authorizer: Authorizer, kubelets: Kubelets | None, tokens: dict[str, User], policy: Policy | None
@@ -390,6 +392,7 @@ class Process:
         return server
 
     def _served_bootstrap_requests(self, server: ApiServer) -> Iterator[Request]:
+        """Return the requests that create the additional default objects of a cluster that is served over HTTPS."""
         flags = self.flags
         proxy_authority = self.certificates.proxy_authority.certificate.decode()
         network = (flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
@@ -422,7 +425,7 @@ class Process:
         self.certificates, self.kubeconfig_path = files.certificates, files.kubeconfig
         await self.build(loop)
         files.write_kubeconfig(self.url)
-        server = self.server = Listener(self.app, files.context, takes_signals=on_ready is None)
+        listener = self.server = Listener(self.app, files.context, takes_signals=on_ready is None)
         self.guest.wake()
         self.socket.listen(BACKLOG)
         if on_ready is None:
@@ -433,7 +436,7 @@ class Process:
             print(json.dumps(ready) if self._as_json else "kubesim serve: {url} kubeconfig {kubeconfig}".format_map(ready), flush=True)
         else:
             on_ready()
-        await server.serve([self.socket])
+        await listener.serve([self.socket])
 
     def close(self) -> None:
         """Stop the clock, close open resources and remove temporary files."""

@@ -34,19 +34,22 @@ def handler_packages(registry: kopf.OperatorRegistry) -> set[str]:
 
 
 def modules_to_hide(program: Program) -> list[str]:
-    """Return the already imported modules that the operator must import afresh.
+    """Return the already imported modules that the operator ``program`` must import afresh. There are three groups:
 
-    These are the modules that registered handlers in kopf's default registry, along with their siblings in the operator's directories, and
-    modules from elsewhere that would shadow a module in those directories. Other modules stay shared, so that a test can mock them.
+    - modules that registered handlers in kopf's default registry;
+    - modules in one of the operator's directories, if another module there registered handlers;
+    - modules from elsewhere that have the same name as a module in those directories.
+
+    Other modules stay shared, so that a test can mock them.
     """
-    unusable = handler_packages(kopf.get_default_registry()) & sys.modules.keys()
+    to_reimport = handler_packages(kopf.get_default_registry()) & sys.modules.keys()
     for directory in program.directories:
         siblings = {each.name for each in pkgutil.iter_modules([directory])} & sys.modules.keys() - ALWAYS_SHARED
-        if siblings & unusable:
-            unusable |= siblings
+        if siblings & to_reimport:
+            to_reimport |= siblings
         else:
-            unusable |= {name for name in siblings if _import_root(sys.modules[name]) != directory}
-    return _imported_modules_of(unusable)
+            to_reimport |= {name for name in siblings if _import_root(sys.modules[name]) != directory}
+    return _imported_modules_of(to_reimport)
 
 
 def private_modules(imported: Iterable[str], packages: set[str]) -> list[str]:

@@ -26,7 +26,8 @@ class Workload:
     """One parameter set of a test case, such as 500 nodes and 1,000 Pods. Its labels and feature gates include those of the case.
 
     Attributes:
-        threshold: The file's throughput threshold. It was measured on another machine, so it is not enforced; neither is ``upstream``.
+        threshold: The file's throughput threshold. It was measured on another machine, so it is not enforced.
+        upstream: Reference figures from upstream, which are reported but not enforced.
         expect: How many measured Pods must be "scheduled" and "unschedulable". By default, all must be scheduled.
     """
 
@@ -117,33 +118,37 @@ class _Reader(Checker):
         if entry is None:
             return None
         default = self._template(at, entry, "defaultPodTemplate", "Pod")
-        located = [(f"{at}.workloads[{index}]", each) for index, each in enumerate(entry["workloads"])]
-        workloads = {where: _workload(found, entry) for where, each in located if (found := self.record(where, each, WORKLOAD))}
+        workloads: dict[str, Workload] = {}  # by their path in the file
+        for index, each in enumerate(entry["workloads"]):
+            where = f"{at}.workloads[{index}]"
+            if fields := self.record(where, each, WORKLOAD):
+                workloads[where] = _workload(fields, entry)
         numbered = enumerate(entry["workloadTemplate"])
         operations = [self._operation(f"{at}.workloadTemplate[{index}]", each, default, workloads) for index, each in numbered]
         config = self._resolve_path(entry["schedulerConfigPath"]) if entry.get("schedulerConfigPath") else None
         return Case(entry["name"], tuple(filter(None, operations)), tuple(workloads.values()), config)
 
     def _operation(self, at: str, value: Any, default: ObjectTemplate | None, workloads: Mapping[str, Workload]) -> Object | None:
-        code = next((item for key, item in value.items() if key.lower() == "opcode"), None) if isinstance(value, dict) else None
-        if not isinstance(code, str) or code not in OPERATIONS:
-            self.invalid(f"{at}.opcode", code, f"expected one of {', '.join(OPERATIONS)}")
+        opcode = next((item for key, item in value.items() if key.lower() == "opcode"), None) if isinstance(value, dict) else None
+        if not isinstance(opcode, str) or opcode not in OPERATIONS:
+            self.invalid(f"{at}.opcode", opcode, f"expected one of {', '.join(OPERATIONS)}")
             return None
-        fields, required = OPERATIONS[code]
+        fields, required = OPERATIONS[opcode]
         # A scalar field ``x`` may be given as ``xParam: $name`` instead, and then ``x`` is not required.
         scalars = {f"{name}Param": kind for name, kind in fields.items() if kind in (COUNT, bool, duration)}
         required = tuple(name for name in required if f"{name}param".lower() not in map(str.lower, value))
         entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(scalars, str)}, required))
         if entry is None:
             return None
+        # Check each reference to a workload parameter. The tuples are (field, "$name", expected type).
         used = [(name, entry[name], kind) for name, kind in scalars.items() if name in entry]
         used += [(f"templateParams.{name}", item, object) for name, item in entry.get("templateParams", {}).items() if is_parameter(item)]
         for name, parameter, kind in used:
             self._check_parameter(f"{at}.{name}", parameter, kind, workloads)
         self._read_templates(at, entry)
-        if code == "createPods":
+        if opcode == "createPods":
             entry.setdefault("podTemplate", default)
-        elif code == "createPodSets":
+        elif opcode == "createPodSets":
             inner = {**entry["createPodsOp"], "opcode": "createPods"}
             entry["createPodsOp"] = self._operation(f"{at}.createPodsOp", inner, default, workloads)
         return entry
@@ -160,6 +165,7 @@ class _Reader(Checker):
                 self.invalid(at, parameter, f'expected a parameter of every workload; "{workload.name}" lacks it')
 
     def _read_templates(self, at: str, entry: Object) -> None:
+        """Load the object templates that an operation refers to, and store them in ``entry``."""
         entry |= {name: found for name, kind in TEMPLATE_KINDS.items() if (found := self._template(at, entry, name, kind))}
         if ("persistentVolumeTemplatePath" in entry) != ("persistentVolumeClaimTemplatePath" in entry):
             self.complain(at, "expected both persistentVolumeTemplatePath and persistentVolumeClaimTemplatePath, or neither")
@@ -170,6 +176,7 @@ class _Reader(Checker):
                 self.complain(f"{at}.templatePaths", "missing")
 
     def _template(self, at: str, entry: Object, name: str, kind: str) -> ObjectTemplate | None:
+        """Load the template that ``entry`` gives as a file under ``<name>Path`` or inline under ``name``. Return None if it has none."""
         key = f"{name}Path" if f"{name}Path" in entry else name
         return self._load(f"{at}.{key}", entry[key], kind) if key in entry else None
 

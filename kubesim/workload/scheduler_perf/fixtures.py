@@ -36,7 +36,7 @@ def node_of(template: Object, name: str) -> Object:
 
 
 def create_node(testbed: Testbed, node: Object, index: int, operation: Object) -> None:
-    """Create the node at ``index`` of a createNodes operation, with what the operation's strategies add."""
+    """Create the ``index``-th node of a createNodes operation, with the labels, resources and CSINode that its strategies add."""
     name = node["metadata"]["name"]
     if strategy := operation.get("labelNodePrepareStrategy"):
         values = strategy["labelValues"]
@@ -56,7 +56,8 @@ def create_node(testbed: Testbed, node: Object, index: int, operation: Object) -
 
 def with_volume(testbed: Testbed, pod: Object, namespace: str, number: int, operation: Object) -> Object:
     """Create a claim and the volume that it is bound to, and return the Pod with that claim as its only volume."""
-    (volume,), (claim,) = (operation[name].objects(1) for name in ("persistentVolumeTemplate", "persistentVolumeClaimTemplate"))
+    (volume,) = operation["persistentVolumeTemplate"].objects(1)
+    (claim,) = operation["persistentVolumeClaimTemplate"].objects(1)
     claim_name, volume_name = f"pvc-{number}", f"{namespace}-vol-{number}"
     spec = {**(claim.get("spec") or {}), "volumeName": volume_name}
     stored = testbed.create({**claim, "metadata": {**claim["metadata"], "name": claim_name}, "spec": spec}, namespace)["metadata"]
@@ -81,7 +82,11 @@ def create_resource_driver(testbed: Testbed, operation: Object) -> None:
 
 
 def allocate_claims(testbed: Testbed, operation: Object) -> None:
-    """Give each unallocated claim of a namespace the devices that the scheduler would reserve for a Pod that uses it."""
+    """Allocate devices to the ResourceClaims of a namespace.
+
+    For each claim, the scheduler places a dummy Pod that uses it and runs its Reserve plugins. The resulting allocation is written to the
+    claim's status, and the reservation is undone.
+    """
     engine = testbed.scheduler.engine
     profile, framework = next(iter(engine.frameworks.items()))
     for claim in testbed.list("resourceclaims.resource.k8s.io", operation.get("namespace", "")):

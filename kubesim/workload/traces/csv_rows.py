@@ -1,4 +1,4 @@
-"""``Row``: one row of a trace's table, which parses its numbers and formats errors with the file and line.
+"""``Row``: one row of a workload trace (a table of recorded jobs). It parses its numbers, and formats errors with the file and line.
 
 Numbers may have decimal commas and thousands separators, as spreadsheets write them. An ambiguous number is rejected, never guessed.
 A *field* is kubesim's standard name for a column, such as "arrival", whatever the header in the file is.
@@ -17,6 +17,7 @@ ROWS_MAX = 20_000_000
 # The lower-case texts that count as an empty cell.
 EMPTY = frozenset(("", "-", "–", "—", "na", "n/a", "nan", "nat", "<na>", "null", "none"))
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d{0,30}|\.\d{1,30})([eE][-+]?\d{1,2})?")
+# A number with thousands separators, such as 1,234,567.8. Group 1 is the separator.
 _GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}([.,' \xa0\u202f’])\d{3}(\1\d{3})*((?!\1)[.,]\d+)?")
 _AMBIGUOUS = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")  # such as 1,234: the mark may be a decimal mark or a thousands separator
 _FRACTION = re.compile(r"[-+]?\d+([.,])\d+")

@@ -38,7 +38,7 @@ _NOT_FOR_INIT = "may not be set for init containers without restartPolicy=Always
 
 
 class _PodContext(NamedTuple):
-    """The Pod context that container validation needs."""
+    """The fields of the enclosing Pod that the validation of a container depends on."""
 
     volumes: Volumes
     claims: frozenset[str]  # the names of its resource claims
@@ -290,9 +290,8 @@ def app_armor_errors(profile: Object | None, path: str) -> list[FieldError]:
 
 
 def _security_errors(context: Object, path: str, pod: _PodContext) -> list[FieldError]:
-    errs = user_or_group_id_errors(context.get("runAsUser"), f"{path}.runAsUser") + user_or_group_id_errors(
-        context.get("runAsGroup"), f"{path}.runAsGroup"
-    )
+    errs = user_or_group_id_errors(context.get("runAsUser"), f"{path}.runAsUser")
+    errs = errs + user_or_group_id_errors(context.get("runAsGroup"), f"{path}.runAsGroup")
     errs += enum_errors(context.get("procMount"), f"{path}.procMount", ("Default", "Unmasked"))
     if context.get("procMount") == "Unmasked" and pod.has_host_users:
         errs.append(field.invalid(f"{path}.procMount", "Unmasked", "`hostUsers` must be false to use `Unmasked`"))

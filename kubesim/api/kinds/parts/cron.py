@@ -47,9 +47,8 @@ class Schedule(NamedTuple):
     days: frozenset[int]
     months: frozenset[int]
     weekdays: frozenset[int]
-    both_day_fields_must_match: (
-        bool  # a date must match both ``days`` and ``weekdays``, not just one of them; true if either field is a star
-    )
+    # True if either day field is a star. Otherwise it is enough for a date to match ``days`` or ``weekdays``.
+    both_day_fields_must_match: bool
     every_seconds: int = 0
 
 

@@ -1,4 +1,7 @@
-"""Validation of Pod spec updates.
+"""Validation of Pod spec updates, in which only a few fields may change.
+
+Each mutable field is checked by its own rule, and is then reset to its old value in a copy of the new spec (``masked``). Any difference
+that remains between that copy and the old spec is forbidden.
 
 Upstream: ValidatePodUpdate.
 """

@@ -15,6 +15,7 @@ from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.headers import Layout, headers_for, to_frame
 
 FILES, NODE_FILES = ("job_info_df",), ("node_info_df",)  # the usual file names, without suffixes
+# ``headers_for(field, header)`` maps a header of the file to a standard field. A ``Layout`` is such a mapping with the required fields.
 COLUMNS = {
     **headers_for("name", "job_name"),
     **headers_for("owner", "organization"),
@@ -45,7 +46,7 @@ def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     """Return the nodes. The trace does not record their memory, so it is 0 unless the user gives a machine size."""
     frame = to_frame(content.grid(MACHINES.headers()), MACHINES, context.warn)
     if "memory" not in frame:
-        frame.set("memory", context.machine.get("memory", 0), "b")
+        frame.set("memory", context.machine.get("memory", 0), "b")  # the unit is bytes
         if "memory" not in context.machine:
             context.warn(f"{content.name}: the nodes have no memory, so only Pods that request none fit")
     return nodes_from_frame(frame)

@@ -1,6 +1,7 @@
-"""Helpers for the readers of trace formats.
+"""Helpers shared by the readers of workload traces, which are recorded job histories of real clusters in various file formats.
 
-A reader returns a ``Frame``: a table of jobs whose columns are named by kubesim's standard *fields*, such as "arrival" and "cpu".
+A reader returns a ``Frame``: a table of jobs whose columns are named by kubesim's standard *fields*, such as "arrival" and "cpu". Arguments
+that are annotated ``Any`` and have a value for each row are NumPy arrays.
 """
 
 import re
@@ -52,7 +53,9 @@ def make_nodes(counts: Mapping[NodeSize, int], source: str) -> list[Object]:
 def nodes_from_machines(frame: Frame, millicores: Any, memory_bytes: Any) -> list[Object]:
     """Return a Node for each distinct value of the field "machine", with the first valid size in its rows."""
     rows = np.flatnonzero((millicores > 0) & (memory_bytes > 0))
-    rows = np.sort(rows[np.unique(frame.cells["machine"].factorized[0][rows], return_index=True)[1]])
+    machine_codes = frame.cells["machine"].factorized[0]  # an integer per row, equal for equal machines
+    _, first_occurrences = np.unique(machine_codes[rows], return_index=True)
+    rows = np.sort(rows[first_occurrences])
     return make_nodes(Counter(NodeSize(round(millicores[row]), round(memory_bytes[row])) for row in rows), frame.source)
 
 
@@ -63,7 +66,10 @@ def new_frame(source: str, lines: Any, **columns: Any) -> Frame:
 
 
 def lines_of(text: str, key: str, count: int) -> Any:
-    """Return the line number of each of the ``count`` JSON objects with ``key``. If ``key`` occurs more or less often, return 1, 2, ..."""
+    """Return the line number of each of the ``count`` records in a JSON text, by locating ``key``, which each record has once.
+
+    If ``key`` does not occur exactly ``count`` times, return 1, 2, ..., ``count`` instead.
+    """
     parts = text.split(f'"{key}"')[:-1]
     return np.cumsum([part.count("\n") for part in parts]) + 1 if len(parts) == count else np.arange(1, count + 1)
 
@@ -72,6 +78,7 @@ def set_labels(frame: Frame, fields: Iterable[str]) -> None:
     """Replace each of these fields by a Pod label, with the field's name as its key and the cell as its value."""
 
     def labels(row: Row) -> str:
+        """Return the row's labels as ``key=value`` words. Each cell is reduced to a valid label value."""
         pairs = ((field, re.sub(r"[^\w.-]+", "-", text, flags=re.ASCII)[:63].strip("-_.")) for field, text in row.cells.items())
         return " ".join(f"{field}={text}" for field, text in pairs if field != "labels") + " " + row.cells.get("labels", "")
 
@@ -93,7 +100,7 @@ def deduplicate_names(frame: Frame) -> None:
 
 
 def set_time_limits(frame: Frame, run_seconds: Any, limit_seconds: Any, warn: Any) -> None:
-    """Set the jobs' time limits. Raise a limit that is below the recorded run time, so that the job runs as long as it really did."""
+    """Set the jobs' time limits. A limit below the recorded run time is increased to it, so that the job runs as long as it really did."""
     is_short = (limit_seconds > 0) & (limit_seconds < run_seconds)
     frame.warn_about_rows(is_short, "the job ran past its time limit, which is raised to its run time", warn)
     frame.set("time_limit", np.where(is_short, run_seconds, np.where(limit_seconds > 0, limit_seconds, np.nan)))
