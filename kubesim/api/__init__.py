@@ -1,0 +1,1 @@
+"""The Kubernetes API types and their helpers: schemas, defaults, validation, patches, selectors, quantities and CEL."""

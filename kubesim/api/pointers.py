@@ -1,7 +1,7 @@
 """Which API fields are pointers in Go. In a pointer field the zero value differs from unset; in other fields it does not.
 
-The OpenAPI schema lacks this, so it comes from the Go types (k8s.io/api/*/types.go), keyed by ``group.version.Type``. The tables list the
-exceptions to this rule: strings and always-serialized fields are not pointers, and all other fields are.
+The OpenAPI schema lacks this, so it comes from the Go types (k8s.io/api/*/types.go), keyed by ``group.version.Type``.
+As a rule, strings and fields without ``omitempty`` are not pointers, and all other fields are. The three tables list the exceptions.
 """
 
 from functools import cache
@@ -203,5 +203,5 @@ def omitted_zeros(definition: str) -> tuple[str, ...]:
 
 
 def written_pointers(definition: str) -> tuple[str, ...]:
-    """Return the pointer fields of a definition that serialize as null when unset, if Go always writes them."""
+    """Return the fields of a definition that are pointers even if they lack ``omitempty``. Go writes such a field as null when unset."""
     return (*WRITTEN_POINTERS.get(_short_name(definition), ()), *string_pointers(definition))

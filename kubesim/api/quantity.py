@@ -80,12 +80,12 @@ def parse(text: str) -> Quantity:
 
 
 def _times_power_of_ten(digits: int, shift: int) -> int:
-    """digits * 10^shift, rounded up. Extreme shifts are short-circuited."""
+    """Return digits * 10^shift, rounded up, without computing huge powers for an extreme ``shift``."""
     if not digits:
         return 0
     if shift >= 0:
-        return digits * 10**shift if shift < 40 else VALUE_MAX * NANO
-    return _divide_up(digits, 10**-shift) if -shift < len(str(digits)) + 1 else 1
+        return digits * 10**shift if shift < 40 else VALUE_MAX * NANO  # a larger shift always exceeds the maximum
+    return _divide_up(digits, 10**-shift) if -shift < len(str(digits)) + 1 else 1  # a result below 1 rounds up to 1
 
 
 def is_quantity(text: object) -> bool:

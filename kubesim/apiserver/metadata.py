@@ -17,7 +17,7 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.registry import Resource
 from kubesim.types import Object
 
-GENERATED_BASE_SIZE_MAX = 58  # 63 for the name, 5 for the suffix
+GENERATED_BASE_SIZE_MAX = 58  # of a generateName prefix: 63 characters for the name, less 5 for the random suffix
 KEPT_AT_CREATE = ("labels", "annotations", "ownerReferences", "finalizers", "managedFields")
 IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 
@@ -109,7 +109,7 @@ def for_create(resource: Resource, given: Object, name: str, namespace: str, uid
 
 
 def for_update(given: Object, old: Object) -> Object:
-    """The metadata of an update: what the client sent, with what it left out or may not change filled in from ``old``."""
+    """Return the metadata for an update: the client's ``given``, with omitted and server-owned fields taken from ``old``."""
     metadata = given.copy()
     metadata["resourceVersion"] = ""
     if given is not old:
@@ -139,7 +139,7 @@ def _restore_field(metadata: Object, old: Object, key: str) -> None:
 
 
 def without_duplicates(references: list[Object]) -> list[Object]:
-    """The owner references without equal ones; the same list when there are none."""
+    """Return the owner references without duplicates, or the same list if it has no duplicates."""
     if len(references) < 2:
         return references
     kept: list[Object] = []
@@ -149,8 +149,8 @@ def without_duplicates(references: list[Object]) -> list[Object]:
     return references if len(kept) == len(references) else kept
 
 
-# By default, a change outside metadata and status increments the generation. For these resources, so does a change of the listed metadata
-# fields. With None, nothing does.
+# By default, only a change outside metadata and status increments the generation. For these resources, a change of the listed metadata
+# fields increments it too. None means that the resource's generation is never incremented.
 GENERATION_METADATA: dict[str, tuple[str, ...] | None] = {
     "deployments.apps": ("annotations",),
     "endpointslices.discovery.k8s.io": ("labels",),
@@ -171,7 +171,7 @@ def is_next_generation(resource: Resource, new: Object, old: Object) -> bool:
 
 
 def has_type_change(resource: Resource, new: Object, old: Object) -> bool:
-    """Whether a custom resource has a change that ``==`` misses: true for 1, or false for 0."""
+    """Whether a custom resource has a change that Python's ``==`` misses: between 1 and true, or between 0 and false."""
     return resource.kind.is_custom and any(value == old.get(key) and not equal(value, old.get(key)) for key, value in new.items())
 
 

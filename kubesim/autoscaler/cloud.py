@@ -45,7 +45,9 @@ class Offering:
         return self.pool.provision_time_ns
 
     def __str__(self) -> str:
-        return " ".join(filter(None, (self.pool.name, self.zone and f"in {self.zone}", "(spot)" * (self.capacity_type == SPOT))))
+        zone = f"in {self.zone}" if self.zone else ""
+        spot = "(spot)" if self.capacity_type == SPOT else ""
+        return " ".join(filter(None, (self.pool.name, zone, spot)))
 
 
 @dataclass
@@ -105,8 +107,8 @@ def _find_pool(pools: Sequence[Pool], node: Object, pool_name: Callable[[Object]
     labels, by_name = labels_of(node), {pool.name: pool for pool in pools}
     if pool_name is not None:
         return by_name.get(pool_name(node)) or by_name.get(labels.get(POOL_LABEL, ""))
-    typed = by_name.get(labels.get(INSTANCE_TYPE, ""))
-    by_type = typed if typed and not typed.selector else None
+    named_after_type = by_name.get(labels.get(INSTANCE_TYPE, ""))
+    by_type = named_after_type if named_after_type and not named_after_type.selector else None
     return by_name.get(labels.get(POOL_LABEL, "")) or by_type or next((pool for pool in pools if pool.has(node)), None)
 
 
@@ -115,7 +117,8 @@ def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
 
     If no pools are given, they are inferred by grouping the existing nodes by pool label and size.
     """
-    nodes, cloud = list(objects("nodes")), Cloud([])
+    nodes = list(objects("nodes"))
+    cloud = Cloud([])
     if not pools:
         cloud.pool_name = _pool_namer(nodes)
         pools, cloud.has_prices = _inferred_pools([node for node in nodes if not is_control_plane(node)], cloud.pool_name)
@@ -133,8 +136,11 @@ def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
 def _size_name(node: Object) -> str:
     """Return the node's instance type, or else a name made from its CPUs, memory and GPUs."""
     capacity, labels = capacity_of(node), labels_of(node)
-    size = f"{-(-capacity.get('cpu', 0) // 1000)}cpu-{round(capacity.get('memory', 0) / 2**30)}gi"
-    return labels.get(INSTANCE_TYPE) or size + f"-{capacity.get(GPU)}{labels.get(MODEL_LABEL, 'gpu')}" * bool(capacity.get(GPU))
+    cores = -(-capacity.get("cpu", 0) // 1000)  # millicores, rounded up
+    size = f"{cores}cpu-{round(capacity.get('memory', 0) / 2**30)}gi"
+    if capacity.get(GPU):
+        size += f"-{capacity[GPU]}{labels.get(MODEL_LABEL, 'gpu')}"
+    return labels.get(INSTANCE_TYPE) or size
 
 
 def _pool_namer(nodes: Sequence[Object]) -> Callable[[Object], str]:
@@ -147,7 +153,9 @@ def _pool_namer(nodes: Sequence[Object]) -> Callable[[Object], str]:
 
     def name(node: Object) -> str:
         pool = "" if "karpenter.sh/nodepool" in labels_of(node) else pool_of(node)
-        return pool if pool and size_counts[pool] == 1 else f"{pool}-{_size_name(node)}".lstrip("-")[:63].rstrip("-._")
+        if pool and size_counts[pool] == 1:
+            return pool
+        return f"{pool}-{_size_name(node)}".lstrip("-")[:63].rstrip("-._")  # trimmed to a valid label value
 
     return name
 
@@ -173,12 +181,15 @@ def _inferred_pools(nodes: Sequence[Object], pool_name: Callable[[Object], str])
 
 
 def _offerings(pool: Pool, zone: str, base: NodeTemplate, has_prices: bool) -> list[Offering]:
+    """Return a pool's offerings in one zone, one per capacity type. ``base`` is the template of its nodes."""
     prices = {pool.capacity_type: pool.price} | ({} if pool.spot_price is None else {SPOT: pool.spot_price})
     node = without_field(from_template(base.node, ""), ("metadata", "name"))
     offerings = []
     for capacity_type, price in prices.items():
         capacity_type_labels = {
-            key: values[capacity_type != SPOT] for key, values in SPOT_LABELS.items() if key in labels_of(node) or key == CAPACITY_TYPE
+            key: spot if capacity_type == SPOT else on_demand
+            for key, (spot, on_demand) in SPOT_LABELS.items()
+            if key in labels_of(node) or key == CAPACITY_TYPE
         }
         labels = registered_labels({**labels_of(node), **capacity_type_labels})
         metadata = {"labels": labels, "annotations": {PRICE_ANNOTATION: str(price)} if has_prices else {}}

@@ -1,5 +1,8 @@
 """The implementation of ``Cluster.apply``: check a whole manifest with dry runs, then create or patch its objects in install order.
 
+A ``Decoded`` is one checked object of the manifest. Its ``key`` is (resource, namespace, name), and its ``item`` the manifest entry, which
+knows the file and line for messages. Its ``version`` has the kind as the manifest gives it (``given``) and as it is stored (``stored``).
+
 Upstream: kubectl/pkg/cmd/apply (client-side apply); the order follows helm and kustomize.
 """
 
@@ -62,6 +65,7 @@ class Applier:
         """
         warnings += manifest.warnings
         definitions, objects = self._decode(manifest.items, warnings)
+        # If kwok Stages simulate the nodes, new Nodes get no kubelet.
         kubelets = None if applied_nodes.has_node_stages(self._apiserver, objects) else self._kubelets
         if kubelets is not None:
             objects = [
@@ -113,13 +117,14 @@ class Applier:
             request = requests[each.position]
             try:
                 if each.version.is_pending:
+                    # Its CustomResourceDefinition is not installed yet.
                     problems += _validate_offline(each) if request.verb == "create" else ()
                 elif applied_storage.replaces_built_in(self._apiserver, each):
                     problems += _validate_offline(each)
                 else:
                     results.append(self._dry_run_object(each, request, warnings))
             except ApiError as error:
-                request.options = {**request.options, "warnings": []}  # the write collects those that the dry run did not reach
+                request.options = {**request.options, "warnings": []}  # the dry run gave no warnings, so the real write collects them
                 may_pass_later = request.verb == "create" and _may_pass_later(error, each, prerequisites)
                 problems += _validate_offline(each) if may_pass_later else _problems_from_error(each.item, error)
             if len(problems) >= PROBLEMS_MAX:
@@ -178,7 +183,7 @@ def _in_install_order(objects: Sequence[Decoded], functions: FunctionWebhooks) -
     def rank(decoded: Decoded) -> int:
         is_webhook_configuration = decoded.key[0] in (MUTATING_HOOKS, VALIDATING_HOOKS)
         hooks = decoded.object.get("webhooks", ()) if is_webhook_configuration else ()
-        for hook in hooks:
+        for hook in hooks:  # ``functions`` are the webhooks that Python functions serve; they do not need the Service
             call = webhook_request(hook["clientConfig"], {}, 0)
             if call.service is not None and call.service[:2] in services and not functions.knows(call):
                 return len(INSTALL_ORDER) + 1

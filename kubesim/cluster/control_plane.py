@@ -22,7 +22,7 @@ from kubesim.scheduler import Scheduler
 class ControlPlane(Protocol):
     """The running components of a cluster."""
 
-    kernel: Kernel
+    kernel: Kernel  # the simulation's event loop and clock
     kubelets: Kubelets
     usage: KubeletUsage
 
@@ -60,7 +60,7 @@ class ControlPlane(Protocol):
 
     @property
     def link(self) -> Callable[[str], Link]:
-        """Create an API client for the named user."""
+        """A function that creates an API client (a ``Link``) for the named user."""
 
     def via(self) -> str:
         """Return the network hops of the request being handled, for display, such as ``"apiserver → etcd"``."""

@@ -25,7 +25,7 @@ class Decoded(NamedTuple):
 
     position: int
     item: Item
-    version: Version
+    version: Version  # the kind in the manifest's API version (``given``) and in the stored one (``stored``)
     key: Key
     object: Object
 
@@ -36,7 +36,7 @@ class Decoder:
     def __init__(self, apiserver: ApiClient, items: Sequence[Item], pending: Iterable[Object] = ()) -> None:
         self._apiserver = apiserver
         self._items = items
-        self._intern = Interner()  # for objects that decoding changes
+        self._intern = Interner()  # makes equal values share one Python object; needed only where decoding changes an object
         self._versions = Versions(apiserver, pending)
         self._exports = ExportAdapter(items, self._versions.find)  # adapts objects that were exported from another cluster
 
@@ -67,15 +67,15 @@ class Decoder:
         if version is None:
             raise ManifestError([unknown_kind(self._apiserver, item)])
         resource = version.stored.resource
-        # The apiserver ignores a status here, so one that another Kubernetes version wrote must not fail the strict check.
+        # The apiserver ignores the status of such an object. Leave it out of the check: it may come from another Kubernetes version.
         has_status = "status" in item.object and "status" in version.given.subresources and resource != "nodes"
-        ignored = {"status": item.object["status"]} if has_status else {}
-        item_to_check = item.with_object(without(item.object, "", ignored)) if ignored else item
+        status_field = {"status": item.object["status"]} if has_status else {}
+        item_to_check = item.with_object(without(item.object, "", status_field)) if status_field else item
         obj = _validate_and_clean(item_to_check, version)
-        adapted = self._exports.adapted(item.with_object(obj | ignored if ignored else obj))
-        if adapted is None:
+        adapted = self._exports.adapted(item.with_object(obj | status_field if status_field else obj))
+        if adapted is None:  # an exported object that is not to be applied
             return None
-        obj = without(adapted.object, "", ignored) if ignored else adapted.object
+        obj = without(adapted.object, "", status_field) if status_field else adapted.object
         if version.convert is not None:
             obj = version.convert(obj)
         if obj is not item.object:

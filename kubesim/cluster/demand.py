@@ -27,6 +27,8 @@ class Demand:
     """The current load of one metric. A function of time is sampled every 15 seconds; a time series changes at its given times.
 
     Attributes:
+        group: Tracks the workload's replicas, and reports each Pod that starts or stops serving.
+        value: The total load, in the metric's unit.
         container: The name of the container that receives the load; empty for the first.
         pods: The serving Pods, by uid.
         log: Rows of (time_ns, demand, the capacity of the serving Pods), one for each change.
@@ -41,7 +43,7 @@ class Demand:
         self.log: list[tuple[int, float, float]] = []
         self.on_change: list[Callable[[], object]] = []
         self._kernel = kernel
-        self._replica_capacity: float | None = None
+        self._replica_capacity: float | None = None  # the configured load that one Pod can serve
         self._capacities: dict[str, int] = {}  # in thousandths, by uid; only serving Pods whose capacity is limited
         self._capacity = 0  # their sum
         self._timer = 0
@@ -71,6 +73,7 @@ class Demand:
         return round(self.value * 1000 / (len(self.pods) or 1))
 
     def _sample(self, source: StepSeries | Function, origin_ns: int) -> None:
+        """Read the current value from ``source``, and set a timer for the next one."""
         offset_ns = self._kernel.now_ns - origin_ns
         if isinstance(source, StepSeries):
             value, next_ns = source.at(offset_ns)
@@ -116,6 +119,7 @@ class Demand:
         now_ns = self._kernel.now_ns
         if self.log and self.log[-1][0] == now_ns:
             self.log.pop()
-        self.log.append((now_ns, self.value, math.inf if len(self._capacities) < len(self.pods) else self._capacity / 1000))
+        has_unlimited_pod = len(self._capacities) < len(self.pods)
+        self.log.append((now_ns, self.value, math.inf if has_unlimited_pod else self._capacity / 1000))
         for listener in self.on_change:
             listener()

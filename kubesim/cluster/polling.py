@@ -7,7 +7,7 @@ from kubesim.kernel.time import DAY, HOUR, MINUTE, SECOND
 
 # Runs the cluster until a time, or until a predicate is true. Returns True if it stopped before that time.
 Drive = Callable[[int, Callable[[], bool]], bool]
-# Polling schedules, as (limit, interval) pairs: the interval applies until the wait reaches the limit, and finally it is an hour.
+# Polling schedules, as (limit, interval) pairs. An interval applies until the time waited reaches its limit; after the last, it is an hour.
 # A condition that reads the clock is polled more often than other conditions.
 CLOCK_INTERVALS = ((2 * DAY, SECOND), (60 * DAY, MINUTE))
 OTHER_INTERVALS = ((10 * MINUTE, SECOND), (10 * HOUR, MINUTE))
@@ -19,7 +19,8 @@ def run_until(plane: ControlPlane, drive: Drive, test: Callable[[], object], unt
     ``test`` is called after each write and at intervals of virtual time. Polling schedules no events, so it does not change the run.
 
     Args:
-        clock_reads: Counts how often the cluster's clock was read. None for a test of stored objects, which needs no intervals.
+        clock_reads: Returns how often the cluster's clock has been read, which reveals whether ``test`` depends on the time. Pass None if
+            ``test`` reads only stored objects; it is then not polled at intervals.
     """
     kernel, start_ns = plane.kernel, plane.kernel.now_ns
     revision = -1  # the store's revision at the last check
@@ -36,12 +37,14 @@ def run_until(plane: ControlPlane, drive: Drive, test: Callable[[], object], unt
 
     def check_after_write() -> bool:
         nonlocal revision
-        seen, revision = revision, plane.store.revision
-        return is_met or (seen != revision and check())
+        has_new_write = plane.store.revision != revision
+        revision = plane.store.revision
+        return is_met or (has_new_write and check())
 
     while True:
         waited_ns = kernel.now_ns - start_ns
-        step_ns = next((step_ns for below_ns, step_ns in intervals if waited_ns < below_ns), HOUR)
-        is_stopped = drive(until_ns if clock_reads is None else min(kernel.now_ns + step_ns, until_ns), check_after_write)
+        step_ns = next((interval_ns for limit_ns, interval_ns in intervals if waited_ns < limit_ns), HOUR)
+        next_poll_ns = until_ns if clock_reads is None else min(kernel.now_ns + step_ns, until_ns)
+        is_stopped = drive(next_poll_ns, check_after_write)
         if is_met or check() or is_stopped or kernel.now_ns >= until_ns:
             return is_met

@@ -3,6 +3,9 @@
 The eviction subresource decrements ``status.disruptionsAllowed`` and records the Pod in ``status.disruptedPods``. This controller counts
 healthy Pods, and removes that entry once the Pod is terminating or after two minutes.
 
+``view`` gives access to the informer caches. ``BudgetMembers`` is an index of the Pods that each PDB selects; its ``owners`` has an entry
+for each such Pod, with the uid of the Pod's controller.
+
 Upstream: pkg/controller/disruption/disruption.go. Not modelled: custom resources with a scale subresource as owners, and the clean-up of
 stale DisruptionTarget conditions.
 """
@@ -22,7 +25,7 @@ from kubesim.kernel.time import MINUTE, format_time, parse_time
 from kubesim.types import Object
 
 DELETION_TIMEOUT_NS = 2 * MINUTE
-MULTI_PDB_POD = "pods "  # key prefix for a Pod that matches several PDBs
+MULTI_PDB_POD = "pods "  # a work queue key with this prefix names a Pod that matches several PDBs, instead of a PDB
 SCALABLE_RESOURCES = {
     "Deployment": "deployments.apps",
     "ReplicaSet": "replicasets.apps",
@@ -31,10 +34,10 @@ SCALABLE_RESOURCES = {
 }
 
 
-@told_by(BUDGET_MEMBERS)
+@told_by(BUDGET_MEMBERS)  # called only for the Pod events that the index has flagged
 def pod_to_budget(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Pod's PDB. If several match, enqueue the first, and the Pod too so that it gets a warning Event."""
-    touched = view.derived(BudgetMembers).touched
+    touched = view.derived(BudgetMembers).touched  # the keys of the PDBs that this event affects
     if len(touched) < 2:
         return touched
     pod = new if new is not None else old
@@ -57,7 +60,7 @@ class DisruptionController(ControllerBase):
     rate_limited_resources = frozenset((BUDGETS,))
 
     def __init__(self, dumped_counts: Mapping[str, int] | None = None) -> None:
-        # PDB uid -> its expectedPods in a cluster dump. This is the fallback when the Pods' owners are absent or not simulated.
+        # PDB uid -> its expectedPods as exported from a real cluster. It is used if the Pods' owners are absent or not simulated.
         self._dumped_counts = dumped_counts or {}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -155,11 +158,11 @@ def expected_scale(pods: Sequence[Object], view: View) -> tuple[int, list[str], 
         owner = view.get(resource, f"{namespace}/{reference['name']}")
         if owner is None or owner["metadata"]["uid"] != reference["uid"]:
             return 0, [], f'found no controllers for pod "{pod["metadata"]["name"]}"'
-        grand_owner = controller_of(owner)
-        if reference["kind"] == "ReplicaSet" and grand_owner is not None and grand_owner["kind"] == "Deployment":
-            deployment = view.get(SCALABLE_RESOURCES["Deployment"], f"{namespace}/{grand_owner['name']}")
-            if deployment is not None and deployment["metadata"]["uid"] == grand_owner["uid"]:
-                scales[grand_owner["uid"]] = deployment["spec"].get("replicas", 1)
+        owners_owner = controller_of(owner)
+        if reference["kind"] == "ReplicaSet" and owners_owner is not None and owners_owner["kind"] == "Deployment":
+            deployment = view.get(SCALABLE_RESOURCES["Deployment"], f"{namespace}/{owners_owner['name']}")
+            if deployment is not None and deployment["metadata"]["uid"] == owners_owner["uid"]:
+                scales[owners_owner["uid"]] = deployment["spec"].get("replicas", 1)
                 scales.setdefault(reference["uid"], 0)
                 continue
         scales[reference["uid"]] = owner["spec"].get("replicas", 1)

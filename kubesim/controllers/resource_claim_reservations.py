@@ -18,6 +18,7 @@ from kubesim.types import Object
 FINALIZER = "resource.kubernetes.io/delete-protection"
 
 
+# ``looks_at`` and ``only_for`` declare which fields a function reads and needs, so that the informer can skip other events.
 @looks_at("status")
 def reserved_for(claim: Object) -> tuple[str, ...]:
     """Index function: the Pods that have reserved a claim."""

@@ -1,5 +1,8 @@
 """The taint eviction controller: deletes Pods from nodes with NoExecute taints, at once or after ``tolerationSeconds``.
 
+``node_to_pods`` and ``pod_to_key`` map an informer event to the keys to reconcile. Their decorators only tell the informer which events it
+can skip. ``view`` gives access to the informer caches.
+
 Upstream: pkg/controller/tainteviction/taint_eviction.go, component-helpers/scheduling/corev1 (GetMatchingTolerations).
 """
 
@@ -14,7 +17,7 @@ from kubesim.controllers.view import PODS_BY_NODE
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
-FOREVER = None
+FOREVER = None  # a toleration without a time limit
 
 
 def no_execute_taints(node: Object | None) -> list[Object]:
@@ -34,7 +37,10 @@ def node_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable
 
 @told_by(PODS_BY_NODE)
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue a Pod that is bound, changes its spec or is deleted on a NoExecute-tainted node, or is deleted after its node."""
+    """Enqueue a Pod on a node with NoExecute taints when the Pod is added, changes its spec or is deleted.
+
+    Also enqueue a deleted Pod whose node no longer exists.
+    """
     pod = new if new is not None else old
     node = view.get("nodes", pod["spec"].get("nodeName", "")) if pod is not None else None
     if pod is None or not (no_execute_taints(node) or (new is None and node is None)):
@@ -95,7 +101,7 @@ class TaintEvictionController(ControllerBase):
             return Result(self._cancel(key, now_ns))
         metadata = pod["metadata"]
         if scheduled is not None and scheduled[0] != metadata["uid"]:
-            return Result(self._cancel(key, now_ns), 1)  # a new Pod with the same name: requeue
+            return Result(self._cancel(key, now_ns), 1)  # a new Pod with the same name: reconcile it again in 1 ns
         taints = no_execute_taints(view.get("nodes", pod["spec"].get("nodeName", "")))
         seconds = tolerated_seconds(pod, taints) if taints else FOREVER
         if seconds is None:
@@ -104,7 +110,7 @@ class TaintEvictionController(ControllerBase):
             return DONE
         events: list[Action] = []
         if seconds:
-            _, due_ns = scheduled or self._scheduled_evictions.setdefault(key, (metadata["uid"], now_ns + seconds * SECOND))
+            _, due_ns = self._scheduled_evictions.setdefault(key, (metadata["uid"], now_ns + seconds * SECOND))
             if now_ns < due_ns:
                 return Result((), due_ns - now_ns)
         else:

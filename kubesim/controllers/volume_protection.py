@@ -16,7 +16,7 @@ from kubesim.types import Object
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 
 
-@only_for("volumes")
+@only_for("volumes")  # not called for Pods without ``spec.volumes``
 def deleted_pod_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the PVCs of a deleted Pod."""
     return claims_of_pod(old) if new is None and old is not None else ()

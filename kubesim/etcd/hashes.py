@@ -1,8 +1,8 @@
 """etcd's HashKV: a checksum of the history of all keys up to a revision, which is used to compare the data of members.
 
-The hash is the CRC-32C of the bytes ``key`` followed by every record in revision order. A record is hashed as etcd's backend stores it: the
-encoded revision, then the key-value in protobuf. Compacted records are left out. The hash at each compaction is cached, because it cannot
-be computed afterwards. A record's ``sub`` is its position among the changes of one revision.
+The hash is the CRC-32C of the bucket name ``b"key"`` followed by every record in revision order. A record is hashed as etcd stores
+it: the encoded revision, then the key-value in protobuf. Compacted records are left out. The hash at each compaction is cached, because it
+cannot be computed afterwards. A record's ``sub`` is its position among the changes of one revision.
 
 Upstream: etcd ``server/storage/mvcc/hash.go``, ``kvstore_compaction.go``.
 """
@@ -19,7 +19,7 @@ from kubesim.etcd.wire.codec import encode_key_value
 from kubesim.etcd.wire.varint import varint
 
 CACHED_MAX = 10
-_REVISION = Struct(">QcQ")
+_REVISION = Struct(">QcQ")  # the main revision, "_", and ``sub``
 
 
 class RevisionHash(NamedTuple):
@@ -39,7 +39,7 @@ def encode_record(record: KeyValue) -> bytes:
     """Return a record as etcd's backend encodes it."""
     revision = _REVISION.pack(record.mod_revision, b"_", record.sub)
     if record.is_delete:
-        return revision + b"t\n" + varint(len(record.key)) + record.key
+        return revision + b"t\n" + varint(len(record.key)) + record.key  # "t" marks a tombstone; "\n" is the protobuf tag of the key
     return revision + encode_key_value(record)
 
 

@@ -20,14 +20,14 @@ class ReadingMember(Protocol):
     """The part of ``Member`` that ``Reads`` uses."""
 
     member_id: int
-    epoch: int
+    epoch: int  # incremented each time the member starts
     applied_index: int
 
     def request_read_index(self, context: Any) -> None:
         """Start a round at the leader."""
 
     def after_background(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """Set a background timer by the member's clock."""
+        """Set a timer on the member's clock, and return its handle. The timer does not keep the simulation from counting as idle."""
 
     def cancel(self, handle: int) -> None:
         """Cancel a timer."""

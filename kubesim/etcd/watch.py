@@ -55,7 +55,7 @@ class Group:
     def notify(self) -> None:
         """Notify the armed watchers, and drop changes of which they were notified long ago."""
         surplus = self.notified_count - self.base - RECENT_MAX
-        if surplus > RECENT_MAX:
+        if surplus > RECENT_MAX:  # trim in large batches, because deleting from the front of a list moves all of it
             del self.recent[:surplus]
             self.base += surplus
         self.notified_count = self.base + len(self.recent)
@@ -99,7 +99,8 @@ class Watcher:
             return []
         hub.collect()
         start = self._position - group.base
-        found = self._take_log(hub, limit) if self._position < 0 or start < 0 else self._take_recent(hub, start, limit)
+        is_in_recent = self._position >= 0 and start >= 0
+        found = self._take_recent(hub, start, limit) if is_in_recent else self._take_log(hub, limit)
         if self.revision >= hub.revision:
             self._arm()
         return found
@@ -166,13 +167,14 @@ def next_revision_boundary(changes: list[Change], stop: int) -> int:
 
 
 class WatchHub:
-    """All watches on one store. Changes up to ``revision`` are already in the groups. O(log ranges + matching groups) per change."""
+    """All watches on one store. Its ``revision`` is the last one whose changes were appended to the groups. ``kernel`` is the event loop.
+    """
 
     def __init__(self, kernel: Kernel, store: RevisionStore) -> None:
         self.store = store
         self.revision = store.revision
         self._wakeup = Wakeup(kernel, self._notify)
-        self._listener = store.on_change(self._wakeup.set)
+        self._listener = store.on_change(self._wakeup.set)  # fires once, and again only after ``arm``
         store.before_compact(self.collect)  # so that a synced watcher loses nothing to a compaction in the same instant
         self._groups: dict[tuple[bytes, bytes | None, bool, bool], Group] = {}
         self._bounds: list[bytes] = []  # the start and stop keys of all ranges, sorted; with ``_covers`` it forms the index
@@ -214,7 +216,7 @@ class WatchHub:
         return watcher
 
     def collect(self) -> None:
-        """Append the store's new changes to the groups, without notifying watchers."""
+        """Append the store's new changes to the groups, without notifying watchers. O(log ranges + matching groups) per change."""
         if self.revision == self.store.revision:
             return
         if not self._groups:
@@ -262,15 +264,16 @@ class WatchHub:
 
     def _build_index(self) -> None:
         """Compute ``_bounds`` and ``_covers`` by a sweep over the start and stop keys of all ranges."""
-        ends: dict[bytes, tuple[list[Group], list[Group]]] = {}  # key -> (the groups that start there, the groups that stop there)
+        # key -> (the groups that start there, the groups that stop there)
+        groups_at_bound: dict[bytes, tuple[list[Group], list[Group]]] = {}
         for group in self._groups.values():
-            ends.setdefault(group.key, ([], []))[0].append(group)
+            groups_at_bound.setdefault(group.key, ([], []))[0].append(group)
             if group.stop is not None:
-                ends.setdefault(group.stop, ([], []))[1].append(group)
+                groups_at_bound.setdefault(group.stop, ([], []))[1].append(group)
         open_groups: dict[Group, None] = {}
-        self._bounds = sorted(ends)
+        self._bounds = sorted(groups_at_bound)
         for bound in self._bounds:
-            starting, stopping = ends[bound]
+            starting, stopping = groups_at_bound[bound]
             for group in stopping:
                 del open_groups[group]
             open_groups.update(dict.fromkeys(starting))

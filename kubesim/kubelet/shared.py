@@ -28,12 +28,11 @@ class SharedState:
     shutdown_periods: tuple[tuple[int, int], ...]  # (lowest priority, grace period in ns)
 
     def __init__(self, kernel: Kernel, link: Link, config: KubeletConfig, factory: InformerFactory) -> None:
-        self.kernel = kernel
-        self.link = link
+        self.kernel = kernel  # the simulation's event loop
+        self.link = link  # the API client
         self.config = config
         self.model: Model = self.config.model or DefaultModel(kernel.seed)
-        limits = (config.eviction_hard, config.eviction_soft, config.eviction_soft_grace, config.eviction_reclaim)
-        self.thresholds = parse_thresholds(*limits)
+        self.thresholds = parse_thresholds(config.eviction_hard, config.eviction_soft, config.eviction_soft_grace, config.eviction_reclaim)
         self.factory = factory
         self.rejections = Rejections(kernel)
         self.spec_cache = ParsedSpecCache()
@@ -42,13 +41,13 @@ class SharedState:
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop
         self.isolated: set[str] = set()  # nodes that run, but that a partition cuts off from clients
         self.on_reachability: list[Callable[[str], object]] = []  # called with a node that has stopped, booted, been cut off or joined
-        self.on_usage: list[Callable[[Object], object]] = []  # called with a Pod whose behaviour has changed
+        self.on_usage: list[Callable[[Object], object]] = []  # called with a Pod whose simulated behaviour (such as usage) has changed
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, namespace/name) -> what to call on a change
         self._watched: set[str] = set()  # the resources whose informer has been started
         self._pending_writes: list[Callable[[], None]] = []
         self._flush = Wakeup(kernel, self._write_all, priority=PRIORITY_LATE)
-        self.behaviors: Behaviors | None = None  # the Behavior objects; None until their CRD is established
-        self.stages_run_pods: Callable[[], bool] = lambda: False  # whether kwok Stages run new Pods instead of the kubelets
+        self.behaviors: Behaviors | None = None  # the custom resources that script containers; None until their CRD is established
+        self.stages_run_pods: Callable[[], bool] = lambda: False  # whether kwok's Stage objects, not the kubelets, drive new Pods
 
     def reachability_changed(self, node: str) -> None:
         """Call the ``on_reachability`` listeners for a node."""

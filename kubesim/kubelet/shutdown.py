@@ -1,5 +1,7 @@
 """Graceful node shutdown: reject new Pods, terminate the running ones in order of priority, and then power off.
 
+``agent`` is the simulated kubelet of the node, and a ``Worker`` runs one of its Pods. ``agent.fail`` powers the node off.
+
 Upstream: pkg/kubelet/nodeshutdown/nodeshutdown_manager_linux.go (processShutdownEvent, groupByPriority, migrateConfig).
 """
 
@@ -62,6 +64,7 @@ class Shutdown:
                 self._timer = agent.kernel.after(grace_ns, self._terminate_next_group)
                 for worker in list(self._remaining):
                     pod_grace_ns = min(worker.state.parsed.grace_ns, grace_ns)
+                    # The event is (KILL, reason, message, grace period in ns, message of the DisruptionTarget condition).
                     worker.handle((KILL, "Terminated", MESSAGE, pod_grace_ns // SECOND * SECOND, MESSAGE))
                 return
         self._timer = agent.kernel.after(0, agent.fail)

@@ -1,4 +1,4 @@
-"""Runs ordinary Python code on the virtual clock of the simulation kernel. Spawned functions and kopf operators both use this package.
+"""Runs ordinary Python code, such as a user's function or a kopf operator, on the virtual clock of the simulation's event loop (kernel).
 
 A simulated process is a group of real threads. Only one of them runs at a time, and only while the kernel's thread waits for it. A thread
 that would block yields control to the kernel instead. ``runtime`` schedules the threads, ``process`` drives that scheduler from kernel

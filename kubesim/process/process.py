@@ -1,7 +1,8 @@
-"""``Process`` runs a user's function on the simulation's virtual clock, and ``Processes`` manages all such functions of one kernel.
+"""``Process`` runs a user's function on the simulation's virtual clock, and ``Processes`` manages all such functions of one simulation.
 
-The function runs in a real thread, but never at the same time as the simulation. A kernel event runs one round, in which the process's
-threads execute until all of them are blocked. ``Runtime`` implements the rounds; this module decides when they happen.
+The function runs in a real thread, but never at the same time as the simulation's event loop (the kernel). A kernel event runs one round,
+in which the process's threads execute until all of them are blocked. ``Runtime`` implements the rounds; this module decides when they
+happen.
 """
 
 import inspect
@@ -23,7 +24,7 @@ if TYPE_CHECKING:  # these import asyncio and time-machine, so they are imported
     from kubesim.process.runtime import Runtime
     from kubesim.process.server_loop import ServerLoop
 
-TIMEOUT_SECONDS = 30
+TIMEOUT_SECONDS = 30  # in real time; a process whose round takes longer counts as hung
 
 
 class Process:
@@ -46,11 +47,11 @@ class Process:
         self.timeout = timeout
         self.result: Any = None
         self.error: BaseException | None = None
-        self.runtime: Runtime | None = None
-        self.servers: list[SteppedLoop] = []
+        self.runtime: Runtime | None = None  # None unless the process is alive
+        self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers that it can connect to
         self._function = function
         self._wakeup = Wakeup(kernel, self._run_round, 0, PRIORITY_LATE)
-        self._timer = 0
+        self._timer = 0  # the handle of the kernel timer for the next round, or 0
         self._pause_count = 0
         self._on_end: list[Callable[[], object]] = []
 
@@ -75,7 +76,7 @@ class Process:
         """End the process at once, as SIGKILL would. Its ``finally`` blocks run, but can neither wait nor send a request."""
         runtime = self.runtime
         self._end()
-        if current.thread is not None and current.thread.runtime is runtime:
+        if current.thread is not None and current.thread.runtime is runtime:  # the process has killed itself
             raise Killed
 
     def restart(self) -> None:
@@ -98,7 +99,7 @@ class Process:
         if self.runtime is not None:
             self.runtime.is_suspended = True
         if current.thread is not None and current.thread.runtime is self.runtime:
-            current.thread.block(lambda: True)
+            current.thread.block(lambda: True)  # the process has paused itself: stop its thread until the next round
 
     def resume(self) -> None:
         """Undo one ``pause``."""
@@ -154,7 +155,8 @@ class Process:
                 raise ProcessError(f"{self.name} has exited with {error.code!r}") from error
             result = None
         if not runtime.is_dead:
-            self.result, runtime.is_dead = result, True
+            self.result = result
+            runtime.is_dead = True
 
     def _prepare(self, runtime: "Runtime") -> None:
         """A hook for subclasses, called at each start or restart before the function runs."""
@@ -179,7 +181,8 @@ class Process:
             runtime.error = ProcessError(f"{self.name} hangs: it has kept running for {self.timeout:g} s of real time ({advice})\n{hang}")
             runtime.is_dead = True
         except ProcessError as error:
-            runtime.error, runtime.is_dead = error, True
+            runtime.error = error
+            runtime.is_dead = True
         if runtime is not self.runtime:  # it was killed or restarted during the round
             return
         if runtime.is_dead:
@@ -228,7 +231,7 @@ class Processes:
     def __init__(self, kernel: Kernel) -> None:
         self.kernel = kernel
         self._all: dict[str, Process] = {}
-        self._servers: list[Any] = []
+        self._servers: list[Any] = []  # shared with every process; contains ``server_loop`` once that has been created
 
     @property
     def alive(self) -> list[Process]:

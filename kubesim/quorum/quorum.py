@@ -1,7 +1,8 @@
 """``kubesim.Quorum``: a cluster of etcd members on a simulated network, in virtual time, against which users test their etcd clients.
 
-The base classes add the methods for membership, faults, serving real clients, and branching. A spawned function is user code that
-``Quorum.spawn`` runs on a simulated host.
+The base classes add the methods for membership, faults, serving real clients, and branching (running experiments on copies of the
+simulation). A spawned function is user code that ``Quorum.spawn`` runs on a simulated host. All state is in an ``Environment``.
+``@exclusive`` methods take a lock, because another thread runs the simulation while real clients are served.
 """
 
 from collections.abc import Callable, Iterable
@@ -33,9 +34,9 @@ class Quorum(ServingMethods, FaultMethods, Branching):
     Time is virtual: it passes in ``run_for`` and ``run_until``, and while a call waits for a response. The same seed and calls give
     the same run. ``close``, or the end of a ``with`` block, ends the spawned functions.
 
-    The ``host`` of a fault method is a client, a spawned function, or the name of either or of a member. A fault begins at once, and lasts
-    for its ``duration`` or until it is ended. Each method returns the fault's number, which ``heal`` accepts, and raises ``ScenarioError``
-    if the fault is invalid.
+    Methods such as ``kill`` and ``pause`` inject faults. Their ``host`` is a client, a spawned function, or the name of a client, function
+    or member. A fault begins at once, and lasts for its ``duration`` or until it is ended. Each of these methods returns the fault's
+    number, which ``heal`` accepts, and raises ``ScenarioError`` if the fault is invalid.
 
     Args:
         members: The number of members, 1 to 9. They are called ``etcd-1``, ``etcd-2`` and so on.
@@ -120,7 +121,7 @@ class Quorum(ServingMethods, FaultMethods, Branching):
     def client(
         self, name: str | None = None, *, members: str | Iterable[str] | None = None, timeout: Duration = "10s", serializable: bool = False
     ) -> Client:
-        """Return a new client, which has the methods of ``Store``.
+        """Return a new client, which has the key-value, watch and lease methods of ``Store``.
 
         Args:
             name: The name of the client's host. The default is the calling spawned function's host, or otherwise a new host.
@@ -181,7 +182,7 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         return (self._environment.kernel.now_ns - self._environment.start_ns) / SECOND
 
     def run_for(self, duration: Duration) -> Self:
-        """Let time pass, such as ``"10s"``, and return the quorum. While it is served in real time, this takes that long."""
+        """Let time pass, such as ``"10s"``, and return the quorum. While real clients are served, this takes as long in real time."""
         self._environment.driver.run_for(self._checked_duration_ns("duration", duration))
         return self
 
@@ -191,9 +192,9 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         return self
 
     def run_until(self, condition: Callable[[Self], object], timeout: Duration = "1m") -> Self:
-        """Let time pass until ``condition(quorum)`` is true. It is called after each instant with an event, and must not wait itself.
+        """Let time pass until ``condition(quorum)`` is true. Raises TimeoutError after ``timeout``.
 
-        Raises TimeoutError after ``timeout``.
+        The condition is checked after each point in virtual time at which events ran. It must not wait for time to pass.
         """
         check_plain("the condition", condition)
         timeout_ns = self._checked_duration_ns("timeout", timeout)

@@ -1,4 +1,4 @@
-"""A Gantt chart: a band for each node, and in it a box for each job, as high as its share of the node."""
+"""Build a Gantt chart for plotly.js. Each node is a horizontal band, and each job is a box whose height is its share of the node."""
 
 from collections.abc import Sequence
 from math import ceil
@@ -8,7 +8,7 @@ from kubesim.report.charts import Chart, label
 from kubesim.report.units import time_unit
 
 COLOURS = ("#5b9bdc", "#f2a65a", "#6fbf8b", "#d9778a", "#9b8bd4", "#c9b458", "#58b7c4", "#b08968", "#8aa1b8", "#d98fc9", "#97bd5c")
-LABELS_MAX = 16
+LABELS_MAX = 16  # the most node names on the y axis
 
 
 class Box(NamedTuple):
@@ -17,23 +17,24 @@ class Box(NamedTuple):
     job: str
     start: float
     end: float
-    low: float
+    low: float  # the box spans the y range from ``low`` to ``high``
     high: float
 
 
 def gantt_chart(title: str, node_names: Sequence[str], boxes: Sequence[Box]) -> Chart:
     """Return the chart of ``boxes``, which must not be empty. The boxes of one job have the same colour."""
-    unit, length = time_unit(max(box.end for box in boxes))
-    numbers = {job: number for number, job in enumerate(dict.fromkeys(box.job for box in boxes))}
-    marker = {"color": [COLOURS[numbers[box.job] % len(COLOURS)] for box in boxes], "line": {"width": 0.4, "color": "#fff"}}
+    unit, unit_seconds = time_unit(max(box.end for box in boxes))
+    job_numbers = {job: number for number, job in enumerate(dict.fromkeys(box.job for box in boxes))}
+    marker = {"color": [COLOURS[job_numbers[box.job] % len(COLOURS)] for box in boxes], "line": {"width": 0.4, "color": "#fff"}}
     trace = {
         "type": "bar", "orientation": "h", "marker": marker, "hoverinfo": "text", "hovertext": [label(box.job) for box in boxes],
-        "base": [round(box.start / length, 6) for box in boxes], "x": [round((box.end - box.start) / length, 6) for box in boxes],
+        "base": [round(box.start / unit_seconds, 6) for box in boxes],
+        "x": [round((box.end - box.start) / unit_seconds, 6) for box in boxes],
         "y": [round((box.low + box.high) / 2, 4) for box in boxes], "width": [round(box.high - box.low, 4) for box in boxes],
     }  # fmt: skip
-    rows = range(0, len(node_names), ceil(len(node_names) / LABELS_MAX))
-    ticks = {"tickvals": [row + 0.5 for row in rows], "ticktext": [label(node_names[row]) for row in rows]}
-    span = [min(box.start for box in boxes) / length, max(box.end for box in boxes) / length]
+    labelled_rows = range(0, len(node_names), ceil(len(node_names) / LABELS_MAX))
+    ticks = {"tickvals": [row + 0.5 for row in labelled_rows], "ticktext": [label(node_names[row]) for row in labelled_rows]}
+    span = [min(box.start for box in boxes) / unit_seconds, max(box.end for box in boxes) / unit_seconds]
     layout = {
         "xaxis": {"ticksuffix": f" {unit}", "range": span},
         "yaxis": {**ticks, "range": [len(node_names), 0], "showgrid": False, "zeroline": False},

@@ -13,6 +13,7 @@ from kubesim.results.columns import Coded, Column, as_array, as_list, csv_cell, 
 
 PREVIEW_ROWS = 20
 CSV_ROWS_AT_ONCE = 4096
+# The columns that Parquet stores as strings even if all their values are missing.
 TEXT_COLUMNS = frozenset(
     ("name", "namespace", "owner", "node", "job", "zone", "pool", "kind", "phase", "reason", "wait_reason", "labels", "state", "error")
 )
@@ -29,7 +30,8 @@ def require(module: str, extra: str) -> Any:
 class Table:
     """Named columns of equal length. In a list, None is a missing value.
 
-    A run's tables are numpy arrays inside. A column becomes a list when it is first asked for by name; ``array`` avoids that.
+    The tables in a simulation's results store their columns as numpy arrays. ``table[name]`` converts a column to a list and keeps it in
+    that form; ``array(name)`` avoids the conversion.
 
     Examples:
         >>> table = Table({"name": ["a", "b"], "wait": [0.5, None]})
@@ -76,12 +78,12 @@ class Table:
         return view
 
     def coded(self, name: str) -> Coded:
-        """Return a column of text as indices into its values."""
+        """Return a column of strings in dictionary encoding: its distinct values, and each row's index into them."""
         column = self.stored(name)
         return column if isinstance(column, Coded) else Coded.of(column)
 
     def take(self, rows: Any) -> "Table":
-        """Return the rows that a slice, an array of indices or an array of flags selects."""
+        """Return a table of the rows that a slice, an array of indices or a boolean mask selects."""
         columns = {name: self.stored(name) for name in self._data}
         return Table({name: _select_rows(each, rows) for name, each in columns.items()})
 
@@ -94,16 +96,17 @@ class Table:
         return (dict(zip(columns, row)) for row in zip(*columns.values()))
 
     def __getitem__(self, key: str | int | slice) -> Any:
-        if not isinstance(key, str):
-            if isinstance(key, slice):
-                rows = key
-            else:
-                row = range(len(self))[key]  # resolves a negative index, and raises IndexError
-                rows = slice(row, row + 1)
-            found = {name: as_list(part(self.stored(name), rows)) for name in self._data}
-            return found if rows is key else {name: values[0] for name, values in found.items()}
-        self._data[key] = values = as_list(self.stored(key))
-        return values
+        """Return a column as a list (for a name), one row as a dict (for an index), or a dict of lists (for a slice of rows)."""
+        if isinstance(key, str):
+            self._data[key] = column = as_list(self.stored(key))
+            return column
+        if isinstance(key, slice):
+            rows = key
+        else:
+            row = range(len(self))[key]  # resolves a negative index, and raises IndexError
+            rows = slice(row, row + 1)
+        found = {name: as_list(part(self.stored(name), rows)) for name in self._data}
+        return found if isinstance(key, slice) else {name: values[0] for name, values in found.items()}
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Table):
@@ -116,11 +119,12 @@ class Table:
         return {"_data": {name: self.stored(name) for name in self._data}}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        (self._data,) = state.values()  # named "columns" in earlier versions
+        (self._data,) = state.values()  # the only key is "_data", or "columns" in the pickles of earlier versions
 
     def _export_columns(self) -> dict[str, Any]:
         """Return the columns for pandas or Arrow. Lists are kept, so that the library infers their types; the rest become arrays."""
-        return {name: column if isinstance(column := self.stored(name), list) else _ints_as_int64(as_array(column)) for name in self._data}
+        columns = {name: self.stored(name) for name in self._data}
+        return {name: column if isinstance(column, list) else _ints_as_int64(as_array(column)) for name, column in columns.items()}
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame``. Needs the ``tables`` extra."""
@@ -133,6 +137,7 @@ class Table:
             file.write(b",".join(map(csv_cell, self._data)) + b"\r\n" if columns else b"")
             for start in range(0, len(self), CSV_ROWS_AT_ONCE):
                 cells = [csv_cells(part(column, slice(start, start + CSV_ROWS_AT_ONCE))) for column in columns]
+                # With a single column, an empty cell is quoted so that its row is not a blank line.
                 lines = map(b",".join, zip(*cells)) if len(cells) > 1 else (cell or b'""' for cell in cells[0])
                 file.write(b"\r\n".join(lines) + b"\r\n")
 

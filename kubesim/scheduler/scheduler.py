@@ -1,5 +1,8 @@
 """kube-scheduler in a cluster: informers feed the ``SchedulingLoop``, whose outcomes become API requests, Events and Pod conditions.
 
+The base class owns the scheduling ``queue`` and the ``engine``, which has the cache, the plugins and the parsed Pod specs (``memo``).
+``kernel`` is the simulation's event loop, and ``link`` the API client.
+
 Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 """
 
@@ -44,7 +47,7 @@ WATCHED = {
 }
 # The fields of a bound Pod that affect the scheduling of other Pods. Most updates change only other status fields, and are skipped.
 RELEVANT_POD_FIELDS = ("spec", "metadata.labels", "metadata.deletionTimestamp", "status.phase=Succeeded|Failed")
-RELEVANT_POD_CHANGE = FIRST_SIGNAL  # the informer flag on which ``_on_pod`` is called
+RELEVANT_POD_CHANGE = FIRST_SIGNAL  # a custom bit in the informer's change mask; ``_on_pod`` is called only if it is set
 WATCHED_BY_PLUGIN = {"GangScheduling": {"podgroups.scheduling.k8s.io": "podgroups"}}  # only where a profile has the plugin
 
 
@@ -71,7 +74,10 @@ class Scheduler(SchedulingLoop):
         super().__init__(kernel, link, publisher, config, plugins=plugins, transport=extender_transport or door, name=name)
         self.link: Link = link
         self._factory = InformerFactory(link)
-        self._watched = reduce(or_, [found for plugin, found in WATCHED_BY_PLUGIN.items() if self.config.enables(plugin)], WATCHED)
+        self._watched = dict(WATCHED)
+        for plugin, resources in WATCHED_BY_PLUGIN.items():
+            if self.config.enables(plugin):
+                self._watched |= resources
         self._pods = self._factory.informer("pods")
         self._resizing: dict[str, Object] = {}  # by uid: the spec with the effective requests of a Pod that is being resized
         publisher.recorders = {scheduler_name: SeriesRecorder(link, scheduler_name) for scheduler_name in self.engine.frameworks}
@@ -79,9 +85,11 @@ class Scheduler(SchedulingLoop):
     def start(self) -> None:
         """List and watch; scheduling begins when everything is listed."""
         self._factory.informer("nodes").add_handler(self.node_changed)
+        # The informer reports each change as a bit mask, with one bit for each field of interest.
         relevant = reduce(or_, map(self._pods.field_bit, RELEVANT_POD_FIELDS), ADDED | DELETED)
-        cache, started = self.engine.cache, self._pods.field_bit("status.startTime")
-        # This compiled handler updates cached Pods itself, and raises RELEVANT_POD_CHANGE for the changes that need ``_on_pod``.
+        started = self._pods.field_bit("status.startTime")
+        cache = self.engine.cache
+        # This compiled handler updates cached Pods itself, and sets RELEVANT_POD_CHANGE for the changes that need ``_on_pod``.
         cache_updater = PodRefresher(
             self._pods, cache.pods, cache.assumed, relevant, RELEVANT_POD_CHANGE, started, self.engine.table.start_log
         )
@@ -95,7 +103,8 @@ class Scheduler(SchedulingLoop):
     def _watch_objects(self, informer: Informer) -> None:
         short_name = self._watched[informer.resource]
         handler = partial(self._on_object, short_name)
-        if short_name in SIGNATURE_RESOURCES and not self._has_custom_plugins:  # a custom plugin may read the status too
+        # The built-in plugins ignore the status of these resources, so status updates are skipped. A custom plugin may read it.
+        if short_name in SIGNATURE_RESOURCES and not self._has_custom_plugins:
             handler = looks_at("metadata.labels", "spec")(handler)
         informer.add_handler(handler)
 
@@ -142,7 +151,7 @@ class Scheduler(SchedulingLoop):
             self.on_cluster_event(ASSIGNED_POD_ADD, None, pod)
 
     def _bound_info(self, pod: Object) -> PodInfo:
-        spec = held_spec(pod)
+        spec = held_spec(pod)  # differs from the Pod's spec only while a resize changes its effective requests
         if spec is not pod["spec"]:
             self._resizing[pod["metadata"]["uid"]] = spec
         return PodInfo(pod, self.engine.memo.facts(spec))
@@ -153,13 +162,15 @@ class Scheduler(SchedulingLoop):
             self._update_bound(new, new)
 
     def _update_bound(self, old: Object, new: Object) -> None:
-        before = self._resizing.pop(new["metadata"]["uid"], None)
+        previous_spec = self._resizing.pop(new["metadata"]["uid"], None)
         info = self._bound_info(new)
         self.engine.cache.update(info)
-        if self.screen is not None:
+        if self.screen is not None:  # it skips those retries of unschedulable Pods that are certain to fail
             self.screen.pod_changed(info)
-        if before is not None or info.uid in self._resizing:
-            old, new = {**old, "spec": before or old["spec"]}, {**new, "spec": self._resizing.get(info.uid, new["spec"])}
+        if previous_spec is not None or info.uid in self._resizing:
+            # During a resize, compare the effective requests.
+            old = {**old, "spec": previous_spec or old["spec"]}
+            new = {**new, "spec": self._resizing.get(info.uid, new["spec"])}
         for event in assigned_pod_changes(old, new):
             self.on_cluster_event(event, old, new)
 

@@ -1,7 +1,7 @@
 """``QuorumMachine``: a hypothesis state machine that tests etcd clients under faults.
 
-The clients are functions started with ``Quorum.spawn`` on a simulated etcd cluster. Faults are injected in random order, and then the
-cluster must recover and pass its checks.
+A ``Quorum`` is a simulated etcd cluster, and the clients are functions started on it with ``Quorum.spawn``. Faults are injected in random
+order, and then the cluster must recover and pass its checks. An "example" is one test case that hypothesis generates.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -31,12 +31,12 @@ class QuorumMachine(HealingMachine):
     """Subclass it, spawn functions in ``setup``, add invariants or rules, and run ``YourMachine.TestCase``.
 
     The inherited rules let time pass, and inject faults into the members, the network and the spawned functions. An example fails when
-    a function raises or an invariant does not hold. Each ends with ``heal``, ``quorum.check`` and ``check_converged``.
+    a function raises or an invariant does not hold. Every example ends with ``heal``, ``quorum.check`` and ``check_converged``.
 
     Attributes:
-        members: As for ``Quorum``.
+        members: The number of etcd members.
         quorum_options: Further arguments of ``Quorum``, such as ``snapshot_count``.
-        fault_kinds: The kinds of faults to draw; None for all that ``strategies.quorum_faults`` has.
+        fault_kinds: The kinds of fault to inject; None for all kinds of ``strategies.quorum_faults``.
         changes_members: Whether members are added and removed.
         compacts: Whether the history is compacted, which ends the watches that lag.
         settle_time: How long the functions run on after the quorum has recovered. Raise it above their longest sleep or timeout.
@@ -69,11 +69,11 @@ class QuorumMachine(HealingMachine):
         """Override it to write the first keys and spawn functions."""
 
     def check_converged(self) -> None:
-        """Override it with what must hold after the faults, such as progress. By itself it checks nothing."""
+        """Override it to assert what must be true after the faults, such as progress. The default checks nothing."""
 
     @initialize(seed=st.integers(0, SEED_MAX))
     def choose_seed(self, seed: int) -> None:
-        """Build the quorum with this seed, unless it is in use already, and let the functions start."""
+        """Build the quorum with this seed, unless it has been built already, and let the spawned functions start."""
         self._seed = seed
         self.quorum.run_for(WARM_UP)
 

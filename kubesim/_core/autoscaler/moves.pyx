@@ -1,6 +1,7 @@
 """Move Pods tentatively between the rows (nodes) of a node table, so that an autoscaler can simulate adding or removing nodes.
 
-Moves are *deferred* in the table's undo log: they update only the used resources until a filter needs the full change.
+Moves are *deferred* in the table's undo log: at first they update only the node's used resources. ``log.complete()`` applies the rest,
+such as the Pod's labels and ports, when a scheduler filter needs it. A ``Search`` is an ordered set of candidate rows.
 The reference implementation is in tests/autoscaler/test_search.py.
 """
 
@@ -17,8 +18,8 @@ cdef class Moves:
     """Moves Pods between rows, and finds the first row on which a Pod fits. ``filters`` is the autoscaler's ``Filters``."""
 
     cdef UndoLog log
-    cdef ChangeLog node_log
-    cdef object filters, index_of_pods
+    cdef ChangeLog node_log  # the changes to Nodes; a cached mask is up to date if it has read this log to its end
+    cdef object filters, index_of_pods  # ``index_of_pods.carriers`` is empty if no Pod on a node has affinity terms
     cdef object add_in_full, remove_in_full  # the undo log calls these to complete a deferred move
 
     def __init__(self, table, filters):
@@ -59,9 +60,10 @@ cdef class Moves:
         # Fast path: the Pod's cached mask of allowed rows is up to date, and no Pod on a node has affinity terms.
         if pod.mask is not None and pod.mask.position == self.node_log.end and not self.index_of_pods.carriers:
             return search.first(pod, pod.mask, pod.demand)
-        mask = self.filters.plain_mask(pod)
+        mask = self.filters.plain_mask(pod)  # None unless only resources, selectors and taints decide where the Pod fits
         if mask is not None:
             return search.find(pod, mask)
+        # Slow path: run all filters, unless no row has enough free resources anyway.
         if self.filters.amounts_must_fit and not search.has_resources_for(pod):
             return -1
         return search.find(pod, Mask(self.feasible_N(pod)), False)
@@ -87,7 +89,7 @@ cdef class Moves:
 
 
 def add_pod(table, pod, row):
-    """Add a Pod's replacement to a row; return the function that reverts this."""
+    """Add an unbound copy of a Pod, as its controller would recreate it, to a row. Return the function that reverts this."""
     info = pod.unbound_info()
     table.add_pod(info, table.names[row])
     return partial(table.remove_pod, info)

@@ -1,3 +1,5 @@
+"""Type stubs for survey.pyx, which finds the nodes that Karpenter may remove. A node is given by its row in the node table."""
+
 from typing import Any
 
 from kubesim._core.autoscaler.records import ColumnsBase
@@ -6,10 +8,11 @@ from kubesim._core.autoscaler.search import Search
 class NodeRanking: ...
 
 class Survey:
-    empty: list[int]
-    occupied: list[int]
-    counts: list[tuple[int, int]]
-    next_ns: int
+    empty: list[int]  # the candidates whose Pods cost nothing to move
+    occupied: list[int]  # the other candidates
+    counts: list[tuple[int, int]]  # for each NodePool: (ready nodes, other nodes)
+    next_ns: int  # when the next node becomes a candidate
+    # ``after_ns_G`` is an array of each NodePool's consolidateAfter.
     def __init__(
         self, columns: ColumnsBase, ranking: NodeRanking, after_ns_G: Any, never_ns: int, planned: set[int], takes_ready: bool, now_ns: int
     ) -> None: ...

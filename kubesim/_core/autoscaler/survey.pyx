@@ -2,7 +2,8 @@
 
 A node's *cost* is the summed disruption cost of its Pods. The reference implementation is in tests/autoscaler/test_survey.py.
 
-Dimension key: N rows of the node table, G NodePools.
+An array with the suffix ``_N`` has one entry per row, and one with ``_G`` has one per NodePool. ``columns`` has the per-row arrays; its
+``group`` is the index of the node's NodePool, and ``held_ns`` the end of its protection after Pods were nominated to it.
 """
 
 from libc.stdint cimport int64_t
@@ -48,7 +49,7 @@ cdef class Survey:
 
     Args:
         after_ns_G: Each NodePool's consolidateAfter; ``never_ns`` for never.
-        planned: The rows that pending Pods are expected on.
+        planned: The rows of the nodes that were chosen for pending Pods. They are not candidates.
         takes_ready: Whether nodes that are ready can be candidates.
 
     Attributes:
@@ -94,7 +95,7 @@ cdef class Survey:
         self.counts = [(counts[2 * group], counts[2 * group + 1]) for group in range(group_count)]
 
     def settled(self, Search search not None):
-        """Return a copy of a search that excludes the nodes whose consolidateAfter has not elapsed."""
+        """Return a copy of a search (the destination nodes for Pods) without the nodes whose consolidateAfter has not elapsed."""
         cdef Search other = search.copy()
         for row in self.waiting:
             other.set_open(row, False)

@@ -1,3 +1,5 @@
+"""Type stubs for observer.pyx, which reports the Pods of a trace replay to the node autoscaler. ``pod`` is an index into the trace."""
+
 from collections.abc import Callable
 
 from kubesim._core.autoscaler.pod_tracking import AutoscalerBase

@@ -20,6 +20,8 @@ cdef class AutoscalerWatcher:
     """Register ``bound``, ``unschedulable`` and ``ended`` as callbacks of the replay. Their ``pod`` is an index into the trace.
 
     Args:
+        kernel: The simulation's event queue.
+        infos: Builds the scheduler's ``PodInfo`` for a Pod of the trace.
         record_type: The class of the autoscaler's Pod records.
         on_bound: Called with the ``PodInfo`` and the node name of each Pod that was bound. May be None.
     """
@@ -27,10 +29,12 @@ cdef class AutoscalerWatcher:
     cdef EventQueue kernel
     cdef AutoscalerBase autoscaler
     cdef PodInfoFactory infos
-    cdef int64_t latency_ns, count
+    cdef int64_t latency_ns
+    cdef int64_t count           # the number of records created so far; it makes their uids unique
     cdef dict records            # by the Pod's index in the trace
     cdef dict first_by_template  # the first record of each Pod template; later records share its mask of allowed nodes
-    cdef object record_type, on_bound, bound_call, unschedulable_call, ended_call
+    cdef object record_type, on_bound
+    cdef object bound_call, unschedulable_call, ended_call  # the methods that deliver each change, bound once to save allocations
 
     def __init__(
         self, EventQueue kernel not None, AutoscalerBase autoscaler not None, PodInfoFactory infos not None, int64_t latency_ns,
@@ -59,7 +63,7 @@ cdef class AutoscalerWatcher:
             return record
         self.count += 1
         cdef PodInfo info = self.infos.info(pod, f"{self.count}")
-        created_ns = self.kernel.now_ns // SECOND * SECOND
+        created_ns = self.kernel.now_ns // SECOND * SECOND  # a creationTimestamp has whole seconds
         record = self.records[pod] = self.record_type(info, info.facts.demand, created_ns, self.autoscaler.view.version)
         first = self.first_by_template.setdefault(info.template, record)
         record.mask, record.is_simple = first.mask, first.is_simple

@@ -6,7 +6,7 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 
 cdef class Nominator(dict):
-    cdef object table
+    cdef object table              # the scheduler's NodeTable, with one row per node; may be None
     cdef dict row_of               # node name -> row of the node table
     cdef dict by_node              # node name -> uid -> Pod, in the order of the nominations
     cdef readonly ChangeLog log    # the rows that gained or lost a nominated Pod

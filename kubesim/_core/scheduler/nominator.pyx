@@ -1,6 +1,8 @@
 """Track the nominated Pods. A Pod is nominated to a node when it has preempted Pods there and waits for them to terminate.
 
-A row is a node's index in the node table. Upstream: pkg/scheduler/backend/queue/nominator.go.
+A row is a node's index in the scheduler's node table. A ``PodInfo`` pairs a Pod with its parsed spec, ``facts``.
+
+Upstream: pkg/scheduler/backend/queue/nominator.go.
 """
 
 from libc.stdint cimport int64_t
@@ -20,7 +22,7 @@ cdef class Nominator(dict):
     cpdef int add(self, PodInfo info, node_name) except -1:
         """Nominate a Pod to a node, in place of its earlier nomination."""
         self.remove(info.uid)
-        if info.facts.demand is None and self.table is not None:
+        if info.facts.demand is None and self.table is not None:  # the table has not seen this spec's resource requests yet
             self.table.demand(info.facts)  # makes the table add a column for each resource that the Pod requests
         self[info.uid] = node_name
         self.by_node.setdefault(node_name, {})[info.uid] = info

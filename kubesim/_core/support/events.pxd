@@ -8,13 +8,13 @@ from kubesim._core.store.records cimport LazyValue
 
 
 cdef class EventTemplate:
-    cdef str user
+    cdef str user                   # the user name under which the Events are created
     cdef readonly str namespace
     cdef dict prototype             # an Event with every field, in order
     cdef tuple fields               # the names of the fields that vary
     cdef tuple write_labels         # (user, verb, resource, subresource) of the equivalent create request
-    cdef bytes prefix               # of the etcd keys; set by the sink
-    cdef object admission_token     # the sink's token when it last admitted this template; a new token invalidates that result
+    cdef bytes prefix               # the prefix of the Events' etcd keys; set by the sink
+    cdef object admission_token     # the template's admission result is valid while this is still the sink's own token
     cdef tuple size_limits          # (index of a field, its largest size); set by the sink
     cdef uint64_t constant_hash     # the hash of the fields that do not vary; 0 until first used
     cdef object involved_object     # the last involvedObject, whose hash is cached in the next field

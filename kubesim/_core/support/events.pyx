@@ -65,7 +65,10 @@ cdef class LazyEvent(LazyValue):
         return self.template.prototype[field]
 
     cdef uint64_t content_hash(self, Fingerprint fingerprint, int64_t revision) except? 0:
-        """Return the hash that ``fingerprint`` would compute for ``build(revision)``, without building that dict."""
+        """Return the hash that ``fingerprint`` would compute for ``build(revision)``, without building that dict.
+
+        The fingerprint is a running hash of a simulation's writes, which shows whether two runs were identical.
+        """
         cdef EventTemplate template = self.template
         cdef const uint8_t* name = <const uint8_t*> PyBytes_AS_STRING(self.key) + self.name_start
         cdef char[36] uid

@@ -32,8 +32,10 @@ def check_clauses(template: str, types: list[str]) -> int:
             raise CelError(f"index {index} out of range")
         if verb != "s" and verb not in ACCEPTED:
             raise CelError(f'could not parse formatting clause: unrecognized formatting clause "{verb}"')
-        if verb != "s" and types[index] not in (*ACCEPTED[verb][0], "dyn"):
-            raise CelError(f"error during formatting: {ACCEPTED[verb][1]}, was given {types[index]}")
+        if verb != "s":
+            accepted_types, message = ACCEPTED[verb]
+            if types[index] not in (*accepted_types, "dyn"):
+                raise CelError(f"error during formatting: {message}, was given {types[index]}")
     return len(verbs)
 
 

@@ -41,7 +41,8 @@ def _scaled(number: int, factor: float) -> int:
 
 
 UNKNOWN = Range(0, LIMIT)
-FREE, ONE = Range(0, 0), Range(1, 1)
+FREE = Range(0, 0)  # no cost
+ONE = Range(1, 1)
 
 
 class Estimate(NamedTuple):

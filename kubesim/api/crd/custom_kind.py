@@ -75,6 +75,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         allow_unconditional_update=False,
         scale=subresources.get("scale"),
         is_custom=True,
+        # Stored objects may lack defaults if the schema has a default status, or if the CRD has changed since they were written.
         defaults_on_read=default_status is not None or definition["metadata"].get("generation", 1) > 1,
         in_version=cache(partial(_in_version, definition)),
     )
@@ -211,7 +212,8 @@ def version_rank(name: str) -> tuple[int, ...] | tuple[Any, ...]:
     Upstream: apimachinery/pkg/version/helpers.go.
     """
     for stage, stage_name in enumerate(("", "beta", "alpha")):
-        major, found, minor = name.removeprefix("v").partition(stage_name) if stage_name else (name.removeprefix("v"), "", "")
-        if name.startswith("v") and major.isdigit() and (not stage_name or (found and minor.isdigit())):
+        numbers = name.removeprefix("v")
+        major, _, minor = numbers.partition(stage_name) if stage_name else (numbers, "", "")
+        if name.startswith("v") and major.isdigit() and (not stage_name or minor.isdigit()):
             return (0, stage, -int(major), -int(minor or 0))
     return (1, name)

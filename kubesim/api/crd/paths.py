@@ -9,6 +9,7 @@ from typing import Any
 
 from kubesim.types import Object
 
+# One step of a path: .name, [0], ['name'], [?(@.field == "text")] or [*].
 _STEP = re.compile(r"\.([^.\[\]]+)|\[(\d+)\]|\['([^']+)'\]|\[\?\(@\.([\w.-]+)\s*==\s*[\"']([^\"']*)[\"']\)\]|\[\*\]")
 
 

@@ -1,5 +1,7 @@
 """Validate a CustomResourceDefinition's schema: structural schema rules, list types and defaults.
 
+As upstream, a "junctor" is one of the logical keywords allOf, anyOf, oneOf and not. ``path`` is always the field path for error messages.
+
 Upstream: apiextensions-apiserver/pkg/apiserver/schema/validation.go (ValidateStructural, whose errors are sorted by their text),
 pkg/apis/apiextensions/validation/validation.go (ValidateCustomResourceDefinitionOpenAPISchema) and schema/defaulting/validation.go.
 """
@@ -19,7 +21,7 @@ IMPLICIT_FIELDS = ("apiVersion", "kind", "metadata")  # a CRD may not set defaul
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
 INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
 UNSUPPORTED = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
-AT_ROOT_WITH_STATUS = (  # in upstream's order, by their Go names
+AT_ROOT_WITH_STATUS = (  # the keywords allowed at the root if there is a status subresource; Go names, in upstream's order
     "Description", "Type", "Format", "Title", "Maximum", "ExclusiveMaximum", "Minimum", "ExclusiveMinimum", "MaxLength", "MinLength",
     "Pattern", "MaxItems", "MinItems", "UniqueItems", "MultipleOf", "Required", "Items", "Properties", "ExternalDocs", "Example",
     "XPreserveUnknownFields", "XValidations",
@@ -99,14 +101,15 @@ def _junctor_schemas(schema: Object, path: str) -> Iterator[tuple[Object, str]]:
             yield inner, f"{path}.{name}[{index}]"
 
 
-def _openapi_errors(schema: Object, path: str, no_default: str = "", is_root: bool = False) -> Iterator[FieldError]:
-    """Validate each schema node. ``no_default`` describes the location if defaults are forbidden there."""
-    yield from _field_errors(schema, path, no_default)
+def _openapi_errors(schema: Object, path: str, defaults_forbidden_in: str = "", is_root: bool = False) -> Iterator[FieldError]:
+    """Validate a schema and its subschemas. If defaults are forbidden here, ``defaults_forbidden_in`` names the place for the message."""
+    yield from _field_errors(schema, path, defaults_forbidden_in)
     for inner, child_path, _ in _child_schemas(schema, path):
         name = child_path.removeprefix(f"{path}.properties[").removesuffix("]")
-        yield from _openapi_errors(inner, child_path, f"in top-level {name}" if is_root and name in IMPLICIT_FIELDS else no_default)
+        is_implicit = is_root and name in IMPLICIT_FIELDS
+        yield from _openapi_errors(inner, child_path, f"in top-level {name}" if is_implicit else defaults_forbidden_in)
     for inner, child_path in _junctor_schemas(schema, path):
-        yield from _openapi_errors(inner, child_path, no_default)
+        yield from _openapi_errors(inner, child_path, defaults_forbidden_in)
     if schema.get("x-kubernetes-preserve-unknown-fields") is False:
         yield field.invalid(f"{path}.x-kubernetes-preserve-unknown-fields", False, "must be true or undefined")
     yield from _map_errors(schema, path)
@@ -114,12 +117,12 @@ def _openapi_errors(schema: Object, path: str, no_default: str = "", is_root: bo
     yield from rule_checks.rule_field_errors(schema, path)
 
 
-def _field_errors(schema: Object, path: str, no_default: str) -> Iterator[FieldError]:
+def _field_errors(schema: Object, path: str, defaults_forbidden_in: str) -> Iterator[FieldError]:
     type_, additional = schema.get("type"), schema.get("additionalProperties")
     if type_ and type_ not in TYPES:
         yield field.not_supported(f"{path}.type", type_, TYPES)
-    if no_default and schema.get("default") is not None:
-        yield field.forbidden(f"{path}.default", f"must not be set {no_default}")
+    if defaults_forbidden_in and schema.get("default") is not None:
+        yield field.forbidden(f"{path}.default", f"must not be set {defaults_forbidden_in}")
     for name in UNSUPPORTED:
         if schema.get(name):
             yield field.forbidden(f"{path}.{name}", f"{name} is not supported")
@@ -165,14 +168,14 @@ def _list_errors(schema: Object, path: str) -> Iterator[FieldError]:
         type_path = f"{path}.x-kubernetes-list-type"
         yield field.invalid(type_path, list_type, why) if list_type else field.required(type_path, why)
     if list_type == "map":
-        yield from _key_errors(schema, keys, path)
+        yield from _list_map_keys_errors(schema, keys, path)
     if list_type in ("set", "map") and isinstance(items, dict):
         if items.get("nullable"):
             yield field.forbidden(f"{path}.items.nullable", f"cannot be nullable when x-kubernetes-list-type is {list_type}")
-        yield from _key_field_errors(items, keys if list_type == "map" else [], f"{path}.items")
+        yield from _key_presence_errors(items, keys if list_type == "map" else [], f"{path}.items")
 
 
-def _key_errors(schema: Object, keys: list[str], path: str) -> Iterator[FieldError]:
+def _list_map_keys_errors(schema: Object, keys: list[str], path: str) -> Iterator[FieldError]:
     """Validate list-map keys: they must be distinct names of scalar fields."""
     items = schema.get("items")
     keys_path = f"{path}.x-kubernetes-list-map-keys"
@@ -196,7 +199,7 @@ def _key_errors(schema: Object, keys: list[str], path: str) -> Iterator[FieldErr
             yield field.invalid(keys_path, keys, "must not contain duplicate entries")
 
 
-def _key_field_errors(items: Object, keys: list[str], path: str) -> Iterator[FieldError]:
+def _key_presence_errors(items: Object, keys: list[str], path: str) -> Iterator[FieldError]:
     """Validate that list-map key fields are always present in an item."""
     for key in keys:
         inner = (items.get("properties") or {}).get(key)
@@ -251,7 +254,7 @@ def _structural_errors(schema: Object, level: str, path: str) -> Iterator[FieldE
     if level == ROOT and type_ and type_ != "object":
         yield field.invalid(f"{path}.type", type_, "must be object at the root")
     if level == ROOT or is_embedded:
-        yield from _type_field_errors(properties, path)
+        yield from _type_meta_errors(properties, path)
     if "metadata" in properties:
         yield from _metadata_errors(properties["metadata"], level, level == ROOT or is_embedded, f"{path}.properties[metadata]")
     if is_embedded and not preserves_unknown and not properties:
@@ -259,7 +262,7 @@ def _structural_errors(schema: Object, level: str, path: str) -> Iterator[FieldE
         yield field.required(f"{path}.properties", why)
 
 
-def _type_field_errors(properties: Object, path: str) -> Iterator[FieldError]:
+def _type_meta_errors(properties: Object, path: str) -> Iterator[FieldError]:
     for name in ("kind", "apiVersion"):
         if name in properties and properties[name].get("type") != "string":
             yield field.invalid(f"{path}.properties[{name}].type", properties[name].get("type", ""), "must be string")
@@ -282,7 +285,7 @@ def _has_int_or_string_any_of(schema: Object) -> bool:
 
 
 def _junctor_errors(schema: Object, path: str, skips_any_of: bool) -> Iterator[FieldError]:
-    """Validate a schema's ``pattern`` and its logical junctors (anyOf, allOf, oneOf, not). ``skips_any_of`` exempts int-or-string."""
+    """Validate a schema's ``pattern`` and its junctors. With ``skips_any_of``, the ``anyOf: [integer, string]`` form is not checked."""
     for name in ("anyOf", "allOf", "oneOf"):
         for index, inner in enumerate(schema.get(name) or ()):
             if name == "anyOf" and schema["anyOf"] == INT_OR_STRING and skips_any_of:
@@ -312,32 +315,36 @@ def _nested_errors(schema: Object, path: str, skips_any_of: bool) -> Iterator[Fi
 
 
 def _completeness_errors(part: Object, outer: Object, path: str) -> Iterator[FieldError]:
-    """A field validated inside allOf, anyOf, oneOf or not must also be specified outside it."""
+    """Report the fields that the junctors of ``part`` mention but ``outer`` does not declare.
+
+    ``part`` is either ``outer`` itself or a schema inside one of its junctors.
+    """
     for name in ("anyOf", "allOf", "oneOf"):
         for index, inner in enumerate(part.get(name) or ()):
-            yield from _specified_errors(inner, outer, f"{path}.{name}[{index}]", path)
+            yield from _undeclared_errors(inner, outer, f"{path}.{name}[{index}]", path)
     if isinstance(part.get("not"), dict):
-        yield from _specified_errors(part["not"], outer, f"{path}.not", path)
+        yield from _undeclared_errors(part["not"], outer, f"{path}.not", path)
     if part is outer:
         for inner, child_path, _ in _child_schemas(part, path):
             yield from _completeness_errors(inner, inner, child_path)
 
 
-def _specified_errors(inner: Object, outer: Object, path: str, outer_path: str) -> Iterator[FieldError]:
+def _undeclared_errors(inner: Object, outer: Object, path: str, outer_path: str) -> Iterator[FieldError]:
     """Report the items and properties that the junctor's schema ``inner`` mentions but the schema ``outer`` does not declare."""
     items = inner.get("items")
     if isinstance(items, dict):
         if not isinstance(outer.get("items"), dict):
             yield field.required(f"{outer_path}.items", f"because it is defined in {path}.items")
         else:
-            yield from _specified_errors(items, outer["items"], f"{path}.items", f"{outer_path}.items")
+            yield from _undeclared_errors(items, outer["items"], f"{path}.items", f"{outer_path}.items")
     for key, each in sorted((inner.get("properties") or {}).items()):
         outer_property = (outer.get("properties") or {}).get(key)
         if outer_property is None:
             yield field.required(f"{outer_path}.properties[{key}]", f"because it is defined in {path}.properties[{key}]")
         else:
-            yield from _specified_errors(each, outer_property, f"{path}.properties[{key}]", f"{outer_path}.properties[{key}]")
-    yield from _completeness_errors(inner, outer, path) if inner is not outer else ()
+            yield from _undeclared_errors(each, outer_property, f"{path}.properties[{key}]", f"{outer_path}.properties[{key}]")
+    if inner is not outer:
+        yield from _completeness_errors(inner, outer, path)
 
 
 # -- defaults --

@@ -33,6 +33,7 @@ def validate(attributes: Attributes, cluster: ClusterReader) -> None:
         raise refuse(attributes, "this namespace may not be deleted")
 
 
+# The ``cache_by_*`` flags let the apiserver reuse a result for the same spec and namespace. ``validates`` limits when ``validate`` runs.
 PLUGIN = Plugin(
     "NamespaceLifecycle", (CREATE, DELETE), mutate=mutate, validate=validate, cache_by_spec=True, cache_by_namespace=True,
     validates=((DELETE, "namespaces"),),

@@ -1,4 +1,7 @@
-"""MutatingAdmissionPolicies. Their expressions produce apply configurations or JSON patches, which are applied in order.
+"""Run MutatingAdmissionPolicies. Their CEL expressions produce apply configurations or JSON patches, which are applied in order.
+
+An ``Operation`` is the request under admission. An ``Invocation`` is one evaluation of a policy for one of its bindings. A policy
+"fails closed" if its ``failurePolicy`` is Fail.
 
 Upstream: apiserver/pkg/admission/plugin/policy/mutating (dispatcher.go, patch/json_patch.go, patch/smd.go).
 """
@@ -19,13 +22,13 @@ from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.types import Object
 
 APPLY, JSON = "ApplyConfiguration", "JSONPatch"
-OBJECT = "Object"
+OBJECT = "Object"  # the CEL type name of the object under admission
 
 
 class Mutation(NamedTuple):
     """One mutation of a policy."""
 
-    type: str
+    type: str  # APPLY or JSON
     rule: Expression
 
 
@@ -42,7 +45,7 @@ class ReinvocationState:
 
     Attributes:
         invoked: Those that have run and have ``reinvocationPolicy: IfNeeded``.
-        to_reinvoke: Those of ``invoked`` after which the object has changed.
+        to_reinvoke: The members of ``invoked`` that ran before a later change of the object.
     """
 
     def __init__(self) -> None:
@@ -145,7 +148,7 @@ def _json_patched(obj: Object, operations: list[Any]) -> Object:
         if not isinstance(each, Struct):
             raise _MutationFailed("type mismatch: JSONPatchType.expression should evaluate to array of JSONPatch")
         if isinstance(each.get("value"), Struct):
-            _check_names(each["value"], each["value"].type_name)
+            _check_type_names(each["value"], each["value"].type_name)
         steps.append({key: to_json(value) for key, value in each.items() if key != "from" or value})
     try:
         return apply_operations(obj, steps)
@@ -157,7 +160,7 @@ def _json_patched(obj: Object, operations: list[Any]) -> Object:
 
 def _merge_apply_configuration(obj: Object, value: Struct, schema: str) -> Object:
     """Merge an ApplyConfiguration into ``obj``, as server-side apply does. Raises _MutationFailed."""
-    _check_names(value, OBJECT)
+    _check_type_names(value, OBJECT)
     field_type = Field("@", ref=schema)
     patch = {**to_json(value), "apiVersion": obj["apiVersion"], "kind": obj["kind"]}
     try:
@@ -172,17 +175,17 @@ def _merge_apply_configuration(obj: Object, value: Struct, schema: str) -> Objec
     return merged
 
 
-def _check_names(value: Any, path: str) -> None:
-    """Check that the type name of each initializer matches its path: ``Object.spec{}`` must stand under ``spec``."""
+def _check_type_names(value: Any, path: str) -> None:
+    """Check that the type name of each CEL object literal matches its path: ``Object.spec{}`` may appear only at ``spec``."""
     if isinstance(value, list):
         for item in value:
-            _check_names(item, path)
+            _check_type_names(item, path)
     elif isinstance(value, dict):
         if isinstance(value, Struct) and value.type_name != path:
             why = f'unexpected type name "{value.type_name}", expected "{path}", which matches field name path from root Object type'
             raise _MutationFailed(f"type mismatch: {why}")
         for key, item in value.items():
-            _check_names(item, f"{path}.{key}")
+            _check_type_names(item, f"{path}.{key}")
 
 
 def _atomic_paths(value: Any, field_type: Field, path: str) -> Iterator[str]:

@@ -11,7 +11,7 @@ from kubesim.api.problems import Problem
 from kubesim.apiserver.admission.contract import ClusterReader
 from kubesim.types import Object
 
-ADDRESS = "kubesim.dev/address"
+ADDRESS = "kubesim.dev/address"  # a Service annotation with the HOST:PORT of a real webhook server
 WORKLOADS = ("deployments.apps", "statefulsets.apps", "daemonsets.apps")
 WARNING = (
     "its webhooks are skipped, because simulated Pods cannot answer; to have them called, use cluster.webhooks.register() or, "
@@ -49,6 +49,7 @@ class SimulatedWebhooks:
 
 
 def _pod_labels(cluster: ClusterReader, namespace: str) -> Iterator[Object]:
+    """Yield the labels of a namespace's Pods, and of the Pod templates of its workloads that are not scaled to zero."""
     for resource in WORKLOADS:
         for workload in cluster.peek_all(resource, namespace):
             if workload["spec"].get("replicas", 1):

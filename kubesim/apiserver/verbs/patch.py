@@ -72,9 +72,10 @@ def _report_duplicate_keys(request: Request, lines: Sequence[str]) -> None:
 def patched(resource: Resource, request: Request, old: Object) -> Object:
     """The result of applying the patch to ``old``. It shares the untouched parts with ``old``."""
     kind = resource.kind
-    is_json_patch = request.options.get("patchType") == "json"  # its paths may refer to zero values, which responses show but storage omits
+    # A JSON patch may refer to zero values, which responses show but storage omits. ``complete`` adds them.
+    is_json_patch = request.options.get("patchType") == "json"
     new = apply_patch(request, complete(old, kind.schema) if is_json_patch else old, kind.schema)
-    if new is old and not request.options.get("duplicates"):
+    if new is old and not request.options.get("duplicates"):  # "duplicates" has a message for each repeated key in the body
         return old
     if request.options.get("patchType") == "strategic":
         check_request(resource, request, new)
@@ -98,8 +99,9 @@ def patched(resource: Resource, request: Request, old: Object) -> Object:
     kept = {key: value for key, value in new.items() if key not in changed}
     cleaned = changed if only_removes else _cleaned(changed, touched, kind.schema)
     if cleaned is not changed and isinstance(request.options, dict):
-        request.options["decoded"] = changed
-    return unchanged_from({**without_raw_json(kept, kind.verbatim_fields), **cleaned}, old, kind.schema)
+        request.options["decoded"] = changed  # validation errors show the values as they were before cleaning
+    result = {**without_raw_json(kept, kind.verbatim_fields), **cleaned}
+    return unchanged_from(result, old, kind.schema)  # reuses each part of ``old`` that is semantically equal
 
 
 def _difference(new: Any, old: Any) -> Any:
@@ -116,13 +118,13 @@ def _cleaned(changed: Object, touched: Object, schema_name: str) -> Object:
         return changed
     kept = {}
     for key, value in changed.items():
-        members = touched[key]
-        if members is value or not value:
+        touched_entries = touched[key]
+        if touched_entries is value or not value:  # the whole field was examined
             if key in clean:
                 kept[key] = clean[key]
-        else:
+        else:  # keep the untouched entries, and the touched ones that survived cleaning
             valid = clean.get(key) or {}
-            kept[key] = {name: valid.get(name, item) for name, item in value.items() if name in valid or name not in members}
+            kept[key] = {name: valid.get(name, item) for name, item in value.items() if name in valid or name not in touched_entries}
     return kept
 
 

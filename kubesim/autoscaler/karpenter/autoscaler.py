@@ -1,7 +1,13 @@
 """Karpenter's provisioning loop: collect unschedulable Pods into a batch, schedule the batch, and launch a node for each resulting claim.
 
 A claim models a NodeClaim. An offering is an instance type in one zone with one capacity type, and a catalogue lists the offerings that one
-NodePool can launch. ``disruption.py`` removes nodes. Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
+NodePool can launch. ``disruption.py`` removes nodes.
+
+``view`` is the autoscaler's cache of the cluster: ``view.at`` maps a row of the node table to its node, and the arrays in ``view.columns``
+(suffix ``_N``) have one entry per row. ``fleet`` launches and removes nodes. A ``Trial`` places Pods tentatively and undoes that on exit.
+``state.planned`` maps the uid of each pending Pod to the node chosen for it. Displaced Pods are those on nodes that are being removed.
+
+Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
 """
 
 from collections.abc import Iterable, Mapping
@@ -84,12 +90,13 @@ class Karpenter(Autoscaler):
                 self.environment.update_node(node, remove=keys)
 
     def group_of(self, node: Node) -> int:
-        """See ``State.group_of``."""
+        """Return the index of a node's NodePool, or -1 if it has none."""
         return self.state.group_of(node)
 
     def wake(self, has_new_pod: bool) -> None:
         """Schedule provisioning and disruption after a change. A new unschedulable Pod opens a batch window, or extends the open one."""
-        now_ns, self._retry_count = self.kernel.now_ns, 0
+        now_ns = self.kernel.now_ns
+        self._retry_count = 0
         if has_new_pod:
             self._window = (self._window[0] if self._window else now_ns, now_ns)
             self._alarm.set(self._window_end_ns())
@@ -108,6 +115,7 @@ class Karpenter(Autoscaler):
             self.provision()
 
     def _solve(self, trial: Trial) -> Batch:
+        """Schedule the pending Pods inside ``trial``, onto existing nodes or new claims."""
         batch, search = self.state.batch(trial, self.view.pending.values()), self.state.destinations()
         batch.solve(lambda pod: search)
         return batch
@@ -115,7 +123,9 @@ class Karpenter(Autoscaler):
     def provision(self) -> None:
         """Schedule one batch of pending Pods, and launch its claims."""
         state, now_ns = self.state, self.kernel.now_ns
-        self._last_batch_ns, self._window, self.is_awake = now_ns, None, False
+        self._last_batch_ns = now_ns
+        self._window = None
+        self.is_awake = False
         if not (self.adds_nodes and self.may_act()):
             return
         if not (self.view.pending or state.planned or state.displaced_pods()):
@@ -133,7 +143,8 @@ class Karpenter(Autoscaler):
                 chosen.update(dict.fromkeys(claim.pods, node))
         self.check_limits(batch.claims)
         self._nominate(chosen)
-        is_final = batch.topology is None and not batch.supply.limits  # otherwise, removing a node might help a failed Pod
+        # Whether a Pod's failure is independent of the other nodes: no topology constraints and no NodePool limits are involved.
+        is_final = batch.topology is None and not batch.supply.limits
         state.unplaceable_uids = {pod.uid for pod in batch.failed if is_final}
         self._has_displaced_pods = any(pod.node is not None for pod in (*chosen, *batch.failed))
         self._plan_retry(batch)
@@ -147,14 +158,18 @@ class Karpenter(Autoscaler):
         elif not self._has_warned_stall and not self.fleet.starting and (message := stall_warning(batch)):
             self._has_warned_stall = True
             self.warn(message)
-        for offering, until_ns in self.state.unavailable_until_ns.items() if batch.failed else ():
-            self._alarm.set(until_ns, offering.stock_outs > 0 or offering.provision_time_ns > REGISTRATION_NS_MAX)
+        if batch.failed:
+            for offering, until_ns in self.state.unavailable_until_ns.items():
+                # A retry that is expected to fail again must not keep the cluster from counting as idle.
+                will_fail_again = offering.stock_outs > 0 or offering.provision_time_ns > REGISTRATION_NS_MAX
+                self._alarm.set(until_ns, is_background=will_fail_again)
 
     def _report_failures(self, batch: Batch) -> None:
         self.check_pools(batch.failed)
-        for pod in batch.failed if self.environment.records_events else ():
-            if pod.uid not in self._failed_uids and pod.node is None:
-                self.record_event(pod.uid, pod, "Warning", "FailedScheduling", f"Failed to schedule pod, {why_failed(batch, pod)}")
+        if self.environment.records_events:
+            for pod in batch.failed:
+                if pod.uid not in self._failed_uids and pod.node is None:
+                    self.record_event(pod.uid, pod, "Warning", "FailedScheduling", f"Failed to schedule pod, {why_failed(batch, pod)}")
         self._failed_uids = {pod.uid for pod in batch.failed}
 
     def check_limits(self, claims: Iterable[Claim]) -> None:
@@ -173,9 +188,10 @@ class Karpenter(Autoscaler):
             if self.view.at.get(node.row) is node:
                 self.view.columns.held_ns_N[node.row] = self.kernel.now_ns + NOMINATION_NS
         self.state.planned = {pod.uid: node for pod, node in chosen.items() if pod.node is None}
-        for pod, node in chosen.items() if self.environment.records_events else ():
-            if pod.node is None:
-                self.record_event(pod.uid, pod, "Normal", "Nominated", f"Pod should schedule on: node/{node.name}")
+        if self.environment.records_events:
+            for pod, node in chosen.items():
+                if pod.node is None:
+                    self.record_event(pod.uid, pod, "Normal", "Nominated", f"Pod should schedule on: node/{node.name}")
         self.disruption.wake()
 
     def launch(self, claim: Claim, reason: str, passed_over: Mapping[str, str] | None = None) -> Node | None:
@@ -183,11 +199,13 @@ class Karpenter(Autoscaler):
 
         ``passed_over`` explains why each earlier NodePool was not used, by name.
         """
+        # ``choices_C`` is a mask of the catalogue's (offering, node template) pairs that suit the claim. The cheapest come first.
         choices = [claim.catalogue.choices[index] for index in claim.choices_C.nonzero()[0].tolist()]
         while choices := [each for each in choices if self.state.is_available(each.offering)]:
-            first = choices[0].offering
-            equal = [each for each in choices if each.offering.pool is first.pool and each.offering.price == first.price]
-            offering, template = self.stream.choice([each for each in equal if each.offering.capacity_type == first.capacity_type])
+            cheapest = choices[0].offering
+            equally_cheap = [each for each in choices if each.offering.pool is cheapest.pool and each.offering.price == cheapest.price]
+            one_per_zone = [each for each in equally_cheap if each.offering.capacity_type == cheapest.capacity_type]
+            offering, template = self.stream.choice(one_per_zone)
             if not offering.stock_outs:
                 timed_out = partial(self._mark_unavailable, offering)
                 cause = Cause(reason, len(claim.pods), why_chosen(claim, offering, self.state.catalogues, passed_over or {}))
@@ -197,7 +215,7 @@ class Karpenter(Autoscaler):
             self.fleet.failed(offering, "sold out")
             self.environment.event(None, "Warning", "InsufficientCapacityError", f"{offering} is sold out")
             self._mark_unavailable(offering)
-        self.wake(True)
+        self.wake(has_new_pod=True)
         return None
 
     def _mark_unavailable(self, offering: Offering) -> None:
@@ -211,7 +229,7 @@ class Karpenter(Autoscaler):
             self.disruption.force(node, INTERRUPTED)
 
     def managed_keep_reason(self, node: Node) -> KeepReason:
-        """See ``Disruption.why_stays``."""
+        """Return why a node that belongs to a NodePool has not been removed."""
         return self.disruption.why_stays(node)
 
     def why_stays(self, name: str) -> KeepReason:

@@ -1,7 +1,14 @@
 """Karpenter's disruption loop: find a consolidation command, validate it after 15 s, launch its replacement node, and drain the old nodes.
 
-The loop also expires nodes. ``consolidation.py`` computes the commands. A catalogue lists what one NodePool can launch, and
-``view.columns`` has arrays with one row per node.
+A command names the nodes to remove and at most one replacement; ``consolidation.py`` computes the commands. The loop also expires nodes.
+
+``view`` is the autoscaler's cache of the cluster, and ``fleet`` launches, taints (``close``), untaints (``reopen``) and drains nodes. A
+catalogue lists what one NodePool can launch. The arrays in ``view.columns`` (suffix ``_N``) have one row per node:
+
+    group_N        the index of the node's NodePool, or -1 if it has none
+    cost_N         the summed eviction cost of its Pods
+    changed_ns_N   when a Pod was last added or removed
+    held_ns_N      until when it is protected from disruption, because Pods were nominated to it
 
 Upstream: pkg/controllers/disruption/{controller,queue}.go, nodeclaim/expiration, node/termination.
 """
@@ -25,7 +32,9 @@ from kubesim.kernel.time import MINUTE, SECOND, format_duration
 if TYPE_CHECKING:
     from kubesim.autoscaler.karpenter.autoscaler import Karpenter
 
-POLL_NS, VALIDATION_NS, NOMINATION_NS = 10 * SECOND, 15 * SECOND, 20 * SECOND
+POLL_NS = 10 * SECOND  # the period of the loop
+VALIDATION_NS = 15 * SECOND  # the wait before a command is checked again and executed
+NOMINATION_NS = 20 * SECOND  # how long a node that was chosen for Pods is protected from disruption
 METHODS = (Consolidation.emptiness, Consolidation.multi_node, Consolidation.single_node)
 EMPTINESS, MULTI_NODE = 0, 1  # indexes into METHODS
 METHOD_PAUSE_NS = 5 * MINUTE
@@ -38,11 +47,12 @@ class Disruption:
         self._autoscaler, self._state = autoscaler, state
         self._view, self._fleet, self._kernel = autoscaler.view, autoscaler.fleet, autoscaler.kernel
         self._alarm = Alarm(self._kernel, self.loop)
-        self._loop_ns = whole_tick(self._kernel.now_ns)
-        self._is_awake = True
+        self._loop_ns = whole_tick(self._kernel.now_ns)  # when the loop last ran
+        self._is_run_pending = True  # whether the loop will run soon anyway, so that a change need not schedule it
         self.proposed: Command | None = None  # the command that waits for validation
         self._replacing: list[tuple[Command, Node]] = []  # the commands that wait for their replacement node
-        self._method_pauses: dict[int, tuple[int, int]] = {}  # by method: (occupancy version when it found nothing, end of the pause)
+        # By method: (``occupancy_version`` when it found nothing, end of the pause). That version changes when Pods or nodes come or go.
+        self._method_pauses: dict[int, tuple[int, int]] = {}
         self._fleet_version = -1
         self._expiry_timers: dict[Node, int] = {}  # timer handles
         self._nodes_without_timer: dict[Node, None] = {}  # an ordered set of new nodes that may need an expiry timer
@@ -54,8 +64,8 @@ class Disruption:
         """Handle a change in the cluster: finish the replacements that are ready, and schedule the loop."""
         if self._replacing:
             self._finish_replacements()
-        if not self._is_awake:
-            self._is_awake = True
+        if not self._is_run_pending:
+            self._is_run_pending = True
             self._wake_at(self._kernel.now_ns)
 
     def _wake_at(self, time_ns: int, is_background: bool = False) -> None:
@@ -64,8 +74,8 @@ class Disruption:
 
     def _consolidation(self) -> Consolidation:
         self._state.refresh(self._kernel.now_ns)
-        explained = self._autoscaler.last_event_messages if self._autoscaler.environment.records_events else None
-        return Consolidation(self._state, self._kernel.now_ns, self._report_blocked, explained, self._autoscaler.removes_healthy_nodes)
+        last_messages = self._autoscaler.last_event_messages if self._autoscaler.environment.records_events else None
+        return Consolidation(self._state, self._kernel.now_ns, self._report_blocked, last_messages, self._autoscaler.removes_healthy_nodes)
 
     def _pool(self, node: Node) -> NodePool:
         return self._state.catalogues[self._view.columns.group_N[node.row]].pool
@@ -84,16 +94,18 @@ class Disruption:
             return
         now_ns = self._loop_ns = self._kernel.now_ns
         consolidation = self._consolidation()
-        self._is_awake = self._autoscaler.is_awake = False
+        self._is_run_pending = self._autoscaler.is_awake = False
         self._set_expiry_timers()
-        for index in range(first_method, len(METHODS)) if self._autoscaler.may_act() else ():
-            if command := self._try_method(index, consolidation):
-                self.proposed, self._is_awake = command, True
-                self._kernel.after(VALIDATION_NS, self._validate, command, index)
-                return
-        if first_method:
+        if self._autoscaler.may_act():
+            for index in range(first_method, len(METHODS)):
+                if command := self._try_method(index, consolidation):
+                    self.proposed = command
+                    self._is_run_pending = True  # ``_validate`` continues the loop
+                    self._kernel.after(VALIDATION_NS, self._validate, command, index)
+                    return
+        if first_method:  # the skipped methods must be tried in the next period
             self._wake_at(now_ns)
-        self._wake_at(consolidation.survey.next_ns)
+        self._wake_at(consolidation.survey.next_ns)  # when the next node becomes a candidate
         for budget in (budget for each in self._state.catalogues for budget in each.pool.budgets):
             _, next_change_ns = budget.state(now_ns)
             self._wake_at(next_change_ns, is_background=True)
@@ -118,10 +130,11 @@ class Disruption:
         return command
 
     def _validate(self, proposed: Command, method: int) -> None:
+        """Execute a proposed command if it is still valid, and restart the loop. Otherwise continue with the next method."""
         command = self._consolidation().validated(proposed)
         self.proposed = None
         if command is not None and command.replacement is not None and self._is_over_limit(command.replacement.catalogue):
-            self._is_awake = self._autoscaler.is_awake = False
+            self._is_run_pending = self._autoscaler.is_awake = False
             return
         if command is not None:
             self._execute(command)
@@ -136,6 +149,7 @@ class Disruption:
         return bool(exceeded)
 
     def _execute(self, command: Command) -> None:
+        """Taint a command's nodes. Launch its replacement, or drain the nodes at once if it needs none."""
         replacement = None
         if command.replacement is not None:
             replacement = self._autoscaler.launch(command.replacement, f"to replace {_describe_nodes(command)}")
@@ -151,7 +165,7 @@ class Disruption:
         if command.replacement is not None:
             self._autoscaler.check_limits([command.replacement])
         if command.reason != EMPTY:
-            self._autoscaler.wake(True)  # provisioning reserves capacity for a tainted node's Pods until they are evicted
+            self._autoscaler.wake(has_new_pod=True)  # provisioning reserves capacity for a tainted node's Pods until they are evicted
 
     def _finish_replacements(self) -> None:
         """Drain the old nodes of each command whose replacement is ready. If the replacement is gone, untaint them instead."""
@@ -170,12 +184,14 @@ class Disruption:
                     self._fleet.reopen(node, DISRUPTED["key"])
 
     def _drain(self, node: Node, reason: str, is_chosen: bool = True) -> None:
+        """Evict a node's Pods and terminate it. ``is_chosen`` is False for a forced removal: an expiry or a spot interruption."""
         grace_ns = self._pool(node).termination_grace_ns if self._view.columns.group_N[node.row] >= 0 else NEVER_NS
         policy = DrainPolicy(self._protected_until_ns, ("Evicted", f"Evicted pod: {reason}"), force_ns=grace_ns)
         self._autoscaler.environment.event(node, "Normal", "DisruptionTerminating", f"Disrupting Node: {reason}")
         self._fleet.drain(node, policy, reason, is_chosen=is_chosen)
 
     def _protected_until_ns(self, pod: Pod) -> int:
+        """Return until when a Pod's do-not-disrupt annotation prevents its eviction, or 0 if it does not."""
         blocker = do_not_disrupt(pod, self._kernel.now_ns)
         return 0 if blocker is None else blocker.until_ns or NEVER_NS
 
@@ -185,7 +201,7 @@ class Disruption:
         """Drain a node immediately, ignoring the NodePool's disruption budgets. The next provisioning batch finds nodes for its Pods."""
         self._fleet.close(node, DISRUPTED)
         self._drain(node, reason, is_chosen=False)
-        self._autoscaler.wake(True)
+        self._autoscaler.wake(has_new_pod=True)
 
     def _on_fleet_change(self, node: Node, is_added: bool) -> None:
         if is_added:
@@ -201,13 +217,16 @@ class Disruption:
         A node's age counts from its creation only if it is labelled with a user-defined NodePool. Otherwise it counts from the start of the
         run at the earliest.
         """
-        view, nodes, self._nodes_without_timer = self._view, list(self._nodes_without_timer), {}
-        if self._catalogues is not self._state.catalogues:
-            self._catalogues, nodes = self._state.catalogues, list(view.at.values())
+        view = self._view
+        nodes = list(self._nodes_without_timer)
+        self._nodes_without_timer = {}
+        if self._catalogues is not self._state.catalogues:  # the NodePools have changed, so any node may need a timer now
+            self._catalogues = self._state.catalogues
+            nodes = list(view.at.values())  # ``view.at`` maps each row to its node
         for node in sorted((each for each in nodes if each not in self._expiry_timers), key=attrgetter("row")):
             if view.columns.group_N[node.row] >= 0 and self._pool(node).expire_after_ns < NEVER_NS:
-                is_from_given_pool = self._state.has_given_pools and NODE_POOL_LABEL in labels_of(node.obj)
-                age_origin_ns = node.created_ns if is_from_given_pool else max(node.created_ns, self._autoscaler.start_ns)
+                is_from_user_pool = self._state.has_given_pools and NODE_POOL_LABEL in labels_of(node.obj)
+                age_origin_ns = node.created_ns if is_from_user_pool else max(node.created_ns, self._autoscaler.start_ns)
                 due_ns = whole_tick(max(age_origin_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
                 self._expiry_timers[node] = self._kernel.at(due_ns, partial(self._expire, node), priority=PRIORITY_BACKGROUND)
 
@@ -222,7 +241,9 @@ class Disruption:
 
     def why_stays(self, node: Node) -> KeepReason:
         """Return the first rule that prevents a node's removal, or else the result of trying to consolidate it alone."""
-        consolidation, pool, now_ns = Consolidation(self._state, self._kernel.now_ns), self._pool(node), self._kernel.now_ns
+        now_ns = self._kernel.now_ns
+        consolidation = Consolidation(self._state, now_ns)
+        pool = self._pool(node)
         reason = EMPTY if self._view.columns.cost_N[node.row] <= 0 else UNDERUTILIZED
         if blocker := consolidation.blocker(node, reason):
             return blocker
@@ -237,9 +258,10 @@ class Disruption:
         outcome = None if reason == EMPTY else consolidation.consolidate([node], explains=True)
         if isinstance(outcome, KeepReason):
             return outcome
-        if (settled_ns := self._view.columns.changed_ns_N.item(node.row) + pool.consolidate_after_ns) > now_ns:
-            message = f"consolidateAfter ends in {format_duration(round(settled_ns - now_ns, -9))}"
-            return KeepReason("NotConsolidatableYet", message, settled_ns, after_setting)
+        consolidatable_ns = self._view.columns.changed_ns_N.item(node.row) + pool.consolidate_after_ns
+        if consolidatable_ns > now_ns:
+            message = f"consolidateAfter ends in {format_duration(round(consolidatable_ns - now_ns, -9))}"
+            return KeepReason("NotConsolidatableYet", message, consolidatable_ns, after_setting)
         if node.row not in consolidation.candidate_rows(reason):
             return KeepReason("Nominated", "it was just planned for other Pods")
         if not consolidation.budgets(reason)[self._view.columns.group_N[node.row]]:

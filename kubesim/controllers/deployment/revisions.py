@@ -65,7 +65,7 @@ def replicas_annotations(deployment: Object) -> dict[str, str]:
 def synced_annotations(deployment: Object, current: dict[str, str], revision: int) -> dict[str, str]:
     """Return the new ReplicaSet's annotations: its ``current`` ones, updated with the Deployment's.
 
-    If its revision is lower than ``revision``, it is raised, and the old number is appended to the revision-history annotation.
+    A revision annotation below ``revision`` is set to ``revision``, and the old number is appended to the revision-history annotation.
     """
     annotations = {**current}
     for key, value in annotations_of(deployment).items():
@@ -118,7 +118,7 @@ def new_replica_set(deployment: Object, revision: int) -> Object:
 
 
 def history_to_delete(deployment: Object, old: Sequence[Object]) -> list[Request]:
-    """Delete requests for the lowest revisions beyond ``revisionHistoryLimit`` that have no Pods left."""
+    """Return delete requests for the ``old`` ReplicaSets that exceed ``revisionHistoryLimit`` and have no Pods, oldest revision first."""
     limit = deployment["spec"].get("revisionHistoryLimit")
     if limit is None or limit == NO_LIMIT:
         return []
@@ -135,13 +135,13 @@ def history_to_delete(deployment: Object, old: Sequence[Object]) -> list[Request
     ]
 
 
-def rolled_back(deployment: Object, former: Object) -> Object:
-    """Return a copy of the Deployment with the template and the annotations of its ReplicaSet ``former``."""
-    template = former["spec"]["template"]
+def rolled_back(deployment: Object, replica_set: Object) -> Object:
+    """Return a copy of the Deployment with the template and the annotations of one of its earlier ReplicaSets."""
+    template = replica_set["spec"]["template"]
     metadata = template.get("metadata") or {}
     labels = {key: value for key, value in (metadata.get("labels") or {}).items() if key != HASH_LABEL}
     kept = {key: value for key, value in annotations_of(deployment).items() if key in NOT_COPIED}
-    annotations = {**kept, **{key: value for key, value in annotations_of(former).items() if key not in NOT_COPIED}}
+    annotations = {**kept, **{key: value for key, value in annotations_of(replica_set).items() if key not in NOT_COPIED}}
     spec = {**deployment["spec"], "template": {**template, "metadata": {**metadata, "labels": labels}}}
     return with_annotations({**deployment, "spec": spec}, annotations)
 

@@ -38,7 +38,7 @@ class PodIndex:
                 self._add(key, pod)
 
     def all(self) -> Iterator[Object]:
-        """Yield the ended Pods, then the active ones."""
+        """Yield the terminating and uncounted terminal Pods, then the active ones."""
         yield from self.ended.values()
         yield from self.active.values()
 

@@ -3,6 +3,9 @@
 A unit is what fails together: a node, a zone, the nodes that share a label value, or a component. Units fail independently. The time from a
 repair to the next failure is exponentially distributed with the mean ``mtbf``, and a repair takes ``mttr`` on average. A unit is therefore
 down for the fraction mttr / (mtbf + mttr) of the time.
+
+The parameter ``of`` is the fault that recurs, and ``each`` chooses the unit. ``Target`` is the cluster that faults act on, a ``Stream`` is
+a seeded random generator, and a ``NodeAgent`` is the kubelet of one node.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -25,7 +28,7 @@ from kubesim.kubelet.node_agent import NodeAgent
 KIND = "random-failures"
 NODE, ZONE = "node", "zone"
 DELAY_NS_MAX = 100 * 365 * DAY  # a later time would not fit the clock
-NO_NODES = dict.fromkeys(each.name for each in NODE_SET)  # the parameters that select nodes, all unset
+UNSET_NODE_PARAMETERS = dict.fromkeys(each.name for each in NODE_SET)  # the parameters that select nodes, all unset
 
 
 class _Unit:
@@ -41,7 +44,7 @@ class _Unit:
     def _schedule(self) -> None:
         mean_ns = self._parameters["mttr" if self._fault_number else "mtbf"]
         delay_ns = mean_ns if self._is_fixed_repair() else min(round(self._stream.exponential(mean_ns)), DELAY_NS_MAX)
-        # Convergence waits for a repair. The next failure is a background timer, which convergence ignores.
+        # The cluster does not count as idle while a repair is pending. A pending failure is a background timer, which does not matter.
         priority = PRIORITY_NORMAL if self._fault_number else PRIORITY_BACKGROUND
         self._timer = self._target.kernel.after(delay_ns, self._fail_or_repair, priority=priority)
 
@@ -75,6 +78,7 @@ class _Unit:
 
 
 def _begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
+    """Start the failures of every unit, and return the function that ends them."""
     fault: Fault = parameters["of"] or _read_recurring_fault("fail-node", target)
     if not _is_node_fault(fault.kind):
         return _Unit(target, parameters, fault, stream, lambda: True).end
@@ -89,7 +93,7 @@ def _begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
             return lambda: None
         if group_by != NODE:
             groups.add(name)
-        unit_fault = fault._replace(parameters={**fault.parameters, **NO_NODES, **selection}, name=name)
+        unit_fault = fault._replace(parameters={**fault.parameters, **UNSET_NODE_PARAMETERS, **selection}, name=name)
         unit_stream = target.kernel.rng(f"{stream.name}/{name}")
 
         def exists() -> bool:
@@ -112,6 +116,7 @@ def _unit_of(agent: NodeAgent, group_by: str, parameters: Parameters) -> tuple[s
 
 
 def _is_node_fault(kind: Kind) -> bool:
+    """Whether a kind of fault acts on nodes, that is, whether it starts with the parameters that select nodes."""
     return kind.parameters[: len(NODE_SET)] == NODE_SET
 
 
@@ -124,7 +129,7 @@ def _read_recurring_fault(value: Any, target: Target) -> Fault:
     if kind is not None and kind.name == KIND:
         raise ValueError("expected another kind of fault")
     if kind is not None and _is_node_fault(kind):
-        if fields.keys() & NO_NODES.keys():
+        if fields.keys() & UNSET_NODE_PARAMETERS.keys():
             raise ValueError(f"expected a fault without nodes; choose them in {KIND} itself")
         fields = {**fields, "selector": ""}  # a placeholder that passes validation, like the duration below
     [fault] = from_value({**fields, "duration": 1}, target)
@@ -132,12 +137,13 @@ def _read_recurring_fault(value: Any, target: Target) -> Fault:
 
 
 def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+    """Yield (parameter name, message) for each invalid combination of parameters."""
     if parameters["mtbf"] < MILLISECOND:
         yield "mtbf", "expected at least 1ms"
-    given = [name for name in (*NO_NODES, "each") if parameters[name] is not None]
+    given = [name for name in (*UNSET_NODE_PARAMETERS, "each") if parameters[name] is not None]
     if parameters["of"] is not None and not _is_node_fault(parameters["of"].kind):
         yield from ((name, f"applies only to faults of nodes, and {parameters['of'].kind.name} is none") for name in given)
-    elif {*given} - {"each"}:
+    elif {*given} - {"each"}:  # some parameter selects nodes
         yield from check_node_set(target, parameters)
         if parameters["each"] not in (None, NODE) and {*given} & {"node", "nodes"}:
             yield "each", "expected a zone or a selector for groups, not the names of nodes"

@@ -1,6 +1,7 @@
 """Makes each API fault of ``kubesim.faults.api`` available as a kind of fault that a scenario can schedule.
 
-Beginning such a fault adds a rule (``api.Fault``) to the cluster's request interceptor, and ending it removes the rule.
+Beginning such a fault adds a rule (``api.Fault``) to the cluster's request interceptor, and ending it removes the rule. ``Target`` is the
+cluster that faults act on. A rule's filters have plural names (``api.LISTS``, such as "verbs") and singular aliases (``api.SINGLE``).
 """
 
 from collections.abc import Iterator
@@ -12,7 +13,7 @@ from kubesim.faults import api
 from kubesim.faults.contract import CONTROL_PLANE, Kind, Parameter, Parameters, Target, Undo, duration, ignoring_target
 from kubesim.kernel.rng import Stream
 
-COUNT = ignoring_target(whole(0, 2**63))
+COUNT = ignoring_target(whole(0, 2**63))  # parses a non-negative integer parameter
 # Maps a parameter name to the attribute of ``api.Fault``, where the two differ.
 ATTRIBUTES = {**api.SINGLE, "delay": "delay_ns", "retryAfterSeconds": "retry_after_seconds"}
 
@@ -35,11 +36,13 @@ def _as_tuple(value: Any) -> tuple[str, ...]:
 
 
 def _rule_fields(parameters: Parameters) -> dict[str, Any]:
+    """Convert a fault's parameters to keyword arguments for ``api.Fault``."""
     fields = {ATTRIBUTES.get(name, name): value for name, value in parameters.items() if value is not None}
     return {name: _as_tuple(value) if name in api.LISTS else value for name, value in fields.items()}
 
 
 def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+    """Yield (parameter name, message) for each invalid parameter."""
     fields = _rule_fields(parameters)
     if any(not resource.islower() for resource in fields.get("resources", ())):
         yield "resource", 'expected the plural name of a resource, such as "configmaps" or "jobs.batch"'
@@ -48,11 +51,13 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
 
 
 def _begin(kind: str, target: Target, parameters: Parameters, stream: Stream) -> Undo:
+    """Add the rule, seeded from the random ``stream``, and return the function that removes it."""
     [rule] = target.api.add([api.Fault(kind, seed=stream.u64(), **_rule_fields(parameters))])
     return partial(target.api.remove, rule.id)
 
 
 def _parameters(verbs: tuple[str, ...]) -> tuple[Parameter, ...]:
+    """Return the parameters of a fault that applies to these ``verbs``, each with the function that parses it."""
     readers: dict[str, Any] = dict.fromkeys((*api.SINGLE, *api.LISTS), _read_strings)
     readers |= dict.fromkeys(("verb", "verbs"), partial(_read_verbs, verbs))
     readers |= {"delay": duration, "probability": ignoring_target(api.PROBABILITY)}

@@ -1,5 +1,8 @@
 """The ephemeral-storage limits of containers, Pods and emptyDir volumes, and the OOM score adjustment of a container.
 
+A ``Worker`` is the kubelet's worker for one Pod, and ``worker.state.parsed`` is that Pod's parsed spec. A ``TrackedContainer`` is a running
+container whose resource usage is simulated as a function of time.
+
 Upstream: pkg/kubelet/eviction/eviction_manager.go (localStorageEviction), qos/policy.go (GetContainerOOMScoreAdjust).
 """
 
@@ -11,9 +14,9 @@ from kubesim.kubelet.facts import APP
 from kubesim.kubelet.pod_state import RUNNING
 from kubesim.types import Object
 
-EMPTY_DIR = 'Usage of EmptyDir volume "%s" exceeds the limit "%s". '
-POD_LIMIT = "Pod ephemeral local storage usage exceeds the total limit of containers %s. "
-CONTAINER_LIMIT = 'Container %s exceeded its local ephemeral storage limit "%s". '
+EMPTY_DIR_MESSAGE = 'Usage of EmptyDir volume "%s" exceeds the limit "%s". '
+POD_LIMIT_MESSAGE = "Pod ephemeral local storage usage exceeds the total limit of containers %s. "
+CONTAINER_LIMIT_MESSAGE = 'Container %s exceeded its local ephemeral storage limit "%s". '
 
 
 def request_of(spec: Object, resource: str) -> int:
@@ -28,7 +31,9 @@ def limit_of(spec: Object, resource: str) -> str:
 
 
 def oom_score_adjust(container: TrackedContainer, capacity: int) -> int:
-    """A container's ``oom_score_adj``. It depends on the QoS class, and for Burstable on the share of the node's memory requested."""
+    """Return a container's ``oom_score_adj``. It depends on the QoS class and, if Burstable, on its share of the node's memory
+    ``capacity``.
+    """
     parsed = container.worker.state.parsed
     is_critical = container.worker.is_static or (container.worker.pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
     if is_critical or parsed.qos == "Guaranteed":
@@ -42,9 +47,9 @@ def oom_score_adjust(container: TrackedContainer, capacity: int) -> int:
 def has_limits(worker: Worker) -> bool:
     """Whether a Pod has any limit on ephemeral storage."""
     volumes = worker.pod["spec"].get("volumes") or ()
-    return any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes) or any(
-        limit_of(container.spec, DISK) for container in worker.state.parsed.containers
-    )
+    if any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes):
+        return True
+    return any(limit_of(container.spec, DISK) for container in worker.state.parsed.containers)
 
 
 def over_limit(worker: Worker, tracked: list[TrackedContainer], time_ns: int) -> str:
@@ -55,22 +60,22 @@ def over_limit(worker: Worker, tracked: list[TrackedContainer], time_ns: int) ->
     """
     bytes_by_volume: dict[str, int] = {}
     for each in tracked:
-        for name, curve in each.volumes.items():
-            bytes_by_volume[name] = bytes_by_volume.get(name, 0) + curve.at(time_ns - each.started_ns)
+        for name, usage_curve in each.volumes.items():
+            bytes_by_volume[name] = bytes_by_volume.get(name, 0) + usage_curve.at(time_ns - each.started_ns)
     for volume in worker.pod["spec"].get("volumes") or ():
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")
         if limit and 0 < quantity.value(limit) < bytes_by_volume.get(volume["name"], 0):
-            return EMPTY_DIR % (volume["name"], quantity.canonical(limit))
+            return EMPTY_DIR_MESSAGE % (volume["name"], quantity.canonical(limit))
     containers = worker.state.parsed.containers
-    limits = {each.index: limit_of(each.spec, DISK) for each in containers if each.kind == APP}
+    limits = {each.index: limit_of(each.spec, DISK) for each in containers if each.kind == APP}  # APP: a regular container
     if any(limits.values()):  # upstream compares the usage of all containers with the sum of the limits that are set
         total = sum(quantity.value(container_limit) for container_limit in limits.values() if container_limit)
         if sum(each.used(DISK, time_ns) for each in tracked) + sum(bytes_by_volume.values()) > total:
-            return POD_LIMIT % amount(total)
+            return POD_LIMIT_MESSAGE % amount(total)
     for each in tracked:
         container_limit = limits.get(each.index)
         if not container_limit or worker.state.containers[each.index].status != RUNNING:
             continue
         if each.used(DISK, time_ns) > quantity.value(container_limit):
-            return CONTAINER_LIMIT % (containers[each.index].name, quantity.canonical(container_limit))
+            return CONTAINER_LIMIT_MESSAGE % (containers[each.index].name, quantity.canonical(container_limit))
     return ""

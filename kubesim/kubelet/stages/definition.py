@@ -1,7 +1,9 @@
 """The CRD of kwok's ``Stage`` (v1alpha1), with the fields of both older and newer kwok releases.
 
+kwok (Kubernetes WithOut Kubelet) simulates nodes and Pods. A Stage selects objects, waits for a delay, and then changes or deletes them.
+
 In the schema helpers, ``mapping`` is an object (its first argument lists the required fields), ``listing`` an array, ``TEXT`` a string,
-``WHOLE`` an integer and ``FLAG`` a boolean.
+``TEXTS`` a list of strings, ``TEXT_BY_TEXT`` a map of strings, ``WHOLE`` an integer and ``FLAG`` a boolean.
 """
 
 from kubesim.api.crd.build import FLAG, TEXT, TEXT_BY_TEXT, TEXTS, WHOLE, definition, listing, mapping

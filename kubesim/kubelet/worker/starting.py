@@ -1,9 +1,11 @@
-"""Starts a Pod for its worker: creates the sandbox, and then pulls, creates and starts each container.
+"""Starts a Pod in the simulated kubelet: creates the sandbox, and then pulls, creates and starts each container.
 
-``sync_pod`` carries out the SYNC_POD call of the Pod's state machine, and reports back with SYNC events. Consecutive steps that need no
-image pull are computed in advance and share one timer. Each timer carries the worker's ``sync_id``, and does nothing if that has changed.
+Each Pod has a worker, which drives the Pod's state machine. The state machine requests a start with a SYNC_POD call, and ``sync_pod``
+carries it out. Consecutive steps that need no image pull are computed in advance and share one timer. Each timer remembers the worker's
+``sync_id``, and does nothing if that has changed, which means that the start was aborted or superseded.
 
-A ``StartResult`` is (container index, time_ns, container ID, image ID, ready delay, error reason, message, retry time).
+Progress goes back to the state machine through ``worker.handle``, as the event (SYNC, is finished, Pod IP or None, results, sandbox error).
+Each result is a ``StartResult``: (container index, time_ns, container ID, image ID, ready delay, error reason, message, retry time).
 
 Upstream: pkg/kubelet/kuberuntime (SyncPod, startContainer), images/image_manager.go.
 """
@@ -30,7 +32,7 @@ CONFIG_RETRY_NS = 10 * SECOND  # the retry interval after CreateContainerConfigE
 
 
 def sync_pod(worker: PodContext, call: Call) -> None:
-    """Create the sandbox if needed, then start the containers that are due."""
+    """Create the sandbox if needed, then start the containers whose indexes the call lists."""
     _, needs_sandbox, due = call
     worker.sync_id += 1
     node = worker.node
@@ -100,6 +102,7 @@ def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], positi
 
 
 def _resume(worker: PodContext, sync_id: int, ip: str | None, due: tuple[int, ...], position: int, results: list[StartResult]) -> None:
+    """Report the results so far, and continue starting containers at ``position``."""
     if sync_id == worker.sync_id and worker.node.alive:
         if results:
             worker.handle((SYNC, False, ip, results, ""))
@@ -111,6 +114,7 @@ def _resume(worker: PodContext, sync_id: int, ip: str | None, due: tuple[int, ..
 
 
 def _finish(worker: PodContext, sync_id: int, ip: str | None, results: list[StartResult]) -> None:
+    """Report the end of the start. ``try_fast_start`` is a shortcut past the state machine for the common case."""
     if sync_id == worker.sync_id and worker.node.alive:
         if try_fast_start(worker.state, ip, results):
             worker.queue_status()

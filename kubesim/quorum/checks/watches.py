@@ -1,6 +1,7 @@
 """Records what a client's watch has received, and checks that it is exactly the changes in the watched range, in order.
 
-A violation raises ``Broken`` with a rule code, such as W7, that ``rules.py`` names.
+A violation raises ``Broken`` with the code of the rule: W2 event order, W5 progress never goes back, W7 no event is missing or wrong, W8
+the previous value is right, W9 a new key has no previous value, W11 only a needed compaction ends a watch, W12 no other error ends it.
 """
 
 from collections.abc import Sequence
@@ -13,7 +14,7 @@ from kubesim.quorum.checks.rules import Broken
 
 
 class WatchRecord:
-    """The batches of events that one watch has received. The watch has been reported complete up to ``revision``."""
+    """The batches of events that one watch has received. The server claims to have sent every event up to ``revision``."""
 
     def __init__(self, key: bytes, range_end: bytes | None, start_revision: int) -> None:
         self.key = key

@@ -54,10 +54,10 @@ class Profile:
     """The plugins that schedule the Pods with one ``spec.schedulerName``.
 
     Attributes:
-        scheduler_name: That name.
+        scheduler_name: The ``spec.schedulerName`` of the Pods that use this profile.
         plugins: The enabled plugins, in order.
-        points: Plugin names by extension point, where they differ from ``plugins``.
-        percentage: Overrides ``SchedulerConfig.percentage``.
+        points: Maps an extension point, such as "filter", to its plugins' names, where they differ from ``plugins``.
+        percentage: This profile's ``percentageOfNodesToScore``; None means ``SchedulerConfig.percentage``.
     """
 
     scheduler_name: str = DEFAULT_SCHEDULER_NAME

@@ -27,9 +27,16 @@ NO_NODES = "no nodes available to schedule pods"
 
 
 class Diagnosis:
-    """The outcome of all filters on all nodes. ``filter_N`` (int16) is the index of the rejecting filter, or a negative constant above.
+    """The outcome of all filters on all nodes, for one Pod.
 
-    ``known_codes`` maps the index of a filter to its precomputed codes for all rows. The other filters are called.
+    Args:
+        filters: Each filter plugin with its PreFilter state.
+        node_names: The only nodes that PreFilter allows, or None for all.
+        known_codes: Maps the index of a filter to its precomputed reason codes for all rows. The other filters are called.
+
+    Attributes:
+        filter_N: The index of the filter that rejected each row, or FITS, EXCLUDED or NO_NODE (int16).
+        code_N: That filter's reason code for the row.
     """
 
     __slots__ = (
@@ -56,20 +63,21 @@ class Diagnosis:
         pre_filter: tuple[str, Rejection] | None,
         known_codes: Mapping[int, Ints],
     ) -> None:
-        self.memo: dict[Any, Any] = {}  # results of PostFilter, reused for the next Pod of the same signature
+        self.memo: dict[Any, Any] = {}  # results of PostFilter, reused for the next Pod with equal scheduling inputs
         self._counts: dict[tuple[int, int], int] = {}  # verdict -> number of rows, sorted by verdict
         self._rejection_counts: list[tuple[Rejection, int]] | None = None
-        self._messages: dict[str, str] = {}
+        self._messages: dict[str, str] = {}  # the results of ``message``, by its argument
         self._plugins: tuple[str, ...] | None = None
-        self._resolvable: Any = None
+        self._resolvable: Any = None  # the cached result of ``resolvable_rows``
         self._table = table
         self._filters = filters
         self._restricting_plugins = restricting_plugins  # the plugins whose PreFilter restricted the eligible node names
         self.pre_filter = pre_filter  # (plugin, rejection) when no filter ran at all
         self.code_N = np.zeros(table.row_count, np.int64)
-        # Map the 0 or 1 of ``alive_N`` in place: a row without a Node gets NO_NODE, and any other its initial value.
+        # ``alive_N`` is 1 for a row with a Node and otherwise 0. The arithmetic below maps 1 to ``initial`` and 0 to NO_NODE, in place.
+        initial = FITS if pre_filter is None and node_names is None else EXCLUDED
         self.filter_N = table.alive_N[: table.row_count].astype(np.int16)
-        self.filter_N *= (FITS if pre_filter is None and node_names is None else EXCLUDED) - NO_NODE
+        self.filter_N *= initial - NO_NODE
         self.filter_N += NO_NODE
         if pre_filter is None and node_names is not None:
             self.filter_N[table.named_N(node_names)] = FITS
@@ -86,18 +94,19 @@ class Diagnosis:
             if codes_N is None:
                 codes_N, rows = np.zeros_like(self.code_N), self.feasible_rows()
                 codes_N[rows] = plugin.filter(state, rows)
-            for code, count in sorted(record(self.filter_N, self.code_N, codes_N, FITS, index).items()):
+            rejected_by_code = record(self.filter_N, self.code_N, codes_N, FITS, index)  # also updates the first two arrays
+            for code, count in sorted(rejected_by_code.items()):
                 self._counts[index, code] = count
 
     def changed(self, verdicts: Mapping[int, tuple[int, int]]) -> "Diagnosis":
-        """Return a diagnosis with new verdicts, (filter or FITS, code), for some rows. No plugin is called. O(N) if any differs."""
+        """Return a copy in which some rows have the given ``verdicts``. No plugin is called. O(nodes) if any verdict differs."""
         counts = self._counts
         after = Diagnosis.__new__(Diagnosis)
         after.memo, after._rejection_counts = {}, None
         after._table, after._filters = self._table, self._filters
         after._restricting_plugins, after.pre_filter = self._restricting_plugins, self.pre_filter
         verdicts = {row: verdict for row, verdict in verdicts.items() if verdict != (self.filter_N[row], self.code_N[row])}
-        if not verdicts:
+        if not verdicts:  # nothing differs, so the copy shares the arrays and the cached results
             after._messages, after._plugins, after._resolvable, after._counts = self._messages, self._plugins, self._resolvable, counts
             after.filter_N, after.code_N = self.filter_N, self.code_N
             return after

@@ -1,6 +1,9 @@
 """ImageLocality: prefer nodes that already have the Pod's images.
 
-Each image counts with its size times the fraction of nodes that have it. A row is a node's index in the scheduler's node table.
+Each image counts with its size times the fraction of nodes that have it. The sum is clamped to a range and scaled to a score.
+
+A row is a node's index in the scheduler's node table, and ``image.rows`` is the set of nodes that have an image. The score is computed in
+three equivalent ways: ``score`` for many rows, ``score_row`` for one, and ``group_scores`` for the scheduler's Cython fast path.
 
 Upstream: plugins/imagelocality/image_locality.go.
 """
@@ -18,8 +21,8 @@ from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import IMAGES, PodInfo
 
 MEBIBYTE = 1024 * 1024
-SUM_MIN = 23 * MEBIBYTE
-CONTAINER_SUM_MAX = 1000 * MEBIBYTE
+SUM_MIN = 23 * MEBIBYTE  # a sum of scaled image sizes up to this scores 0
+CONTAINER_SUM_MAX = 1000 * MEBIBYTE  # a sum of this much per container gets the highest score
 
 
 class Images(NamedTuple):
@@ -50,7 +53,7 @@ class ImageLocality(Plugin):
     name = "ImageLocality"
     extends = frozenset({"preScore", "score"})
     feature = IMAGES
-    score_scope = Scope.CLUSTER
+    score_scope = Scope.CLUSTER  # a node's score also depends on the other nodes
 
     def signature(self, pod: PodInfo) -> Hashable:
         return images_of(pod.facts.spec)
@@ -72,7 +75,7 @@ class ImageLocality(Plugin):
         for name in state.names:
             image = table.images.get(name)
             if image is not None:
-                sums += image.rows.dense(table.row_count) * self._share(image.size, image.rows.size)
+                sums += image.rows.dense(table.row_count) * self._scaled_size(image.size, image.rows.size)
         sum_max = CONTAINER_SUM_MAX * state.container_count
         scores = SCORE_MAX * (np.clip(sums, SUM_MIN, max(sum_max, SUM_MIN)) - SUM_MIN) // max(sum_max - SUM_MIN, 1)
         return table.take(scores, rows)
@@ -80,23 +83,23 @@ class ImageLocality(Plugin):
     def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
         """Return the same scoring as a step of the compiled scheduler; no step if every node would score 0."""
         names, container_count = images_of(pod.facts.spec)
-        shares = [(image.rows, self._share(image.size, image.rows.size)) for image in map(self.table.images.get, names) if image]
-        if not container_count or sum([share for _, share in shares]) <= SUM_MIN:
+        sizes = [(image.rows, self._scaled_size(image.size, image.rows.size)) for image in map(self.table.images.get, names) if image]
+        if not container_count or sum([size for _, size in sizes]) <= SUM_MIN:
             return ()
-        return (ImageLocalityScore(weight, shares, SUM_MIN, CONTAINER_SUM_MAX * container_count),)
+        return (ImageLocalityScore(weight, sizes, SUM_MIN, CONTAINER_SUM_MAX * container_count),)
 
     def score_row(self, state: Images, row: int) -> int:
         total = 0
         for name in state.names:
             image = self.table.images.get(name)
             if image is not None and image.rows.at(row):
-                total += self._share(image.size, image.rows.size)
+                total += self._scaled_size(image.size, image.rows.size)
         sum_max = CONTAINER_SUM_MAX * state.container_count
         return SCORE_MAX * (max(SUM_MIN, min(total, sum_max)) - SUM_MIN) // (sum_max - SUM_MIN)
 
-    def _share(self, size: int, row_count: int) -> int:
+    def _scaled_size(self, size: int, nodes_with_image: int) -> int:
         """Scale an image's size by the fraction of nodes that have it. Computed in float64 and truncated, as upstream does."""
-        return int(size * (row_count / self.table.node_count))
+        return int(size * (nodes_with_image / self.table.node_count))
 
 
 PLUGIN = ImageLocality

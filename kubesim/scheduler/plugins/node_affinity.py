@@ -1,6 +1,7 @@
 """NodeAffinity: a node must match the Pod's ``nodeSelector`` and required node affinity. Matching preferred terms raises its score.
 
-The profile's ``addedAffinity`` applies to every Pod, and is checked first. A row is a node's index in the scheduler's node table.
+The profile's ``addedAffinity`` applies to every Pod, and is checked first. A row is a node's index in the scheduler's node table, and
+``pod.facts`` is the Pod's parsed spec. ``filter`` and ``score`` handle many rows at once; ``filter_row`` and ``score_row`` handle one.
 
 Upstream: plugins/nodeaffinity/node_affinity.go.
 """
@@ -111,12 +112,12 @@ class NodeAffinity(Plugin):
 
 
 def _node_names(terms: tuple[Term, ...] | None) -> frozenset[str] | None:
-    """Return the only node names that can match, if every term selects by name; empty if the terms conflict."""
+    """Return the only node names that can match, or None unless every term selects by name. The set is empty if the terms conflict."""
     if not terms:
         return None
     union: frozenset[str] = frozenset()
     for term in terms:
-        named = [frozenset(r.values) for r in term if r.is_field and r.key == NAME_FIELD and r.operator == "In"]
+        named = [frozenset(each.values) for each in term if each.is_field and each.key == NAME_FIELD and each.operator == "In"]
         if not named:
             return None
         union |= frozenset.intersection(*named)

@@ -1,6 +1,9 @@
 """NodePorts: only one Pod per node can use a host port with a given address and protocol.
 
-A row is a node's index in the scheduler's node table. Upstream: plugins/nodeports/node_ports.go, framework.HostPortInfo.
+A row is a node's index in the scheduler's node table, and ``pod.facts`` is the Pod's parsed spec. ``filter`` handles many rows at once and
+``filter_row`` one; both give 1 for a conflict and 0 otherwise. ``group_filters`` is the same check for the scheduler's Cython fast path.
+
+Upstream: plugins/nodeports/node_ports.go, framework.HostPortInfo.
 """
 
 from collections.abc import Hashable, Mapping, Sequence
@@ -39,8 +42,8 @@ class NodePorts(Plugin):
 
     name = "NodePorts"
     extends = frozenset({"preFilter", "filter"})
-    feature = HOST_PORTS
-    filter_scope = Scope.ROW
+    feature = HOST_PORTS  # the plugin is relevant only to Pods with host ports
+    filter_scope = Scope.ROW  # the result depends only on the node and its own Pods
 
     def signature(self, pod: PodInfo) -> Hashable:
         return pod.facts.host_ports
@@ -55,7 +58,7 @@ class NodePorts(Plugin):
         return np.minimum(taken, 1)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
-        """Return this filter as steps of the compiled cycle: one for each conflicting port in use, rejecting the nodes that use it."""
+        """Return one fast-path step for each conflicting port in use. A step works like anti-affinity to the Pods that use the port."""
         return [AntiAffinityFilter(counts, domains.per_node()) for counts in self.table.ports.conflicts(pod.facts.host_ports)]
 
     def filter_row(self, state: Ports, row: int) -> int:
@@ -71,7 +74,7 @@ class NodePorts(Plugin):
 
 def collide(one: PortKey, other: PortKey) -> bool:
     """Whether two Pods with these ports cannot share a node."""
-    return one[1:] == other[1:] and collides(one[0], other[0])
+    return one[1:] == other[1:] and collides(one[0], other[0])  # the same protocol and port, and overlapping addresses
 
 
 def _frees_a_port(pod: PodInfo, old: Object, new: None) -> bool:

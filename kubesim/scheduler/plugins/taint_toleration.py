@@ -1,6 +1,7 @@
 """TaintToleration: an untolerated NoSchedule or NoExecute taint rejects a node, and an untolerated PreferNoSchedule taint lowers its score.
 
 Nodes share few distinct sets of taints, so each set is evaluated once and looked up per row (a node's index in the node table).
+``filter`` and ``score`` handle many rows at once; ``filter_row`` and ``score_row`` handle one. ``pod.facts`` is the Pod's parsed spec.
 
 Upstream: plugins/tainttoleration/taint_toleration.go.
 """
@@ -54,17 +55,18 @@ class Tolerations(NamedTuple):
 
     def intolerable_count(self, taints: tuple[Taint, ...]) -> int:
         """How many PreferNoSchedule taints are not tolerated."""
+        # A taint is (key, value, effect).
         return sum(taint[2] == PREFER_NO_SCHEDULE and not tolerated(taint, self.for_scoring) for taint in taints)
 
 
-# Keyed by a Pod's parsed tolerations. A hit avoids reading ``facts.spec``, which a trace replay builds only on first access.
+# Keyed by a Pod's parsed tolerations. A hit avoids reading ``facts.spec``, which is built lazily for the Pods of a workload trace.
 _tolerations_cache: dict[Hashable, Tolerations] = {}
 
 
 def _tolerations(pod: PodInfo) -> Tolerations:
     key = pod.facts.node_rules.tolerations
     if key not in _tolerations_cache:
-        make_room(_tolerations_cache, FACTS_MAX)
+        make_room(_tolerations_cache, FACTS_MAX)  # evicts old entries if the cache is full
         tolerations = tuple(pod.facts.spec.get("tolerations") or ())
         for_scoring = tuple(t for t in tolerations if (t.get("effect") or PREFER_NO_SCHEDULE) == PREFER_NO_SCHEDULE)
         _tolerations_cache[key] = Tolerations(tolerations, for_scoring)
@@ -72,7 +74,7 @@ def _tolerations(pod: PodInfo) -> Tolerations:
 
 
 def taints_of(node: Object) -> tuple[Taint, ...]:
-    """A node's taints as the table keeps them."""
+    """Return a node's taints as (key, value, effect) tuples."""
     taints = (node.get("spec") or {}).get("taints") or ()
     return tuple((taint["key"], taint.get("value") or "", taint["effect"]) for taint in taints)
 
@@ -113,7 +115,7 @@ class TaintToleration(Plugin):
     def _evaluate_per_taint_set(self, evaluate: Callable[[tuple[Taint, ...]], int], rows: RowsOrAll) -> Ints:
         """Return ``evaluate(taints)`` for each row. Only the sets in use are evaluated: taints with timestamps leave many unused sets."""
         sets, ids = self.table.taint_sets, self.table.take(self.table.taint_set_N, rows)
-        result_by_set = np.bincount(ids, minlength=1)
+        result_by_set = np.bincount(ids, minlength=1)  # at first the number of rows with each set; the results overwrite it
         for number in result_by_set.nonzero()[0].tolist():
             result_by_set[number] = evaluate(sets[number])
         return result_by_set[ids]

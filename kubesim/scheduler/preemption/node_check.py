@@ -3,6 +3,9 @@
 Upstream clones NodeInfo and the cycle state, and calls the AddPod and RemovePod hooks. Here the node's row in the node table is changed
 inside ``NodeTable.trial``, which restores it afterwards, so plugins need no hooks.
 
+A row is a node's index in that table, and ``pod.facts`` is a Pod's parsed spec. A ``SignatureState`` is the counterpart of the cycle state:
+its ``filters`` are pairs of a filter plugin and its PreFilter result.
+
 Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 """
 
@@ -22,7 +25,7 @@ VOLUME_FILTERS = ("VolumeRestrictions", "NodeVolumeLimits", "VolumeBinding", "Vo
 
 
 class NodeCheck:
-    """The filters of a Pod on one row. Create it with a fresh state, and use it inside ``table.trial(row)``."""
+    """Runs the filters of one Pod on one row. ``state`` must be up to date. Use the object inside ``table.trial(row)``."""
 
     def __init__(self, state: SignatureState, row: int, nominator: Nominator, pod: PodInfo) -> None:
         self._filters = state.filters
@@ -30,7 +33,8 @@ class NodeCheck:
         self._row = row
         self._rows = np.array([row], np.int64)
         self._name: str = state.table.names[row] or ""
-        self._nominated = nominator.before(pod, self._name) if len(nominator) else []
+        self._nominated = nominator.before(pod, self._name) if len(nominator) else []  # the Pods of at least this Pod's priority
+        # A filter with the scope CLUSTER also depends on other nodes. It needs the row's original counts to compute the effect of a change.
         self._counts_before: list[Any] = [
             plugin.row_counts(plugin_state, row) if plugin.filter_scope is Scope.CLUSTER else None for plugin, plugin_state in state.filters
         ]
@@ -73,24 +77,24 @@ class NodeCheck:
 def entangled_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) -> list[int] | None:
     """Return the rows with a nominated Pod that may affect this Pod's filters other than through its resource requests.
 
-        Such rows are called entangled, and need a ``NodeCheck``.
-    Return None, meaning any row, if a filter reads other Pods in a way that this function does not model. O(nominated Pods).
+    Such rows need a ``NodeCheck``. Return None, meaning that any row may be affected, if a filter reads other Pods in a way that this
+    function does not model. O(nominated Pods).
     """
     if state.reads_only_resource_totals:
         return []
     spread = compile_constraints(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
-    understood = ("NodeResourcesFit", "NodePorts", "InterPodAffinity", *VOLUME_FILTERS, *(("PodTopologySpread",) if spread else ()))
-    pod_readers = [plugin for plugin, _ in state.filters if plugin.filter_scope is not Scope.NODE]
-    if any(plugin.name not in understood or plugin in state.framework.custom for plugin in pod_readers):
+    modelled = ("NodeResourcesFit", "NodePorts", "InterPodAffinity", *VOLUME_FILTERS, *(("PodTopologySpread",) if spread else ()))
+    pod_reading_plugins = [plugin for plugin, _ in state.filters if plugin.filter_scope is not Scope.NODE]
+    if any(plugin.name not in modelled or plugin in state.framework.custom for plugin in pod_reading_plugins):
         return None
     selectors = [selector_of(constraint.requirements) for constraint in spread]
     selectors += [selector_of(term.requirements) for term in pod.facts.terms(pod.namespace) if term.kind != WEIGHTED]
 
-    def matters(other: PodInfo) -> bool:
+    def may_affect_pod(other: PodInfo) -> bool:
         if (pod.facts.host_ports and other.facts.host_ports) or (pod.facts.volume_count and other.facts.volume_count):
             return True
         terms = other.facts.terms(other.namespace)
         has_anti_affinity = any(term.kind == REQUIRED_ANTI and selector_of(term.requirements).matches(pod.labels) for term in terms)
         return has_anti_affinity or any(selector.matches(other.labels) for selector in selectors)
 
-    return [state.table.find(name) for name in nominator.nodes() if any(map(matters, nominator.on(name)))]
+    return [state.table.find(name) for name in nominator.nodes() if any(map(may_affect_pod, nominator.on(name)))]

@@ -6,6 +6,7 @@ from kubesim._moved import forward
 from kubesim.scheduler.scenarios.checks import ignored_fields
 from kubesim.scheduler.scenarios.run import run_scenario
 
+# For compatibility, the other public names of ``run`` can also be imported from this package.
 __getattr__ = partial(forward, "kubesim.scheduler.scenarios.run")
 
 __all__ = ["ignored_fields", "run_scenario"]

@@ -62,14 +62,14 @@ NO_RULES = NodeRules((), Required((), None), (), False)
 
 
 def rules_of(tolerations: Any, node_selector: Mapping[str, str] | None, node_affinity: Mapping[str, Any] | None) -> NodeRules:
-    """Compile these three fields of a spec; each may be None."""
+    """Return the ``NodeRules`` for a spec's ``tolerations``, ``nodeSelector`` and ``nodeAffinity``. Each may be None."""
     terms = compile_terms((node_affinity or {}).get(REQUIRED))
-    names_nodes = any(requirement.is_field for term in terms or () for requirement in term)
+    selects_by_name = any(requirement.is_field for term in terms or () for requirement in term)
     required = Required(compile_labels(node_selector), terms)
-    return NodeRules(as_signature(tolerations or ()), required, preferred_of(node_affinity or {}), names_nodes)
+    return NodeRules(as_signature(tolerations or ()), required, preferred_of(node_affinity or {}), selects_by_name)
 
 
 def preferred_of(node_affinity: Mapping[str, Any]) -> Preferred:
-    """(weight, term) of each preference that has a weight and a requirement."""
+    """Return (weight, term) for each preferred node affinity term that has a weight and at least one requirement."""
     terms = [(term.get("weight") or 0, compile_term(term.get("preference") or {})) for term in node_affinity.get(PREFERRED) or ()]
     return tuple([(weight, term) for weight, term in terms if weight and term])

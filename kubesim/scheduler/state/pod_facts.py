@@ -1,7 +1,7 @@
 """``PodFacts``, the parsed form of a Pod spec, which all Pods of one template share, and ``PodFactsCache``, the cache of parsed specs.
 
 The cache is keyed by the ``id`` of each spec field that plugins read. Objects are interned when they enter kubesim, so equal field values
-are the same Python object even where each Pod has its own spec.
+are the same Python object even where each Pod has its own spec. "Pod terms" are a Pod's inter-Pod affinity and anti-affinity terms.
 """
 
 from collections.abc import Mapping
@@ -22,8 +22,8 @@ PortKey = tuple[str, str, int]  # (ip, protocol, port)
 DEFAULT_SCHEDULER_NAME = "default-scheduler"
 ANY_ADDRESS = "0.0.0.0"
 NO_LABELS: Mapping[str, str] = {}
-FACTS_MAX = 16384
-NEVER_ATTACHED = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
+FACTS_MAX = 16384  # the most entries in a cache of parsed specs
+NEVER_ATTACHED = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))  # node-local volume types
 # Feature bits: each makes some built-in plugins relevant to a Pod. ``Framework.features`` adds the bits that do not follow from the spec.
 HOST_PORTS, STORAGE, DEVICES, SPREAD, POD_TERMS, IMAGES, NODE_NAME = (1 << bit for bit in range(7))
 TERMINAL_PHASES = ("Succeeded", "Failed")
@@ -49,7 +49,7 @@ _NO_TERMS_YET = ("", NO_TERMS)
 
 
 class PodFacts(Facts):
-    """A parsed Pod spec. ``like`` is another one with the same containers, whose requests and host ports are reused."""
+    """A parsed Pod spec. ``like`` is an already parsed spec with the same containers, whose requests and host ports are reused."""
 
     __slots__ = ()
 
@@ -64,12 +64,12 @@ class PodFacts(Facts):
         self.node_rules = node_rules or rules_of(*_node_rule_fields(spec))
         gates, group, volumes = spec.get("schedulingGates"), spec.get("schedulingGroup"), spec.get("volumes")
         self.gates: tuple[str, ...] = tuple(gate["name"] for gate in gates) if gates else ()
-        self.group: str = (group and group.get("podGroupName")) or ""
-        self.demand: Demand | None = None  # set by the node table, since it holds column numbers
+        self.group: str = (group and group.get("podGroupName")) or ""  # its PodGroup, for gang scheduling
+        self.demand: Demand | None = None  # the requests by column of the node table, which sets this field
         self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes)) if volumes else 0  # only volumes that may need attaching
         self.features = (HOST_PORTS if self.host_ports else 0) | (DEVICES if spec.get("resourceClaims") else 0)
-        self.claims: tuple[str, ...] = ()
-        self.has_claims = False
+        self.claims: tuple[str, ...] = ()  # the names of its PersistentVolumeClaims
+        self.has_claims = False  # also true for a generic ephemeral volume
         if volumes and self.volume_count:
             self.features |= STORAGE
             self.claims = tuple(v["persistentVolumeClaim"]["claimName"] for v in volumes if "persistentVolumeClaim" in v)
@@ -95,8 +95,8 @@ class PodFactsCache:
 
     def __init__(self) -> None:
         self._by_spec: dict[int, PodFacts] = {}  # keyed by id(spec); the value keeps the spec alive so that the id is not reused
-        self._by_fields: dict[object, PodFacts] = {}
-        self._by_request_fields: dict[object, PodFacts] = {}
+        self._by_fields: dict[object, PodFacts] = {}  # keyed by SCHEDULING_FIELDS and SCALAR_FIELDS
+        self._by_request_fields: dict[object, PodFacts] = {}  # keyed by REQUEST_FIELDS; supplies the ``like`` of a new entry
         self._rules: dict[tuple[int, ...], tuple[NodeRules, object]] = {}  # keyed by the fields' ids; the value keeps the fields alive
 
     def facts(self, spec: Object) -> PodFacts:

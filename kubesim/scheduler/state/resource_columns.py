@@ -3,6 +3,8 @@
 The node table has one row per node and one column per resource. Real requests are those in the spec. Nominal requests (upstream's
 NonZeroRequested) add a default for containers without a cpu or memory request.
 
+In the table's arrays, the suffix ``_NR`` means the shape (nodes, resources), and ``_N2`` the shape (nodes, 2) for cpu and memory.
+
 Upstream: plugins/noderesources/resource_allocation.go.
 """
 
@@ -16,22 +18,22 @@ from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY
 if TYPE_CHECKING:
     from kubesim.scheduler.state.node_table import NodeTable
 
-NOMINAL_COLUMNS = {CPU: 0, MEMORY: 1}
-REAL = -1
+NOMINAL_COLUMNS = {CPU: 0, MEMORY: 1}  # the columns of ``nominal_used_N2``
+REAL = -1  # in place of such a column: use the real requests
 DEFAULT_RESOURCES = ((CPU, 1), (MEMORY, 1))
 
 
 class ResourceColumns(NamedTuple):
-    """Parallel lists with one entry per resource. ``nominal`` is a column of ``nominal_used_N2``, or ``REAL`` to read ``used_NR``."""
+    """The resources to score for one Pod, as parallel lists with one entry per resource."""
 
-    columns: list[int]
-    requests: list[int]
+    columns: list[int]  # its column in the node table
+    requests: list[int]  # the Pod's request
     weights: list[int]
-    nominal: list[int]
+    nominal: list[int]  # its column in ``nominal_used_N2``, or ``REAL`` to read the usage from ``used_NR``
 
 
 def weighted_resources(specs: Iterable[Mapping[str, Any]] | None) -> tuple[tuple[str, int], ...]:
-    """(name, weight) of a plugin's ``resources`` argument; cpu and memory, 1 each, when there is none."""
+    """Return (name, weight) for each entry of a plugin's ``resources`` argument. The default is cpu and memory with weight 1."""
     return tuple((spec["name"], spec.get("weight") or 1) for spec in specs or ()) or DEFAULT_RESOURCES
 
 
@@ -55,7 +57,7 @@ def columns_for(pod: PodInfo, resources: Iterable[tuple[str, int]], table: "Node
 
 
 def usage_of_rows(scored: ResourceColumns, table: "NodeTable", rows: RowsOrAll, with_request: bool = True) -> list[tuple[Ints, Ints, int]]:
-    """Return (used, allocatable, weight) per resource, with int64 arrays over ``rows``. ``with_request`` counts the Pod as used."""
+    """Return (used, allocatable, weight) per resource, with int64 arrays over ``rows``. ``with_request`` adds the Pod's request."""
     found = []
     for column, request, weight, nominal in zip(*scored):
         used = table.take(table.used_NR[:, column] if nominal == REAL else table.nominal_used_N2[:, nominal], rows)

@@ -1,7 +1,8 @@
-"""Turn topology spread constraints into steps (the filters and scores of the compiled cycle), and find the nodes that count for them.
+"""Turn a Pod's topology spread constraints into ``Step`` objects: the filters and scores that the scheduler's Cython fast path runs.
 
-Hard constraints are ``DoNotSchedule`` and soft ones ``ScheduleAnyway``. Arrays with the suffix ``_N`` have one entry per row (node) of the
-node table.
+Hard constraints are ``DoNotSchedule`` and soft ones ``ScheduleAnyway``. A ``Topology`` assigns each eligible node to its domain, such as
+its zone, and ``DomainCache`` caches these. ``pod.facts`` is the parsed spec. Arrays with the suffix ``_N`` have one entry per row (node) of
+the node table; passing None for a table method's rows or names selects all nodes.
 
 Upstream: plugins/podtopologyspread/common.go (matchNodeInclusionPolicies).
 """
@@ -24,15 +25,15 @@ HOSTNAME = "kubernetes.io/hostname"
 
 
 class CountedConstraints(NamedTuple):
-    """A Pod's hard or soft constraints, the per-node counts of the Pods that each selects, and the labels that a node needs to count."""
+    """A Pod's hard or soft constraints, with the data that is needed to evaluate them."""
 
     constraints: tuple[Constraint, ...] = ()
-    counters: tuple[Counts, ...] = ()
-    keys: tuple[str, ...] = ()
+    counters: tuple[Counts, ...] = ()  # for each constraint: how many Pods it selects on each node
+    keys: tuple[str, ...] = ()  # the topology labels that a node must have to be counted
 
 
 def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Bools:
-    """The nodes that have all these labels: bool (row_count,)."""
+    """Return a bool array that marks the nodes that have all the labels ``keys``."""
     found_N = table.named_N(None)
     for key in keys:
         found_N &= table.take(table.label_column(key).ids_N, None) != 0
@@ -40,7 +41,7 @@ def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Bools:
 
 
 def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], pod: PodInfo) -> Bools:
-    """The nodes that have all keys and that the constraint's inclusion policies admit: bool (row_count,)."""
+    """Return a bool array that marks the nodes that have all ``keys`` and pass the constraint's node inclusion policies."""
     found_N = with_keys_N(table, keys)
     if constraint.honors_affinity:
         found_N &= pod.facts.node_rules.required.match_rows(table, None)
@@ -52,7 +53,7 @@ def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], 
 
 
 def filter_steps(hard: CountedConstraints, pod: PodInfo, domains: DomainCache) -> list[Step]:
-    """One step per hard constraint."""
+    """Return one filter step per hard constraint. The allowed skew is one less if the constraint selects the Pod itself."""
     return [
         SpreadFilter(counter, _cached_topology(each, hard.keys, pod, domains), each.max_skew - each.is_self_matched, each.domain_count_min)
         for each, counter in zip(hard.constraints, hard.counters)
@@ -60,11 +61,12 @@ def filter_steps(hard: CountedConstraints, pod: PodInfo, domains: DomainCache) -
 
 
 def score_step(soft: CountedConstraints, pod: PodInfo, domains: DomainCache, weight: int) -> Step:
-    """One step for all soft constraints."""
+    """Return one scoring step for all soft constraints."""
     terms = []
     for each, counter in zip(soft.constraints, soft.counters):
         if each.key == HOSTNAME:
-            terms.append((counter, domains.cached(_hostname_topology, _hostname_topology, domains), each.max_skew - 1))
+            topology = domains.cached(_hostname_topology, _hostname_topology, domains)  # the function is also its own cache key
+            terms.append((counter, topology, each.max_skew - 1))
         elif soft.keys or len(domains.table.label_column(each.key).values) > 1:  # skip a key that no node ever had
             terms.append((counter, _cached_topology(each, soft.keys, pod, domains), each.max_skew - 1))
     return SpreadScore(weight, terms, bool(soft.keys))

@@ -94,7 +94,7 @@ class App:
         self.disconnect_tasks: set[asyncio.Task[None]] = set()
         self.journal: Journal | None = None  # the write-ahead log, if there is a data directory
         self.remote: ExternalEtcd | None = None  # set when using an external etcd
-        self.faults: Faults | None = None
+        self.faults: Faults | None = None  # the injected API faults; ``faults.is_armed`` is false while there is nothing to check
         # Called with the outcome of each resource request that was handled, but only while ``faults.is_armed``.
         self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda attempt, error: None
         self.control: Control | None = None  # handles the test endpoints under /kubesim/
@@ -247,7 +247,7 @@ class App:
         try:
             return await self._dispatch(call)
         except ApiError as error:
-            # Do not retry any other 504: a write that timed out may have been committed.
+            # A future resourceVersion gives a 504 with causes. Do not retry any other 504: a write that timed out may have been committed.
             if error.code != 504 or call.method not in READ_METHODS or not error.details.get("causes"):
                 raise
         await asyncio.sleep(FUTURE_VERSION_WAIT_SECONDS)
@@ -263,11 +263,11 @@ class App:
         hit = self.faults.hit(attempt)  # the combined effect of the matching faults
         if hit.delay_ns:
             await self._sleep_on_cluster_clock(hit.delay_ns)
-        if hit.breaks_before:
+        if hit.breaks_before:  # the connection drops before the request is handled
             return DroppedConnection(scope.get("kubesim.abort"))
         if hit.error is not None:
             raise hit.error
-        call.read_at = hit.read_at  # nonzero for a stale read
+        call.read_at = hit.read_at  # the revision that a stale read sees, or 0
         try:
             outcome = await self._handle(call)
         except ApiError as error:
@@ -507,7 +507,7 @@ class App:
     # -- watches --
 
     def _open_watch(self, call: Call) -> WatchStream:
-        """Start the watch that a request describes. Raises ApiError."""
+        """Start the watch that a request describes. A ``view`` converts stored objects to the requested API version. Raises ApiError."""
         resource, view = self.operations.resource_of(call)
         fmt = call.response_format
         if fmt.media == media.YAML:

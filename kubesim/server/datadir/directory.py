@@ -84,12 +84,13 @@ class Directory:
         """Return the payload of a snapshot. Raises BadDataDir."""
         data = path.read_bytes()
         magic_size = len(SNAPSHOT_MAGIC)
+        magic, checksum, payload = data[:magic_size], data[magic_size : magic_size + 4], data[magic_size + 4 :]
         # The last byte of the magic is the format version.
-        if data[: magic_size - 1] == SNAPSHOT_MAGIC[:-1] and data[magic_size - 1 : magic_size] > SNAPSHOT_MAGIC[-1:]:
+        if magic[: magic_size - 1] == SNAPSHOT_MAGIC[:-1] and magic[magic_size - 1 :] > SNAPSHOT_MAGIC[-1:]:
             raise BadDataDir(f"the snapshot {path} was written by a newer version")
-        if data[:magic_size] != SNAPSHOT_MAGIC or crc32(data[magic_size + 4 :]).to_bytes(4, "big") != data[magic_size : magic_size + 4]:
+        if magic != SNAPSHOT_MAGIC or crc32(payload).to_bytes(4, "big") != checksum:
             raise BadDataDir(f"the snapshot {path} is damaged: it does not match its checksum")
-        return data[magic_size + 4 :]
+        return payload
 
     def prune(self, first_segment: int) -> None:
         """Delete the segments before ``first_segment``, and all but the newest snapshots."""

@@ -259,7 +259,7 @@ class Connection:
         self.streams: dict[int, Stream] = {}
         self.waiting: dict[Stream, None] = {}  # an ordered set of the streams that are blocked by flow control
         self.window = WINDOW_DEFAULT  # the connection's send window
-        self.is_over = False
+        self.is_over = False  # whether the connection has been closed or lost
         self.peer_streams_max: int | None = None  # the peer's MAX_CONCURRENT_STREAMS; None until its SETTINGS arrive
         self._buffer = b""
         self._decoder = Decoder()

@@ -19,7 +19,7 @@ Overcommit = float | Mapping[str, float]
 
 
 class WorkloadOptions(TypedDict, total=False):
-    """How a trace is read and run."""
+    """The options that control how a trace is read and run."""
 
     trace_format: str | None
     columns: Pairs
@@ -44,11 +44,11 @@ class QueueSettings(ClusterSettings, total=False):
 
 
 class VariantOptions(QueueSettings, total=False):
-    """What can differ between the variants of ``compare``."""
+    """The options that can differ between the configurations (variants) that ``compare`` runs on one trace."""
 
     nodes: Nodes | None
     policy: Policy | None
 
 
 class SteppingOptions(WorkloadOptions, QueueSettings, total=False):
-    """The options of ``replay`` that a stepped replay takes."""
+    """The options of ``SteppedReplay``, a replay that its caller advances step by step."""

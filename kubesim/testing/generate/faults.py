@@ -11,7 +11,7 @@ from kubesim.faults import api
 from kubesim.faults.contract import CONTROL_PLANE
 from kubesim.types import Object
 
-Table = dict[str, dict[str, st.SearchStrategy[Any]]]  # kind -> the strategies of its parameters
+StrategiesByKind = dict[str, dict[str, st.SearchStrategy[Any]]]  # kind -> the strategies of its parameters
 NODE_KINDS = ("fail-node", "shutdown-node", "lose-lease", "disk-pressure", "memory-pressure")
 API_KINDS = (api.INTERNAL, api.LOST_ANSWER, api.CONCURRENT, api.CRASH_BEFORE, api.CRASH_AFTER, api.DELAY_EVENT, api.COALESCE)
 SHORT_DURATIONS = st.integers(1, 40).map("{}s".format)  # may outlast a leader's Lease
@@ -19,9 +19,9 @@ LONG_DURATIONS = st.integers(1, 400).map("{}s".format)  # may outlast the tolera
 
 
 def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
-    """Arguments for ``cluster.inject(**fault)`` that fit the nodes, Pods, hosts and controllers of a cluster. Each fault ends.
+    """Return a strategy for the arguments of ``cluster.inject(**fault)``. Each fault has a duration, and targets something that exists.
 
-    ``kinds`` restricts them; the strategy is empty if none of these fits.
+    ``kinds`` limits the kinds of fault. The strategy is empty if none of those kinds applies to the cluster.
     """
     table = _component_faults(cluster) | _host_faults(cluster) | _node_faults(cluster) | _pod_faults(cluster)
     allowed = {kind: parameters for kind, parameters in table.items() if kinds is None or kind in kinds}
@@ -39,10 +39,10 @@ def _with_location(cluster: Cluster, fault: Object) -> st.SearchStrategy[Object]
     return st.sampled_from([{**fault, "host": name} for name in hosts] or [fault])
 
 
-def _component_faults(cluster: Cluster) -> Table:
+def _component_faults(cluster: Cluster) -> StrategiesByKind:
     user_controllers = list(cluster.supervisor.controllers)
     built_in = [*CONTROL_PLANE, *(["kubelet"] if cluster.parts.kubelets.nodes else [])]
-    table: Table = {
+    table: StrategiesByKind = {
         "crash": {"component": st.sampled_from([*user_controllers, *built_in])},
         "pause": {"component": st.sampled_from(built_in)},
         "lose-quorum": {"seed": st.integers(0, 9)},
@@ -54,15 +54,15 @@ def _component_faults(cluster: Cluster) -> Table:
     return table
 
 
-def _host_faults(cluster: Cluster) -> Table:
+def _host_faults(cluster: Cluster) -> StrategiesByKind:
     if cluster.parts.hosts is None:
         return {}
     host = {"host": st.sampled_from(list(cluster.hosts))}
-    table: Table = dict.fromkeys(("fail-host", "pause-host", "isolate-host"), host)
+    table: StrategiesByKind = dict.fromkeys(("fail-host", "pause-host", "isolate-host"), host)
     return table | {"slow-host": {**host, "latency": st.just("80ms")}, "cut-link": {**host, "oneWay": st.booleans()}}
 
 
-def _node_faults(cluster: Cluster) -> Table:
+def _node_faults(cluster: Cluster) -> StrategiesByKind:
     if not cluster.parts.kubelets.nodes:
         return {}
     names = st.sampled_from(list(cluster.parts.kubelets.nodes))
@@ -76,7 +76,7 @@ def _node_faults(cluster: Cluster) -> Table:
     }
 
 
-def _pod_faults(cluster: Cluster) -> Table:
+def _pod_faults(cluster: Cluster) -> StrategiesByKind:
     selectors = sorted({f"{key}={value}" for pod in cluster.objects("pods") for key, value in meta.labels_of(pod).items()})
     if not selectors:
         return {}

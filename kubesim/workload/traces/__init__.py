@@ -4,4 +4,5 @@ from functools import partial
 
 from kubesim._moved import forward
 
+# For compatibility, the public names of ``reading`` can also be imported from this package.
 __getattr__ = partial(forward, "kubesim.workload.traces.reading")

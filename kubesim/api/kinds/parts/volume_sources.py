@@ -91,12 +91,12 @@ def _mode_errors(source: Object, path: str, name: str = "defaultMode") -> list[F
     return [] if mode is None or 0 <= mode <= 0o777 else [field.invalid(f"{path}.{name}", mode, MODE_RANGE_MESSAGE)]
 
 
-def _range_errors(source: Object, path: str, name: str, minimum_in_message: int = 0) -> list[FieldError]:
+def _range_errors(source: Object, path: str, field_name: str, minimum_in_message: int = 0) -> list[FieldError]:
     """Validate that a LUN or partition number is 0 to 255, even where upstream's message states another range."""
-    number = source.get(name) or 0
-    return (
-        [] if 0 <= number <= 255 else [field.invalid(f"{path}.{name}", number, f"must be between {minimum_in_message} and 255, inclusive")]
-    )
+    number = source.get(field_name) or 0
+    if 0 <= number <= 255:
+        return []
+    return [field.invalid(f"{path}.{field_name}", number, f"must be between {minimum_in_message} and 255, inclusive")]
 
 
 def _partition_errors(source: Object, path: str) -> list[FieldError]:

@@ -30,7 +30,7 @@ def check(rbac: Rbac, call: Call, resource: str, obj: Object, old: Object | None
     if resource in (ROLES, CLUSTER_ROLES):
         if old is not None and all(old.get(key) == obj.get(key) for key in ("rules", "aggregationRule")):
             return
-        if rbac.decide(user, Attributes("escalate", True, GROUP, resource.partition(".")[0], "", namespace, name)).allowed:
+        if _is_allowed(rbac, user, "escalate", resource.partition(".")[0], namespace, name):
             return
         _require_permissions(rbac, user, namespace, obj.get("rules") or [], resource, name)
         is_aggregated = any(each and each.get("aggregationRule") for each in (obj, old))
@@ -44,12 +44,17 @@ def check(rbac: Rbac, call: Call, resource: str, obj: Object, old: Object | None
         if old is not None and (old.get("roleRef"), old.get("subjects")) == (role_ref, obj.get("subjects")):
             return
         plural = "roles" if role_ref.get("kind") == "Role" else "clusterroles"
-        if rbac.decide(user, Attributes("bind", True, GROUP, plural, "", namespace, role_ref.get("name", ""))).allowed:
+        if _is_allowed(rbac, user, "bind", plural, namespace, role_ref.get("name", "")):
             return
         rules, error = rbac.role_rules(role_ref, namespace)
         if error:
             raise _not_found(plural, role_ref.get("name", ""))
         _require_permissions(rbac, user, namespace, list(rules), resource, name)
+
+
+def _is_allowed(rbac: Rbac, user: User, verb: str, plural: str, namespace: str, name: str) -> bool:
+    """Return whether the user may use ``verb`` on the named role. ``plural`` is "roles" or "clusterroles"."""
+    return rbac.decide(user, Attributes(verb, True, GROUP, plural, "", namespace, name)).allowed
 
 
 def _not_found(plural: str, name: str) -> ApiError:

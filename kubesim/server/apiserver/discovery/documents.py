@@ -2,6 +2,8 @@
 
 Legacy discovery has one document per group and version. Aggregated discovery returns all groups and resources in one response.
 
+A ``Route`` describes one resource in one version. Its ``row`` is a dict of the discovery data, such as the verbs and short names.
+
 Upstream: apiserver/pkg/endpoints/discovery (and its aggregated package).
 """
 
@@ -33,9 +35,7 @@ def group(routes: Routes, name: str) -> Object | None:
 def resource_list(routes: Routes, group_name: str, version: str) -> Object | None:
     """The document that lists the resources and subresources of a group version, or None if that is not served."""
     found = routes.of_version(group_name, version)
-    if not found and not any(
-        api_group["name"] == group_name and any(each["version"] == version for each in api_group["versions"]) for api_group in routes.groups
-    ):
+    if not found and not _is_listed(routes, group_name, version):
         return None
     entries = [entry for route in found for entry in _legacy_entries(route)]
     group_version = f"{group_name}/{version}" if group_name else version
@@ -43,6 +43,12 @@ def resource_list(routes: Routes, group_name: str, version: str) -> Object | Non
     if group_name:
         document["apiVersion"] = "v1"
     return {**document, "groupVersion": group_version, "resources": entries}
+
+
+def _is_listed(routes: Routes, group_name: str, version: str) -> bool:
+    """Whether the document at /apis lists a group version."""
+    groups = (api_group for api_group in routes.groups if api_group["name"] == group_name)
+    return any(each["version"] == version for api_group in groups for each in api_group["versions"])
 
 
 def _legacy_entries(route: Route) -> list[Object]:
@@ -126,7 +132,7 @@ def _aggregated_resource(route: Route) -> Object:
 def _backend_resources(entries: list[Object] | None) -> list[Object]:
     """Convert a backend's APIResourceList to aggregated discovery entries, nesting subresources under their resource."""
     found: dict[str, Object] = {}
-    for entry in sorted(entries or (), key=lambda entry: "/" in entry["name"]):
+    for entry in sorted(entries or (), key=lambda entry: "/" in entry["name"]):  # resources before subresources
         plural, _, subresource = entry["name"].partition("/")
         kind = _response_kind(entry.get("kind", ""), entry.get("group", ""), entry.get("version", ""))
         scope = "Namespaced" if entry.get("namespaced") else "Cluster"

@@ -4,7 +4,7 @@ Each job has an owner (a user or team). A job waits until its whole request fits
 quota of the cohort. All owners with a quota form one cohort. Borrowed quota is not reclaimed by preemption, but jobs that need not
 borrow go first.
 
-Dimension key: J jobs, O owners, K resources that some quota limits.
+An array's suffix gives its shape: J jobs, O owners, K resources that some quota limits. So ``demand_JK`` has one row per job.
 """
 
 from collections.abc import Mapping
@@ -36,9 +36,8 @@ def read_quotas(source: QuotaSource) -> Quotas:
         document = files.load_document(source)
         found = check(document.value, schema, files.source_name(source), document)
     else:
-        found = check(
-            {str(owner): amounts for owner, amounts in source.items()} if isinstance(source, Mapping) else source, schema, "quotas"
-        )
+        by_owner = {str(owner): amounts for owner, amounts in source.items()} if isinstance(source, Mapping) else source
+        found = check(by_owner, schema, "quotas")
     return {str(owner): {GPU if name == "gpu" else name: amount for name, amount in each.items()} for owner, each in found.items()}
 
 
@@ -55,18 +54,18 @@ def _thousandths(value: Any) -> int:
 def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tuple[Quota, list[str]]:
     """Return the ``Quota`` for the jobs of a trace, and warnings about unused quotas and jobs that can never fit."""
     trace = columns.trace
-    known = tuple(dict.fromkeys((*trace.resources, GPU, PODS)))
-    names = [name for name in known if any(name in each for each in quotas.values())] or [PODS]
+    known_resources = tuple(dict.fromkeys((*trace.resources, GPU, PODS)))
+    names = [name for name in known_resources if any(name in each for each in quotas.values())] or [PODS]
     limits = [_limits(quotas.get(owner, quotas.get(OTHERS, {})), names) for owner in trace.owners]
     limits_without_jobs = [_limits(each, names) for owner, each in quotas.items() if owner != OTHERS and owner not in trace.owners]
-    limits_by_resource = zip(*limits, *limits_without_jobs)
+    limits_by_resource = zip(*limits, *limits_without_jobs)  # an owner without jobs still lends its quota to the cohort
     total_K = np.array([min(sum(max(each, 0) for each in column), AMOUNT_MAX) for column in limits_by_resource], np.int64)
     nominal_OK = np.array(limits, np.int64)
     owner_J = np.ascontiguousarray(trace.owner_J, np.int64)
     demand_JK = np.column_stack([columns.gpu_milli_J if name == GPU else columns.request_J(name) for name in names]).astype(np.int64)
-    demand_JK[nominal_OK[owner_J] == UNLIMITED] = 0
+    demand_JK[nominal_OK[owner_J] == UNLIMITED] = 0  # a request counts only if the job's owner has a limit for that resource
     nominal_OK = np.maximum(nominal_OK, 0)
-    warnings = _mismatch_warnings(quotas, known, trace)
+    warnings = _mismatch_warnings(quotas, known_resources, trace)
     is_too_large_J = (demand_JK > (total_K if borrowing else nominal_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):
         first = trace.location(int(is_too_large_J.argmax()))
@@ -79,11 +78,11 @@ def _limits(quota: Mapping[str, int], names: list[str]) -> list[int]:
     return [min(quota[name] // (1 if name in (CPU, GPU) else 1000), AMOUNT_MAX) if name in quota else UNLIMITED for name in names]
 
 
-def _mismatch_warnings(quotas: Quotas, known: tuple[str, ...], trace: Trace) -> list[str]:
+def _mismatch_warnings(quotas: Quotas, known_resources: tuple[str, ...], trace: Trace) -> list[str]:
     """Return warnings about resources and owners that the trace lacks, and about owners without a quota."""
     found = []
-    if unknown := sorted({name for each in quotas.values() for name in each} - set(known)):
-        found.append(f"quotas: no job requests {', '.join(unknown)}; the trace has {', '.join(known)}")
+    if unknown := sorted({name for each in quotas.values() for name in each} - set(known_resources)):
+        found.append(f"quotas: no job requests {', '.join(unknown)}; the trace has {', '.join(known_resources)}")
     if absent := [owner for owner in quotas if owner != OTHERS and owner not in trace.owners]:
         found.append(f"quotas: the trace has no jobs of {', '.join(absent)}")
     if unlimited := [owner or "(none)" for owner in trace.owners if owner not in quotas and OTHERS not in quotas]:

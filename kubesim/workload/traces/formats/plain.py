@@ -12,8 +12,9 @@ from kubesim.workload.traces.tables.headers import reject_totals_row, to_frame
 
 FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
 NODE_FILES = ("nodes", "openb_node_list_all_node")
-TIMES = (("arrival",), ("duration", "end"))  # a table normally needs one field of each group
-TIMELESS = PODS._replace(required=tuple(each for each in PODS.required if each not in TIMES))  # the layout in which they are optional
+TIME_FIELDS = (("arrival",), ("duration", "end"))  # a table normally needs one field of each group
+# ``PODS`` describes the columns of a table of jobs. In this variant, the time fields are optional.
+PODS_WITHOUT_TIMES = PODS._replace(required=tuple(each for each in PODS.required if each not in TIME_FIELDS))
 
 
 def matches(content: Content) -> bool:
@@ -23,16 +24,17 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the table. It is taken to have no header if the user maps columns only by position, and its first arrival cell is numeric."""
+    # The user's mapping: field -> column title, or column number from 1.
     titles = {column.field: title for title, column in context.mapping.columns}
-    _, first = content.first_row()
-    is_positional = all(map(str.isdecimal, titles.values())) and 1 <= int(titles.get("arrival", 0)) <= len(first)
-    if is_positional and first[int(titles["arrival"]) - 1][:1].isdigit():
-        grid = content.headless_grid([str(position) for position in range(1, len(first) + 1)])
+    _, first_row = content.first_row()
+    is_positional = all(map(str.isdecimal, titles.values())) and 1 <= int(titles.get("arrival", 0)) <= len(first_row)
+    if is_positional and first_row[int(titles["arrival"]) - 1][:1].isdigit():
+        grid = content.headless_grid([str(position) for position in range(1, len(first_row) + 1)])
     else:
         grid = content.grid([*PODS.headers(), *titles.values()])
-    frame = to_frame(grid, PODS if context.needs_times else TIMELESS, context.warn, context.mapping)
+    frame = to_frame(grid, PODS if context.needs_times else PODS_WITHOUT_TIMES, context.warn, context.mapping)
     reject_totals_row(frame)
-    for field, *others in TIMES:
+    for field, *others in TIME_FIELDS:  # a missing arrival or duration is 0
         if not any(each in frame for each in (field, *others)):
             frame.set(field, 0)
     return ParsedJobs(frame)

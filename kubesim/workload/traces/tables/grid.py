@@ -57,29 +57,29 @@ def text_lines(text: str, first: int = 0) -> Iterator[str]:
     return chain.from_iterable(blocks())
 
 
-def split_csv(text: str, source: str, separator: str, skipped: int, header: Sequence[str] | None = None) -> Grid:
-    """Return the table that begins after ``skipped`` lines. Its first row is the header, unless one is given."""
-    return from_chunks(_text_chunks(text, source, separator, skipped), source, separator, header)
+def split_csv(text: str, source: str, separator: str, lines_before: int, header: Sequence[str] | None = None) -> Grid:
+    """Return the table that begins after ``lines_before`` lines. Its first row is the header, unless one is given."""
+    return from_chunks(_text_chunks(text, source, separator, lines_before), source, separator, header)
 
 
-def _text_chunks(text: str, source: str, separator: str, skipped: int) -> Iterator[Chunk]:
+def _text_chunks(text: str, source: str, separator: str, lines_before: int) -> Iterator[Chunk]:
     """Yield the rows in chunks.
 
     Regular lines are split by fast Cython code. From the first chunk with a quote on, ``csv`` is used, since a row may then span lines.
     """
     read = partial(csv.reader, delimiter=separator, skipinitialspace=True, strict=True)
-    start, _ = skip_lines(text, 0, skipped)
+    start, _ = skip_lines(text, 0, lines_before)
     while start < len(text):
         end, count = skip_lines(text, start, CHUNK_ROWS)
         lines = text[start:end]
         if '"' in lines:
-            yield from _csv_chunks(read(text_lines(text, start)), source, skipped)
+            yield from _csv_chunks(read(text_lines(text, start)), source, lines_before)
             return
         if len(lines) <= csv.field_size_limit() and (joined := split_columns(lines, separator)):
-            yield skipped + 1 + np.arange(count), _Columns(joined)
+            yield lines_before + 1 + np.arange(count), _Columns(joined)
         else:
-            yield from _csv_chunks(read(text_lines(lines)), source, skipped)
-        start, skipped = end, skipped + count
+            yield from _csv_chunks(read(text_lines(lines)), source, lines_before)
+        start, lines_before = end, lines_before + count
 
 
 def _as_rows(rows: Rows | _Columns) -> Rows:
@@ -93,9 +93,9 @@ def _as_columns(rows: Rows | _Columns) -> tuple[list[str], int]:
     return list(map(JOINER.join, zip(*rows))), max(map(len, rows), default=0)
 
 
-def _csv_chunks(reader: Any, source: str, skipped: int) -> Iterator[Chunk]:
+def _csv_chunks(reader: Any, source: str, lines_before: int) -> Iterator[Chunk]:
     while True:
-        first = skipped + reader.line_num + 1
+        first = lines_before + reader.line_num + 1
         rows: list[list[str]] = []
         try:
             rows.extend(islice(reader, CHUNK_ROWS))
@@ -103,8 +103,9 @@ def _csv_chunks(reader: Any, source: str, skipped: int) -> Iterator[Chunk]:
             raise ValueError(f"{source}:{first + sum(map(_line_count, rows))}: {error}; expected CSV with balanced quotes") from None
         if not rows:
             return
-        is_one_line_each = skipped + reader.line_num + 1 == first + len(rows)
-        yield first + (np.arange(len(rows)) if is_one_line_each else np.cumsum([0, *map(_line_count, rows[:-1])])), rows
+        is_one_line_each = lines_before + reader.line_num + 1 == first + len(rows)
+        line_offsets = np.arange(len(rows)) if is_one_line_each else np.cumsum([0, *map(_line_count, rows[:-1])])
+        yield first + line_offsets, rows
 
 
 def _line_count(cells: list[str]) -> int:
@@ -124,7 +125,8 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     if header is None:
         header_line, header, chunks = _take_header(chunks, source)
     width, chunks = _width(header, chunks)
-    # Matches a first cell that may indicate a blank row, a comment, totals or a repeated header. Its chunk is then checked row by row.
+    # Finds a cell in the first column (joined by "\0") that suggests a blank row, a comment, totals or a repeated header.
+    # Only a chunk with such a cell, or with rows of the wrong width, is checked row by row.
     suspect_first_cell = re.compile(rf"\0\s*+(?:[\0#]|(?:{_TOTALS}|{re.escape(header[0])})[\0:\s])")
     columns: list[list[str]] = [[] for _ in range(width)]
     lines = []
@@ -141,11 +143,12 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
 
 
 def _named_width(header: Sequence[str]) -> int:
+    """Return the number of columns up to the last one that has a title."""
     return max(index for index, title in enumerate(header) if title) + 1
 
 
 def _width(header: Sequence[str], chunks: Iterator[Chunk]) -> tuple[int, Iterator[Chunk]]:
-    """Return the number of columns, and the chunks.
+    """Return the number of columns, and an iterator to use in place of ``chunks``, from which this function may read.
 
     Trailing columns without a header count only if all of the first rows have them. Otherwise, a cell there is due to a stray separator.
     """
@@ -157,13 +160,17 @@ def _width(header: Sequence[str], chunks: Iterator[Chunk]) -> tuple[int, Iterato
 
 
 def _is_blank(cells: list[str]) -> bool:
+    """Whether a row is empty, or contains only a comment."""
     return not any(cells) or (cells[0].startswith("#") and not any(cells[1:]))
 
 
 def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], Iterator[Chunk]]:
+    """Return the line number and the cells of the first row that is not blank, and the chunks of the rows after it."""
     for line_numbers, chunk in chunks:
-        for index, row in enumerate(rows := _as_rows(chunk)):
-            if not _is_blank(cells := [cell.strip() for cell in row]):
+        rows = _as_rows(chunk)
+        for index, row in enumerate(rows):
+            cells = [cell.strip() for cell in row]
+            if not _is_blank(cells):
                 return int(line_numbers[index]), cells, chain([(line_numbers[index + 1 :], rows[index + 1 :])], chunks)
     raise ValueError(f"{source}: there are no rows; expected a header and at least one row")
 
@@ -176,7 +183,8 @@ def _data_rows(line_numbers: Any, rows: Rows, source: str, header: Sequence[str]
         cells = [cell.strip() for cell in row]
         if _is_blank(cells) or cells == header:
             continue
-        if _TOTAL.fullmatch(first := next(filter(None, cells))):
+        first = next(filter(None, cells))  # the first cell that is not empty
+        if _TOTAL.fullmatch(first):
             raise ValueError(f"{source}:{line_numbers[index]}: {first!r} looks like a totals row; remove it, or rename it if it is data")
         if any(cells[width:]) or len(cells) < named_width:
             hint = "quote a cell that contains the separator" if len(cells) > width else "it is cut off, or lacks an empty cell's separator"
@@ -195,7 +203,7 @@ def checked(grid: Grid) -> Grid:
 
 
 def from_memory(table: Any, source: str = "<rows>") -> Grid:
-    """Return the grid of a DataFrame, an Arrow table, columns by name, or rows by column name."""
+    """Return the grid of a DataFrame, an Arrow table, a dict of columns, or an iterable of rows that are dicts."""
     if hasattr(table, "column_names"):  # pyarrow
         named_columns = [(name, column.to_numpy()) for name, column in zip(table.column_names, table.columns)]
     elif hasattr(table, "iloc"):  # pandas
@@ -207,7 +215,8 @@ def from_memory(table: Any, source: str = "<rows>") -> Grid:
         if not all(isinstance(row, Mapping) for row in rows):
             raise ValueError(f"{source}: expected a path, a DataFrame, or dicts from column name to value")
         named_columns = [(name, [row.get(name) for row in rows]) for name in dict.fromkeys(name for row in rows for name in row)]
-    if len(lengths := {len(values) for _, values in named_columns}) > 1:
+    lengths = {len(values) for _, values in named_columns}
+    if len(lengths) > 1:
         raise ValueError(f"{source}: the columns have from {min(lengths):,} to {max(lengths):,} values; expected equally many")
     header, columns = [str(name) for name, _ in named_columns], [Cells.of(values) for _, values in named_columns]
     return checked(Grid(source, header, 0, columns, np.arange(1, max(lengths, default=0) + 1)))
