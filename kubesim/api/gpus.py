@@ -10,7 +10,7 @@ from kubesim.types import Object
 GPU = "nvidia.com/gpu"
 WHOLE = 1000  # one whole GPU, in thousandths
 SHARE_LABEL = "gpu-share/milli"  # on a Pod: thousandths of one GPU
-SHARE_RESOURCE = "gpu-share/milli"  # a resource that counts whole GPUs and shares in thousandths, for the NodeResourcesFit plugin
+SHARE_RESOURCE = "gpu-share/milli"  # a resource of the same name, in which NodeResourcesFit counts all GPU use in thousandths
 MODEL_LABEL = "gpu-share/model"  # on a Node: the model of its GPUs
 DEVICES_ANNOTATION = "gpu-share/devices"  # on a bound Pod: the indices of its GPUs
 

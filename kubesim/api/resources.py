@@ -41,11 +41,12 @@ def amounts_of(values: Mapping[str, Any] | None) -> Amounts:
     return {name: amount_of(name, value) for name, value in values.items()} if values else {}
 
 
-node_amounts: IdentityMemo[Amounts] = IdentityMemo(amounts_of)  # the nodes of one template share their ``allocatable``; read-only
+# ``amounts_of``, cached by the identity of its argument, since equal nodes share one ``allocatable`` dict. Do not modify the result.
+node_amounts: IdentityMemo[Amounts] = IdentityMemo(amounts_of)
 
 
 def is_native(name: str) -> bool:
-    """A resource without a domain, or of kubernetes.io."""
+    """Whether a resource is built into Kubernetes: its name has no domain, or the domain kubernetes.io."""
     return "/" not in name or "kubernetes.io/" in name
 
 
@@ -106,17 +107,18 @@ def _container_scored_requests(container: Object) -> Amounts:
     return requests
 
 
-def _with_pod_level(spec: Object, total: Amounts, which: str) -> Amounts:
-    for name, value in ((spec.get("resources") or {}).get(which) or {}).items():
+def _with_pod_level(spec: Object, total: Amounts, section: str) -> Amounts:
+    """Overwrite ``total`` with the Pod-level amounts in ``spec.resources[section]``, where ``section`` is requests or limits."""
+    for name, value in ((spec.get("resources") or {}).get(section) or {}).items():
         if is_pod_level(name):
             total[name] = amount_of(name, value)
     return total
 
 
 def container_requests(spec: Object, part: str = "requests") -> dict[str, str]:
-    """The total requests of a Pod's containers as quantities, by the rule of ``effective`` (AggregateContainerRequests).
+    """Return the total requests of a Pod's containers as quantity strings. With ``part="limits"``, return the total limits instead.
 
-    With ``part="limits"``, return the total limits instead.
+    The total is ``max(sum, peak)``, as the module docstring defines it. Upstream: AggregateContainerRequests.
     """
     total: dict[str, str] = {}
     sidecars: dict[str, str] = {}
@@ -163,7 +165,7 @@ def _compute_limits(spec: Object) -> Amounts:
     return total
 
 
-def _compute_scored(spec: Object) -> Amounts:
+def _compute_scored_requests(spec: Object) -> Amounts:
     total = effective(spec, _container_scored_requests)
     _add(total, amounts_of(spec.get("overhead")))
     return total
@@ -200,7 +202,7 @@ class _SpecMemo:
 
 _requests = _SpecMemo(_compute_requests)
 _limits = _SpecMemo(_compute_limits)
-_scored = _SpecMemo(_compute_scored)
+_scored_requests = _SpecMemo(_compute_scored_requests)
 
 
 def pod_requests(spec: Object) -> Mapping[str, int]:
@@ -215,7 +217,7 @@ def pod_limits(spec: Object) -> Mapping[str, int]:
 
 def pod_scored_requests(spec: Object) -> Mapping[str, int]:
     """Requests for scoring: each container without a cpu or memory request counts 100m or 200 MiB. Pod-level requests do not count."""
-    return _scored(spec)
+    return _scored_requests(spec)
 
 
 def qos_class(spec: Object) -> str:

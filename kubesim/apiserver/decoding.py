@@ -43,7 +43,7 @@ class Body:
 
     def __init__(self, value: Any, raw: bytes, duplicates: Sequence[str]) -> None:
         self.value = value
-        self._raw = raw
+        self._raw = raw  # the JSON text, which is parsed again to find strict errors; empty for YAML and for custom resources
         self.duplicates = duplicates  # duplicate fields that were found while parsing
 
     def strict_errors(self, schema_name: str) -> list[str]:
@@ -57,7 +57,7 @@ class Body:
             unknown.sort(key=lambda message: (is_custom and not message.startswith(_UNKNOWN_METADATA_PREFIX), message))
             return [*self.duplicates, *unknown]
         found: list[str] = []
-        for message in _strict_errors(pairs(self._raw), Field("@", ref=schema_name), ""):
+        for message in _strict_errors(pairs(self._raw), Field("@", ref=schema_name), ""):  # "@": a reference to a named type
             found.append(message)
             if len(found) == STRICT_ERRORS_MAX:
                 break
@@ -92,8 +92,9 @@ def decode_object(
 ) -> Object:
     """Decode the body of a create or update into an object of ``kind``. Raises ApiError 400.
 
-    If decoding drops anything, ``keep`` is called with the original, whose empty lists and maps Go's error messages would show. A body
-    of another kind is returned unchanged, because the request handler rejects it with a different message.
+    Decoding drops unknown fields, nulls and empty values. If it drops any, ``keep`` is called with the object as it was sent, because
+    upstream's validation errors print its empty lists and maps. A body of another kind is returned unchanged, because the request handler
+    rejects it with a different message.
     """
     try:
         body = read(raw, media)
@@ -113,19 +114,19 @@ def decode_object(
             raise unrecognized(kind.kind, _NO_VERSION + what, raw)
     if kind.is_custom:
         _check_custom_type(kind, obj, raw, warn)
-        obj = _with_metadata(kind, obj)
+        obj = _with_checked_metadata(kind, obj)
     version, name = obj.get("apiVersion") or kind.api_version, obj.get("kind") or kind.kind
     if (version, name) != (kind.api_version, kind.kind):
         _check_as_declared_kind(obj, version, name, kind)
         return obj
     if kind.is_custom:
         body = _parsed_without_schema(body, raw, media)
-    if kind.verbatim_fields and media == JSON:
+    if kind.verbatim_fields and media == JSON:  # these fields keep their JSON text as it was sent
         obj = with_raw_json(obj, raw, kind.verbatim_fields)
     return decoded(kind, obj, body, validation, warn, keep)
 
 
-def _with_metadata(kind: Kind, obj: Object) -> Object:
+def _with_checked_metadata(kind: Kind, obj: Object) -> Object:
     """Check a custom resource's metadata, which upstream decodes separately, and add it if it is missing. Raises ApiError 400."""
     problems = [problem for problem in schema.check(obj.get("metadata"), OBJECT_META) if problem.kind == "type"]
     error = schema.decode_error(kind.kind, kind.version, problems)
@@ -143,7 +144,10 @@ def _parsed_without_schema(body: Body, raw: bytes, media: str) -> Body:
 
 
 def _check_custom_type(kind: Kind, obj: Object, raw: bytes, warn: Warn | None) -> None:
-    """Require apiVersion and kind. In another version than the requested one, every field counts as unknown."""
+    """Raise 400 unless a custom resource has an apiVersion and a kind.
+
+    If its apiVersion differs from the one in the URL, warn that each field is unknown.
+    """
     text = raw.decode("utf-8", "replace")
     for field_name, what in (("kind", "Kind"), ("apiVersion", "apiVersion")):
         if not obj.get(field_name):
@@ -201,7 +205,7 @@ def report(kind: str, version: str, messages: Sequence[str], validation: str, wa
 
 
 def strict_error_message(messages: Sequence[str]) -> str:
-    """Join strict decoding errors into one message. Those of YAML form a single error of several lines."""
+    """Join strict decoding errors into one message. YAML errors, which start with "line ", are grouped under one heading."""
     lines = [message for message in messages if message.startswith("line ")]
     parts = [message for message in messages if not message.startswith("line ")]
     if lines:
@@ -211,10 +215,10 @@ def strict_error_message(messages: Sequence[str]) -> str:
 
 def unrecognized(kind: str, why: str, raw: bytes) -> ApiError:
     """The 400 for a body whose apiVersion and kind cannot be read."""
-    return bad_request(f"the object provided is unrecognized (must be of type {kind}): {why} ({_summary(raw)})")
+    return bad_request(f"the object provided is unrecognized (must be of type {kind}): {why} ({_body_excerpt(raw)})")
 
 
-def _summary(raw: bytes) -> str:
+def _body_excerpt(raw: bytes) -> str:
     if not raw:
         return "<empty>"
     shown = raw[:SUMMARY_BYTES_MAX]
@@ -225,8 +229,8 @@ def _summary(raw: bytes) -> str:
 def _strict_errors(value: Any, type_: Field, path: str) -> Iterator[str]:
     """Yield a message for each unknown or duplicate field within a value, depth first.
 
-    ``type_.code`` is "@" for a reference to a named type, "a" for an array and "m" for a map. ``Pairs`` is a JSON object with its
-    duplicates.
+    ``type_.code`` is "@" for a reference to a named type, "a" for an array and "m" for a map. A JSON object is given as ``Pairs``, a
+    list of (key, value) that keeps duplicate keys.
     """
     while type_.code == "@":
         referenced = definition(type_.ref)

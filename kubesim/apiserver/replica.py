@@ -22,7 +22,7 @@ class Replica:
 
     @property
     def store(self) -> RevisionStore:
-        """The store, for reads, ``changes`` and ``on_change``."""
+        """The local key-value store, which can be read and watched."""
         return self.state.store
 
     def fill(self, records: Sequence[KeyValue], revision: int) -> None:
@@ -31,10 +31,11 @@ class Replica:
 
     def execute(self, request: Request) -> Any:
         """Serve a read, or compact both the copy and etcd. Raises ValueError for any other write."""
-        if request[0] in READS:
-            return execute(self.state, 0, request)
-        if request[0] != "compact":
-            raise ValueError(f"{request[0]!r} must go to etcd; a replica serves only {', '.join(sorted(READS))}")
+        operation = request[0]  # a request is a tuple such as ("get", key)
+        if operation in READS:
+            return execute(self.state, 0, request)  # the 0 is the current time, which reads and compactions do not use
+        if operation != "compact":
+            raise ValueError(f"{operation!r} must go to etcd; a replica serves only {', '.join(sorted(READS))}")
         execute(self.state, 0, request)
         self._forward(request)
         return None

@@ -23,7 +23,7 @@ class Storage:
     """The storage of the apiserver called ``name``.
 
     ``store`` is the key-value store of an in-process etcd, or a replica of a remote one. ``log`` is notified of every committed write. With
-    ``debug``, stored objects are frozen.
+    ``debug``, stored objects are made immutable, to catch code that modifies them.
     """
 
     def __init__(self, kernel: Kernel, name: str, registry: Registry, store: RevisionStore, log: CommitLog, debug: bool) -> None:
@@ -33,27 +33,27 @@ class Storage:
         self.store = store
         self.log = log
         self.debug = debug
-        self.uid_stream = kernel.rng(f"{name}/uid")
+        self.uid_stream = kernel.rng(f"{name}/uid")  # the seeded random numbers for the uids of new objects
 
     def now_text(self) -> str:
         """The present time as a ``metav1.Time``."""
         return format_time(self.kernel.now_ns)
 
     def peek(self, resource: str, namespace: str, name: str) -> Object | None:
-        """An object as this server's store has it, or None."""
+        """Return an object from the local store, or None. This sends no request to etcd, so a replica's result may be stale."""
         descriptor = self.registry.by_name.get(resource)
         record = None if descriptor is None else self.store.get(descriptor.key(namespace, name))
         return None if descriptor is None or record is None else as_read(descriptor, record)
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
-        """All objects of a resource as this server's store has them, in key order."""
+        """Return all objects of a resource from the local store, in key order. An empty ``namespace`` means all namespaces."""
         descriptor = self.registry.by_name.get(resource)
         return [] if descriptor is None else all_as_read(descriptor, self.store.range(*descriptor.range(namespace)).kvs)
 
     def put(
         self, request: Request, resource: Resource, key: bytes, obj: Object, mod_revision: int, lease: int = 0
     ) -> Generator[Any, Any, Object | None]:
-        """Store ``obj`` if ``key`` is still at ``mod_revision`` (0: absent); return it as stored, or None.
+        """Store ``obj`` if ``key`` is still at ``mod_revision``, where 0 means absent. Return it as stored, or None on a conflict.
 
         ``obj["metadata"]`` must be a fresh dict, because the new resourceVersion is written into it.
         """

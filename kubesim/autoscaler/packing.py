@@ -1,7 +1,12 @@
-"""Cluster Autoscaler's two simulations: ``pack`` estimates how many new nodes some Pods need, and ``relocate`` moves a node's Pods away.
+"""Cluster Autoscaler's two simulations: ``pack`` for scale-up, and ``relocate`` for scale-down.
 
-Both work in a ``Trial``, which holds tentative changes to the autoscaler's copy of the cluster. Nodes are identified by their row in the
-node table, and a ``Search`` finds the first of some rows that fits. Upstream: estimator/binpacking_estimator.go, simulator/cluster.go.
+``pack`` estimates how many new nodes some pending Pods need. ``relocate`` checks whether the Pods of a node fit on the other nodes.
+
+Both work in a ``Trial``, which makes tentative changes to ``View``, the autoscaler's copy of the cluster. ``trial.undo(mark)`` reverts all
+changes since ``trial.mark()``. Nodes are identified by their row in the node table, and -1 means no node. A ``Search`` is a list of
+candidate rows: ``trial.find`` returns the first on which a Pod fits, and ``trial.fit`` also places the Pod there.
+
+Upstream: estimator/binpacking_estimator.go, simulator/cluster.go.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -32,7 +37,8 @@ def equivalence_groups(view: View, pods: Iterable[Pod]) -> list[list[Pod]]:
     """Group the Pods that have the same controller and that all filters treat alike. A Pod without a controller is a group of one."""
     groups: dict[Hashable, list[Pod]] = {}
     for pod in pods:
-        groups.setdefault(view.filters.equivalence_key(pod) if pod.owner[0] else pod, []).append(pod)
+        controller_kind, _ = pod.owner
+        groups.setdefault(view.filters.equivalence_key(pod) if controller_kind else pod, []).append(pod)
     return list(groups.values())
 
 
@@ -46,17 +52,21 @@ def fitting(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate) -
 
 
 def fit_anywhere(trial: Trial, pod: Pod, search: Search, stream: Stream) -> int:
-    """Place a Pod on the first row that fits, from a random start that imitates upstream's Go map. Return the row, or -1."""
+    """Place a Pod on the first row that fits, and return that row or -1.
+
+    The search starts at a random row, because upstream iterates over a Go map, whose order is random.
+    """
     search.cursor = stream.below(len(search) or 1)
     return trial.fit(pod, search)
 
 
 def pack(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate, node_count_max: int, stream: Stream) -> Packing:
     """Pack equivalence groups onto at most ``node_count_max`` new nodes, the largest Pods first. The trial is left unchanged."""
-    mark, allocatable = trial.mark(), node_amounts(template.node["status"]["allocatable"])
+    mark = trial.mark()
+    allocatable = node_amounts(template.node["status"]["allocatable"])
 
     def size(pods: list[Pod]) -> float:
-        requests = pods[0].facts.requests.real
+        requests = pods[0].facts.requests.real  # as written in the Pod, without the defaults that scoring assumes
         return sum(requests.get(name, 0) / allocatable[name] for name in ("cpu", "memory") if allocatable.get(name))
 
     estimate = _Estimate(trial, template, node_count_max, stream)
@@ -71,21 +81,25 @@ class _Estimate:
 
     def __init__(self, trial: Trial, template: NodeTemplate, node_count_max: int, stream: Stream) -> None:
         self._trial, self._template, self._node_count_max, self._stream = trial, template, node_count_max, stream
-        self._rows: list[int] = []
+        self._new_rows: list[int] = []
         self._newest_node_search = trial.search([])
         self._all_nodes_search: Search | None = None  # created on demand
-        self._is_full = False
+        self._reached_node_limit = False
         self.used_rows: set[int] = set()
         self.placed: list[Pod] = []
 
     def add(self, pods: list[Pod]) -> None:
         """Place one equivalence group. Try all new nodes until a Pod fits on none; after that, try only the newest and add more."""
         if self._all_nodes_search is None:
-            self._all_nodes_search = self._trial.search(self._rows, True)
-        count = 0
-        while count < len(pods) and self._record_placement(pods[count], self._fit_without_hint(pods[count], self._all_nodes_search)):
-            count += 1
-        for pod in () if self._is_full else pods[count:]:
+            self._all_nodes_search = self._trial.search(self._new_rows, wraps=True)
+        placed_count = 0
+        for pod in pods:
+            if not self._record_placement(pod, self._fit_without_hint(pod, self._all_nodes_search)):
+                break
+            placed_count += 1
+        if self._reached_node_limit:
+            return
+        for pod in pods[placed_count:]:
             if not (
                 self._record_placement(pod, self._trial.fit(pod, self._newest_node_search))
                 or self._fit_for_spread(pod)
@@ -112,25 +126,25 @@ class _Estimate:
         As upstream, the chosen node counts as a new node even if it already exists.
         """
         spreads = pod.facts.spec["topologySpreadConstraints"] if pod.facts.features & SPREAD else ()
-        if not self._rows or all(each["topologyKey"] != HOSTNAME for each in spreads):
+        if not self._new_rows or all(each["topologyKey"] != HOSTNAME for each in spreads):
             return False
-        if self._trial.rejecting_plugin(pod, self._rows[-1]) != SPREAD_PLUGIN:
+        if self._trial.rejecting_plugin(pod, self._new_rows[-1]) != SPREAD_PLUGIN:
             return False
-        others = self._trial.search([*self._trial.view.rows(READY, UPCOMING), *self._rows[:-1]], True)
+        others = self._trial.search([*self._trial.view.rows(READY, UPCOMING), *self._new_rows[:-1]], wraps=True)
         return self._record_placement(pod, self._fit_without_hint(pod, others))
 
     def _fit_on_new_node(self, pod: Pod) -> bool:
-        if self._rows and self._rows[-1] not in self.used_rows:
+        if self._new_rows and self._new_rows[-1] not in self.used_rows:  # the newest node is empty, so another would not help
             return False
-        self._is_full = len(self._rows) >= self._node_count_max
-        if self._is_full:
+        self._reached_node_limit = len(self._new_rows) >= self._node_count_max
+        if self._reached_node_limit:
             return False
-        self._rows.append(self._trial.add_node(self._template))
-        self._newest_node_search, self._all_nodes_search = self._trial.search(self._rows[-1:]), None
+        self._new_rows.append(self._trial.add_node(self._template))
+        self._newest_node_search, self._all_nodes_search = self._trial.search(self._new_rows[-1:]), None
         return self._record_placement(pod, self._trial.fit(pod, self._newest_node_search))
 
 
-class Stuck(NamedTuple):
+class UnmovablePod(NamedTuple):
     """A Pod that fits on no other node. ``reasons`` has the filters' reasons if ``relocate`` was called with ``explains``."""
 
     pod: Pod
@@ -139,7 +153,7 @@ class Stuck(NamedTuple):
 
 def relocate(
     trial: Trial, node: Node, search: Search, explains: bool = False, taint: Object | None = None, pods: list[Pod] | None = None
-) -> Stuck | None:
+) -> UnmovablePod | None:
     """Move the Pods of a node, or only ``pods``, to other rows of ``search``, and remove the node from the search and the trial.
 
     Return None on success. If a Pod fits nowhere, return it and change nothing. With ``taint``, the node still counts as a topology domain
@@ -148,13 +162,16 @@ def relocate(
     mark = trial.mark()
     if pods is None:
         pods = trial.movable(node)
-    was_open = search.set_open(node.row, False)
+    was_open = search.set_open(node.row, False)  # exclude the node from the search
     trial.remove_pods(pods, node.row)
-    trial.hide(node.row, taint)
+    trial.hide(node.row, taint)  # remove it from all topology domains, or only taint it
     if (pod := trial.place_until_stuck(pods, search)) is None:
         trial.hide(node.row)
         return None
-    reasons = format_reason_counts(trial.rejections(pod, (each for each in trial.view.rows(READY) if each != node.row))) if explains else ""
+    reasons = ""
+    if explains:
+        other_rows = (each for each in trial.view.rows(READY) if each != node.row)
+        reasons = format_reason_counts(trial.rejections(pod, other_rows))
     trial.undo(mark)
     search.set_open(node.row, was_open)
-    return Stuck(pod, reasons)
+    return UnmovablePod(pod, reasons)

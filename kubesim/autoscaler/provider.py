@@ -1,6 +1,7 @@
-"""Lets fault injection act on an autoscaler's simulated cloud, with stock-outs and spot interruptions.
+"""The interface through which injected faults act on a node autoscaler's simulated cloud: stock-outs and spot interruptions.
 
-An offering is a pool (a type of machine) in one zone with one capacity type. An empty string as an argument matches any value.
+An *offering* is a pool (a type of machine) in one zone with one capacity type, such as spot or on-demand. As the argument ``pool``,
+``zone`` or ``capacity_type``, an empty string matches any value.
 """
 
 from collections.abc import Callable
@@ -24,20 +25,22 @@ class CloudProvider:
 
     def sell_out(self, pool: str, zone: str, capacity_type: str) -> Callable[[], None]:
         """Make launches of the matching offerings fail. Return a function that ends the stock-out."""
-        offerings = [each for each in self._cloud.offerings if _is_in(each, pool, zone) and capacity_type in ("", each.capacity_type)]
+        in_pool_and_zone = (each for each in self._cloud.offerings if _matches_pool_and_zone(each, pool, zone))
+        offerings = [each for each in in_pool_and_zone if capacity_type in ("", each.capacity_type)]
         self._cloud.sell_out(offerings)
-        return partial(self._cloud.sell_out, offerings, -1)
+        return partial(self._cloud.sell_out, offerings, count=-1)
 
     def spot_nodes(self, pool: str, zone: str) -> list[str]:
         """Return the sorted names of the running spot nodes in a pool and zone."""
+        # ``_view`` is the autoscaler's table of nodes, and ``at[row]`` is its record of one node.
         nodes = (self._view.at[row] for row in self._view.rows(READY, UNREADY))
-        of_pools = ((node, node.offering) for node in nodes if node.offering and _is_in(node.offering, pool, zone))
-        return sorted(node.name for node, offering in of_pools if capacity_type_of(node.obj, offering.capacity_type) == SPOT)
+        matching = ((node, node.offering) for node in nodes if node.offering and _matches_pool_and_zone(node.offering, pool, zone))
+        return sorted(node.name for node, offering in matching if capacity_type_of(node.obj, offering.capacity_type) == SPOT)
 
     def interrupt(self, node: str, notice_ns: int) -> None:
         """Terminate a spot node after ``notice_ns``."""
         self._autoscaler.interrupt(self._view.nodes[node], notice_ns)
 
 
-def _is_in(offering: Offering, pool: str, zone: str) -> bool:
+def _matches_pool_and_zone(offering: Offering, pool: str, zone: str) -> bool:
     return pool in ("", offering.pool.name) and zone in ("", offering.zone)

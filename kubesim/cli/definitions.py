@@ -1,4 +1,7 @@
-"""``kubesim definitions``: print the bundled CustomResourceDefinitions, to apply with kubectl."""
+"""``kubesim definitions``: print the CustomResourceDefinitions that come with kubesim, so that they can be applied with kubectl.
+
+They define kubesim's Behaviors and kwok's Stages, which both script how simulated Pods behave, and volume snapshots.
+"""
 
 import click
 
@@ -19,7 +22,7 @@ def definitions(as_json: bool) -> None:
 
     from kubesim.cluster.bundled_crds import BUNDLED_CRDS
 
-    items = [offer.definition for offer in BUNDLED_CRDS.values()]
+    items = [crd.definition for crd in BUNDLED_CRDS.values()]
     if as_json:
         click.echo(orjson.dumps({"apiVersion": "v1", "kind": "List", "items": items}, option=orjson.OPT_INDENT_2))
     else:

@@ -52,23 +52,24 @@ def explain(
         raise BadInput("nothing to explain; expected a MANIFEST or --from")
     if top < 0:
         raise BadInput(f"--top is {top}; expected 0 or more")
-    with bad_input():
+    with bad_input():  # reports errors in the input as usage errors
         cluster, _ = simulation.start(simulation.read(manifests), record=False)
         simulation.run(cluster)
+        # "node/NAME" names a node, unless the cluster has a namespace of that name.
         if pod.startswith(("node/", "nodes/")) and cluster.apiserver.peek("namespaces", "", pod.partition("/")[0]) is None:
             return _explain_node(cluster.explain(pod), as_json, report)
         namespace, name = _find_pod(cluster, pod)
-        scaling = why_no_node(cluster.autoscaler, cluster.get("Pod", name, namespace))
+        autoscaler_details = why_no_node(cluster.autoscaler, cluster.get("Pod", name, namespace))
         with infrequent_gc():  # avoid a full garbage collection during the command
             started = time.perf_counter()
             explanation = cluster.explanation(name, namespace)
             details = explanation.as_dict() if as_json else None
             seconds = time.perf_counter() - started
         document = explanation.report(top, node, versus)
-    if scaling:
-        document = replace(document, answer=f"{document.answer}\nAutoscaler: {scaling['autoscaler']}.")
+    if autoscaler_details:
+        document = replace(document, answer=f"{document.answer}\nAutoscaler: {autoscaler_details['autoscaler']}.")
     if details is not None:
-        _print_json(explanation, details | scaling, explanation.comparison(node, versus), seconds)
+        _print_json(explanation, details | autoscaler_details, explanation.comparison(node, versus), seconds)
     else:
         print_report(document.answer, document.sections, headings=True)
     if report is not None:
@@ -95,13 +96,14 @@ def _explain_node(details: dict[str, Any], as_json: bool, report: str | None) ->
 def _find_pod(cluster: Any, text: str) -> tuple[str, str]:
     """Resolve the POD argument to (namespace, name). An exact name wins over a prefix, and a pending Pod over a bound one."""
     namespace, slash, name = text.rpartition("/")
-    pods = sorted(cluster.objects("pods"), key=lambda obj: "nodeName" in obj["spec"])
+    pods = sorted(cluster.objects("pods"), key=lambda obj: "nodeName" in obj["spec"])  # pending Pods first
     keys = [(obj["metadata"]["namespace"], obj["metadata"]["name"]) for obj in pods]
     candidates = [key for key in keys if not slash or key[0] == namespace]
     matches = [key for key in candidates if key[1] == name] or [key for key in candidates if key[1].startswith(f"{name}-")]
     if matches:
         return matches[0]
     known = ", ".join("/".join(key) for key in keys[:5]) + (", ..." if len(keys) > 5 else "")
+    # If a workload of that name exists, say why it has no Pods.
     causes = "".join(f"\n{wait}" for wait in cluster.waits() if wait.object.endswith(f"/{name}"))
     raise BadInput(f'there is no Pod "{text}"; ' + (f"expected one of {known}" if known else "the cluster has no Pods") + causes)
 

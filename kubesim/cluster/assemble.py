@@ -51,7 +51,7 @@ class LocalControlPlane:
     kubelets: Kubelets
     links: list[DirectLink] = field(default_factory=list)
     config: ClusterConfig = field(default_factory=lambda: configure(0, 0))  # for restarted components
-    hosts: None = None
+    hosts: None = None  # only a multi-host control plane has hosts
     is_serving: bool = True
     usage: KubeletUsage = field(init=False)
     _active_faults: ActiveEffects = field(default_factory=ActiveEffects)  # keyed by (CRASHED or PAUSED, component)
@@ -81,7 +81,7 @@ class LocalControlPlane:
         return "apiserver → etcd"
 
     def wait(self, is_answered: Callable[[], bool]) -> None:
-        """Return at once: requests are answered synchronously."""
+        """Do nothing. There is no response to wait for, because requests are answered synchronously."""
 
     def send(self, request: Request) -> None:
         """Execute a request and ignore the response."""
@@ -92,6 +92,7 @@ class LocalControlPlane:
         if component in SERVERS:
             return self.pause(component, host)
         self._kill(component)  # even if it is already down, because the self-test scenarios start a replacement themselves
+        # ``hold(key, begin, undo)`` marks a fault as active, and returns the function that ends it. Equal faults may overlap.
         return self._active_faults.hold((CRASHED, component), lambda: None, self._sync_with_faults)
 
     def _kill(self, component: str) -> None:
@@ -135,7 +136,7 @@ class LocalControlPlane:
     def link(self, user: str) -> DirectLink:
         """Create an API client for the named user. During an outage the client starts paused.
 
-        kube-proxy is exempt: it stands for a component that has run all along, and is merely created on first use.
+        kube-proxy's client never starts paused. kube-proxy is created only on first use, but must act as if it had run before the outage.
         """
         link = link_of(self.config, self.kernel, self.apiserver, user, self.links)
         if user != "kube-proxy" and self._is_paused(user):
@@ -152,7 +153,7 @@ Parts = LocalControlPlane  # the name in 0.1.0
 
 def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane:
     """Build and start every component; the nodes register as their kubelets start."""
-    if config.is_spread:
+    if config.is_spread:  # the control plane runs on several hosts
         from kubesim.cluster.ha import HAControlPlane  # imports Raft, which most clusters do not need
 
         plane = HAControlPlane(config, list(audit))
@@ -160,7 +161,7 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
             request.user = "kubectl"
             plane.send(request)
         return plane
-    snapshot = config.snapshot
+    snapshot = config.snapshot  # a dump of a real cluster to start from, if any
     if snapshot:
         kernel, etcd = restore.restored_store(
             snapshot, config.seed, config.start_ns, config.kinds, shuffle_ties=config.shuffle_ties, frozen=config.debug
@@ -219,14 +220,20 @@ def start_controllers(
     chosen: Callable[[str], bool] | None = None,
     links: list[DirectLink] | None = None,
 ) -> ControllerManager:
-    """Start the controllers whose name ``chosen`` accepts. By default, leave out those whose writes only external clients read."""
-    controllers = [each for each in all_controllers(chosen is not None, for_cloud=True) if chosen is None or chosen(each.name)]
+    """Start the controllers for which ``chosen(name)`` is true.
+
+    Without ``chosen``, start all controllers except those whose writes matter only to external API clients.
+    """
+    available = all_controllers(for_clients=chosen is not None, for_cloud=True)
+    controllers = [each for each in available if chosen is None or chosen(each.name)]
     if config.snapshot:
         controllers = restore.adapt_controllers(config.snapshot, controllers)
     manager = ControllerManager(kernel, link_of(config, kernel, apiserver, CONTROLLER_MANAGER, links), controllers)
     apiserver.fields.managers.update(dict.fromkeys((controller.name for controller in controllers), CONTROLLER_MANAGER))
     manager.start()
-    if config.snapshot and not kernel.dispatched_count:  # only at first start: after a crash it must catch up on changes
+    # Keep the objects of a cluster dump as they are by skipping their first reconcile. This applies only before the kernel's first
+    # event, because a controller manager that restarts after a crash must catch up on the changes that it missed.
+    if config.snapshot and not kernel.dispatched_count:
         restore.hold(config.snapshot, manager)
     return manager
 

@@ -43,8 +43,8 @@ class Handle:
 class Callbacks:
     """The callbacks of one cluster, each identified by a number.
 
-    If a server drives the kernel, the kernel cannot be stopped for callbacks. In that case ``inline`` is the cluster to pass to them, and
-    they run inside a kernel event.
+    ``audit`` is the apiserver's list of audit hooks. ``inline`` is normally None. If an HTTP server runs the kernel, the kernel cannot be
+    stopped for callbacks, so they run inside a kernel event instead. ``inline`` is then the cluster to pass to them.
     """
 
     def __init__(self, kernel: Kernel, audit: list[Any], inline: Any = None) -> None:
@@ -61,7 +61,7 @@ class Callbacks:
         self.due: deque[tuple[int, tuple[EventType, Object] | None]] = deque()
 
     def _register(self, function: Callable[[Any], object]) -> int:
-        check_plain("the callback", function)
+        check_plain("the callback", function)  # rejects async and generator functions
         self._last_number += 1
         self.functions[self._last_number] = function
         return self._last_number
@@ -73,6 +73,7 @@ class Callbacks:
         return number
 
     def _arm(self, number: int, time_ns: int, period_ns: int) -> None:
+        # A periodic timer is a background event, which does not keep the cluster from counting as idle.
         priority = PRIORITY_BACKGROUND if period_ns else PRIORITY_NORMAL
         self._timers[number] = self._kernel.at(time_ns, self._fire, number, period_ns, priority=priority)
 
@@ -124,7 +125,11 @@ class Callbacks:
             self._kernel.soon(self._deliver, self._inline_cluster)
 
     def drive(self, cluster: Any, run: Callable[[], str]) -> str:
-        """Call ``run``, which runs the kernel until a callback is due; run the callbacks, and repeat. Return the last result of ``run``."""
+        """Run the simulation with callbacks, and return the last result of ``run``.
+
+        ``run`` runs the kernel, which stops early whenever a callback is due. The due callbacks are then called, and ``run`` is called
+        again.
+        """
         while True:
             self._deliver(cluster)
             self._is_driving = True
@@ -148,7 +153,7 @@ class Callbacks:
             self._running.add(number)
             try:
                 argument = cluster if event is None else Change(event[0], copy(event[1]), cluster)
-                plain_result("the callback", function(argument))
+                plain_result("the callback", function(argument))  # raises if it returned a coroutine or a generator
             finally:
                 self._running.discard(number)
                 CALLER.reset(token)

@@ -3,7 +3,7 @@
 A controller declares *mappers*, which turn informer events into work queue keys, and implements a level-triggered ``reconcile`` of one key.
 ``reconcile`` makes no API calls and keeps only state that it can rebuild. It reads the informer caches through a ``View`` and returns
 *actions*: API requests to send, Events to record, and requeues. The controller manager executes the actions in order and handles the work
-queue, conflicts, expectations, back-off and slow start.
+queue, conflicts, back-off, slow start, and expectations (waiting until the caches show the controller's own writes).
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -107,7 +107,7 @@ class Controller(Protocol):
     batched_watches: Mapping[str, Mapper]  # like ``watches``, but keys are batched and enqueued ``batch_period_ns`` later
     batch_period_ns: int
     rate_limited_resources: frozenset[str]  # resources whose updates by this controller are rate-limited
-    defers_status: bool  # if true, a status update over the rate limit is dropped, and the key is requeued for when it is allowed
+    defers_status: bool  # if true, a status update over the rate limit is dropped, and the key is requeued until the limit allows it
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Return the mapper for a newly established custom resource, or None to not watch it."""
@@ -137,7 +137,7 @@ class ControllerBase:
         return None
 
 
-@looks_at()
+@looks_at()  # declares that the mapper reads no fields, so that updates do not call it
 def enqueue_nothing(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """A mapper that enqueues nothing, for a resource that the controller only reads from the cache."""
     return ()

@@ -25,7 +25,7 @@ from kubesim.types import Object
 
 PERIOD_NS = 20 * SECOND
 QUARANTINE_NS = 40 * SECOND
-ENDED_KEY = "ended"
+ENDED_KEY = "ended"  # the work queue key for terminal (Succeeded or Failed) Pods; ``ENDED_MAX`` is their threshold
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 
@@ -36,18 +36,21 @@ def is_out_of_service(node: Object | None) -> bool:
     return any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"]["taints"]) and not is_true(node, "Ready")
 
 
-@looks_at("spec.taints")
+@looks_at("spec.taints")  # an update calls this only if the taints have changed
 def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue a node that was added, deleted or marked out of service."""
+    """Return the work queue key for a node that was added, deleted or marked out of service. ``PodGarbageCollector`` lists the keys."""
     if old is not None and new is not None:
         return (f"service {new['metadata']['name']}",) if is_out_of_service(new) else ()
     name = (new if new is not None else old or {})["metadata"]["name"]
     return (f"node {name}",) if new is None or old is None else ()
 
 
-@told_by(PODS_BY_NODE)
+@told_by(PODS_BY_NODE)  # called only for the few Pod events that ``PodsByNode``, the index of Pods by node, flags as relevant
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue the work that a Pod causes: its node is missing or out of service, it terminates unscheduled, or too many are terminal."""
+    """Return the work queue keys for a changed Pod.
+
+    There is work if its node is missing or out of service, if it is terminating without a node, or if too many Pods are terminal.
+    """
     if new is None:
         return ()
     metadata = new["metadata"]
@@ -90,11 +93,11 @@ class PodGarbageCollector(ControllerBase):
         if task == "node" and (view.get("nodes", name) is not None or not list(view.derived(PodsByNode).on(name))):
             self._missing_since_ns.pop(name, None)
             return DONE
-        wait_ns = -now_ns % PERIOD_NS
+        wait_ns = -now_ns % PERIOD_NS  # until the next tick
         if task == "node":
             wait_ns = self._missing_since_ns.setdefault(name, now_ns + wait_ns) + QUARANTINE_NS - now_ns
         if wait_ns > 0:
-            return Result((), wait_ns)
+            return Result(requeue_after_ns=wait_ns)
         if task == "node":
             return Result([self._collect_orphaned(name, view, now_ns)])
         if task == "service":

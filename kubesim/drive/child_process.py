@@ -34,8 +34,8 @@ class _ProcessState:
 
     def __init__(self, to_parent: Connection | None = None) -> None:
         self.to_parent = to_parent
-        # Held while the write end of a new child's pipe is open in this process. If another thread forked meanwhile, its child
-        # would inherit that end, and the pipe would not report EOF when the first child dies.
+        # This lock is held while the write end of a new child's pipe is open in this process. If another thread forked meanwhile,
+        # its child would inherit that end, and the pipe would not report EOF when the first child dies.
         self.fork_lock = threading.Lock()
 
 
@@ -50,7 +50,7 @@ def in_child(function: Callable[[Progress], Result], progress: Progress | None =
 def in_children(functions: Iterable[Callable[[], Result]], workers: int, progress: Progress | None = None) -> list[Result]:
     """Call each function in a separate child process, ``workers`` at a time, and return the results in order.
 
-    If several functions raise, the exception of the one that comes first in ``functions`` is raised, whichever finished first.
+    If several functions raise, the exception of the one that comes first in ``functions`` is raised, regardless of their timing.
     """
     unstarted = enumerate(functions)
     running: dict[Any, _Child] = {}  # by connection

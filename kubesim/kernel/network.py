@@ -2,7 +2,7 @@
 
 Messages are opaque Python objects without a size. A link is one direction between two hosts, and is created on first use. A message is lost
 if its link is cut or its destination is down, either when it is sent or when it is due. Every link has its own random stream, so a fault on
-one link does not change the draws of the others.
+one link does not change the random numbers of the others. Deliveries are events of the ``Kernel``, the simulation's event loop.
 """
 
 from collections.abc import Callable, Iterable
@@ -101,7 +101,10 @@ class Network:
         (self.links.get((source, destination)) or self.link(source, destination)).send(message)
 
     def linger_ns(self, source: str, destination: str) -> int:
-        """Return how long a sender can wait without delaying its message: less than the link's ``quantum_ns``, and 0 with jitter."""
+        """Return how long a sender can wait, for example to batch messages, without making its message arrive later.
+
+        Messages arrive at multiples of the link's ``quantum_ns``, so the result is less than that. It is 0 if the link has jitter.
+        """
         return self.link(source, destination).linger_ns()
 
     def is_up(self, host: str) -> bool:

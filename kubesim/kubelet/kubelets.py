@@ -3,6 +3,9 @@
 One Pod informer serves all nodes, so an event costs O(1) however many nodes there are. ConfigMaps and Secrets are watched only once a Pod
 refers to one. Status updates that arise at the same virtual time are sent together afterwards, in the order in which the Pods changed.
 
+Two custom resources can script the simulation: kubesim's Behaviors say how containers behave, and kwok's Stages update the status of
+Nodes and Pods directly. An ``AdoptingAgent`` is a kubelet that takes over Pods which were bound to its node before it started.
+
 Upstream: pkg/kubelet, which runs as one process per node.
 """
 
@@ -38,7 +41,7 @@ from kubesim.types import Object
 NO_ADDRESS = "no IP address is left in the node's spec.podCIDR (a /24 holds 253 Pods)"
 NO_KUBELET = f'no simulated kubelet runs it, so Pods do not start there; give it the annotation {KWOK}: "fake" to get one'
 KUBELET_WAIT_NS = SECOND  # ``Cluster.apply`` starts a kubelet just after it has created the Node
-DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
 class Kubelets(SharedState):
@@ -54,17 +57,18 @@ class Kubelets(SharedState):
         self.shutdown_periods = periods_of(self.config.shutdown_grace_ns, self.config.shutdown_critical_grace_ns)
         self.nodes: dict[str, NodeAgent] = {}
         self._next_node_index = 0  # determines a node's address and Pod CIDR; wraps around once all Pod CIDRs were used
-        self._used_cidrs: set[str | None] = set()  # to skip: the Pod CIDRs of adopted nodes, or of the nodes alive at the wraparound
+        # The Pod CIDRs that a new node must not get: those of adopted nodes, or of the nodes that existed when the index wrapped around.
+        self._used_cidrs: set[str | None] = set()
         self._pods_without_kubelet: dict[str, dict[str, Object]] = {}  # by the name of their node, then by uid
         self.stages: Stages | None = None  # the controller of kwok's Stages; None until their CRD is established
         self.on_warning: list[Callable[[Problem], object]] = []
         self.on_added: list[Callable[[NodeAgent], object]] = []  # called for each node that joins
         self.exec_rules: list[ExecRule] = []
-        self._has_listed = False  # false during the informer's initial list, whose Nodes the caller adds or adopts
+        self._has_listed = False  # false until the informers have started; the Nodes that they list at first are left to the caller
         self._pods = self.factory.informer("pods")
         self._pods.add_handler(self._on_pod)
         self.factory.informer("nodes").add_handler(self._on_node)
-        self.factory.informer(DEFINITIONS).add_handler(self._on_definition)
+        self.factory.informer(CRDS).add_handler(self._on_crd)
 
     def start(self) -> None:
         """Start the informers."""
@@ -183,7 +187,7 @@ class Kubelets(SharedState):
 
     # Watch events
 
-    @only_for("nodeName")
+    @only_for("nodeName")  # the informer skips this handler for Pods without ``spec.nodeName``
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
         pod: Any = old if new is None else new
         node_name = pod["spec"]["nodeName"]
@@ -206,9 +210,9 @@ class Kubelets(SharedState):
             if agent.connected and agent.alive:
                 agent.observe_node(new)
         elif self._has_listed and not (self.stages and self.stages.applies_to_nodes):
-            self._on_foreign_node(old, new)
+            self._on_node_without_kubelet(old, new)
 
-    def _on_foreign_node(self, old: Object | None, new: Object) -> None:
+    def _on_node_without_kubelet(self, old: Object | None, new: Object) -> None:
         """Handle a Node that a client has created. One with kwok's annotation gets a kubelet, which reports it Ready as kwok would."""
         if is_for_kwok(new) and not (old and is_for_kwok(old)):
             spec = {} if ":" in new["spec"].get("podCIDR", "") else new["spec"]  # the Pod network is IPv4
@@ -221,7 +225,7 @@ class Kubelets(SharedState):
             for listener in self.on_warning:
                 listener(Problem(f"Node {name}", NO_KUBELET))
 
-    def _on_definition(self, old: Object | None, new: Object | None) -> None:
+    def _on_crd(self, old: Object | None, new: Object | None) -> None:
         """Start watching Behaviors or Stages once their CRD is established."""
         if new is None or not is_true(new, "Established"):
             return
@@ -287,5 +291,5 @@ class Kubelets(SharedState):
         worker.handle((KILL, reason, message, worker.state.parsed.grace_ns, ""))
 
     def poke(self, namespace: str, name: str) -> None:
-        """Probe a Pod's containers again at their next period. Call this when the behaviour model would give other probe results."""
+        """Run a Pod's probes again at their next period. Call this after a change that would give the probes other results."""
         self.worker(namespace, name).handle((REPROBE,))

@@ -4,6 +4,9 @@ A node that is not ``alive`` is powered off. One that is not ``connected`` keeps
 both states, Pod events are kept in ``inbox`` and handled when the node is back. A Pod's "behaviour" is the script that says when its
 simulated containers exit, become ready and so on.
 
+Each Pod is run by a ``PodWorker``, a state machine whose ``handle`` method takes events as tuples, such as ``(GONE,)``. ``kubelets`` is
+the state that all kubelets of the cluster share, ``link`` is their API client, and ``kernel`` is the simulation's event loop.
+
 Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_node_status.go.
 """
 
@@ -55,7 +58,8 @@ def _has_unknown_readiness(conditions: Sequence[Object]) -> bool:
     return any(condition["type"] == "Ready" and condition["status"] == "Unknown" for condition in conditions)
 
 
-_is_marked_unknown: IdentityMemo[bool] = IdentityMemo(_has_unknown_readiness)  # nodes that register together share their conditions
+# The same function, cached by the identity of its argument. Nodes that register together share one list of conditions.
+_is_marked_unknown: IdentityMemo[bool] = IdentityMemo(_has_unknown_readiness)
 
 
 class NodeAgent:
@@ -71,7 +75,7 @@ class NodeAgent:
         self.kubelets = kubelets
         self.kernel = kubelets.kernel
         self.link = kubelets.link
-        self.model = kubelets.model
+        self.model = kubelets.model  # decides the behaviour of Pods
         self.node = node
         self.name: str = node["metadata"]["name"]
         self.user = f"system:node:{self.name}"
@@ -88,8 +92,10 @@ class NodeAgent:
         self.awaited_images: dict[str, list[Callable[[], None]]] = {}  # by image: what to call once it is present
         self.resizes: dict[str, PodContext] = {}  # by uid: the Pods with a deferred resize
         self.alive = self.connected = True
-        self.lease: LazyLeaseHandle | None = None  # the handle of the Lease, which counts as renewed periodically until it is cancelled
-        self.is_lease_stopped = self.report_is_due = False
+        # To save time, Lease renewals are not sent one by one. The Lease counts as renewed periodically until this handle is cancelled.
+        self.lease: LazyLeaseHandle | None = None
+        self.is_lease_stopped = False
+        self.report_is_due = False  # whether a node status update is already scheduled
         self.reported_images: list[Object] = []
         self.registered_ns = self.kernel.now_ns
         self.static: dict[tuple[str, str], StaticPodWorker] = {}  # by (namespace, name)
@@ -128,7 +134,7 @@ class NodeAgent:
         is_deleted = "deletionTimestamp" in metadata
         if (pod.get("status") or {}).get("phase") in TERMINAL and not is_deleted:
             return
-        if self.kubelets.stages_run_pods():
+        if self.kubelets.stages_run_pods():  # kwok's Stages drive the Pods instead of this kubelet
             return
         parsed = self.kubelets.spec_cache.of(spec)
         behaviour = self.resolve_behaviour(pod)
@@ -291,7 +297,7 @@ class NodeAgent:
     # The Node object
 
     def register(self, is_stored: bool = False) -> None:
-        """Create the Node, or take over the one that exists."""
+        """Create the Node, or take over the one that exists. With ``is_stored``, the Node is known to exist, and no create is tried."""
         self.registered_ns = self.kernel.now_ns
         given = self.node["metadata"]
         metadata = {key: given[key] for key in ("name", "labels", "annotations") if key in given}
@@ -315,6 +321,7 @@ class NodeAgent:
         return self.kubelets.nodes.get(self.name) is not self or (isinstance(outcome, ApiError) and outcome.reason == "NotFound")
 
     def _take_over(self, wanted: Object, tries: int) -> None:
+        """Read the existing Node, merge ``wanted`` into it, and update it. Retry a conflict up to ``tries`` times."""
         request = get("nodes", "", self.name)
         request.user = self.user
         status = wanted["status"]  # the informer may replace ``self.node`` meanwhile

@@ -19,7 +19,8 @@ class Metrics(Tally):
     """An audit hook that collects a run's write counts and Pod latencies."""
 
     def __init__(self) -> None:
-        # Measure the time from creation to the binding, and to the first status write with the phase Running.
+        # The compiled base class counts writes in ``counts``, by (user, verb, resource, subresource). For each subresource given here,
+        # it also measures the time from a Pod's creation to its first write with the given phase; "" stands for any phase.
         super().__init__(POD_RESOURCE, {"binding": "", "status": "Running"})
 
     @property

@@ -1,7 +1,7 @@
 """The raw output of a direct replay, which runs a trace through the scheduler without an API server or kubelets.
 
 An attempt is one Pod object from its creation to its end. A Pod of the trace that is preempted and created again has several attempts.
-Dimension key: A attempts, in order of creation.
+Arrays with the suffix ``_A`` have one entry per attempt, in order of creation.
 """
 
 from collections.abc import Sequence
@@ -34,7 +34,10 @@ class State(IntEnum):
 
 
 class Status(NamedTuple):
-    """The columns of the Pods table that follow from a state. An attempt that was never ready is Pending instead of Running."""
+    """The phase and reason that the Pods table shows for a ``State``. ``finished`` is whether the Pod ended by itself.
+
+    Where the phase here is Running, the table shows Pending instead if the attempt never became ready.
+    """
 
     phase: str
     reason: str
@@ -67,5 +70,5 @@ class Attempts(NamedTuple):
     node_A: Any  # the index of its node, or -1
     state_A: Any
     wait_reason_A: Any  # an index into wait_reasons
-    wait_reasons: Sequence[str]  # the scheduler's messages, shortened by ``cause``
+    wait_reasons: Sequence[str]  # the scheduler's failure messages, from which ``cause`` has removed the node counts
     shared_gpu_A: Any = None  # the index of the GPU that it has a share of, or -1

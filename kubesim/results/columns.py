@@ -1,4 +1,7 @@
-"""The three representations of a ``Table`` column (a list, a numpy array or ``Coded``), conversions between them, and CSV encoding."""
+"""The columns of a results ``Table``: their three representations, conversions between them, and their encoding as CSV.
+
+A column is a list, a numpy array, or a ``Coded``, which stores each distinct value only once.
+"""
 
 import json
 from collections.abc import Callable, Iterable, Sequence
@@ -88,7 +91,9 @@ def csv_column(column: Column) -> Column:
 def csv_cells(column: Column) -> list[bytes]:
     """Return the encoded cells of a slice of the result of ``csv_column``."""
     if isinstance(column, np.ndarray) and column.dtype.kind in "if":
-        return orjson.dumps(np.ascontiguousarray(column), option=orjson.OPT_SERIALIZE_NUMPY)[1:-1].replace(b"null", b"").split(b",")
+        # orjson formats numbers fastest. Strip the brackets from its array, and turn null (from NaN) into an empty cell.
+        json_array = orjson.dumps(np.ascontiguousarray(column), option=orjson.OPT_SERIALIZE_NUMPY)
+        return json_array[1:-1].replace(b"null", b"").split(b",")
     return as_list(column)
 
 
@@ -106,7 +111,7 @@ def csv_cell(value: Any) -> bytes:
 
 
 def seconds(times_ns: Any, since_ns: Any = 0) -> Any:
-    """Convert times in nanoseconds to seconds after ``since_ns``, with NaN for ``NEVER``."""
+    """Convert times in nanoseconds to seconds after ``since_ns``. ``NEVER``, which marks an event that did not happen, becomes NaN."""
     return np.where(times_ns == NEVER, np.nan, (times_ns - since_ns) / 1e9)
 
 

@@ -1,8 +1,13 @@
-"""Build the ``jobs`` and ``owners`` tables and the job metrics of a trace replay.
+"""Build the ``jobs`` and ``owners`` tables and the job metrics after a workload trace has been replayed through the scheduler.
 
 A job has one or more Pods. An attempt is one Pod object, so a Pod that is preempted and created again has several attempts.
 
-Dimension key: J jobs that arrived before the end of the run; P their Pods; A attempts.
+There are two kinds of trace. If ``trace.gone_ns_P`` is None, each Pod runs until it finishes, and is created again if it is interrupted.
+Otherwise ``gone_ns_P`` has the time at which each Pod is deleted.
+
+The suffix of an array says what it has one entry for: ``_J`` the jobs that arrived before the end of the run, ``_P`` their Pods, and ``_A``
+attempts. ``NEVER`` is the time of something that did not happen. ``Coded`` is a dictionary-encoded column, and a column that is given as a
+``partial`` is computed only when it is read.
 """
 
 from collections.abc import Mapping
@@ -31,10 +36,11 @@ class Jobs:
 
     def __init__(self, trace: Trace, pods: PodColumns, end_ns: int) -> None:
         self._trace, self._pods, self._end_ns = trace, pods, end_ns
-        self._attempts = np.flatnonzero(pods.trace_pod_A >= 0)
+        self._attempts = np.flatnonzero(pods.trace_pod_A >= 0)  # the rows of ``pods`` that belong to the trace
         self._pod_A = pods.trace_pod_A[self._attempts]
         self._job_A = trace.job_P[self._pod_A]
-        self.count = max(int(np.searchsorted(trace.arrival_ns_J, end_ns, "right")), int(self._job_A.max(initial=-1)) + 1)
+        arrived_count = int(np.searchsorted(trace.arrival_ns_J, end_ns, "right"))
+        self.count = max(arrived_count, int(self._job_A.max(initial=-1)) + 1)  # the number of jobs
         self.pod_count = int(trace.size_J[: self.count].sum())
         self._last_attempt_P = np.full(self.pod_count, -1)
         np.maximum.at(self._last_attempt_P, self._pod_A, self._attempts)
@@ -51,19 +57,21 @@ class Jobs:
     def pod_table_columns(self) -> dict[str, Any]:
         """Return the columns that a replay adds to the Pods table."""
         pod_A = self._pods.trace_pod_A
-        return {"job": partial(_job_of_attempts, self._trace, pod_A), "attempt": partial(_ordinals, pod_A)}
+        return {"job": partial(_job_of_attempts, self._trace, pod_A), "attempt": partial(_attempt_numbers, pod_A)}
 
     def _of_last_attempt(self, values_A: Any, default: Any) -> Any:
         """Return each Pod's value from its last attempt, or ``default`` if it has none."""
-        return np.append(values_A, default)[self._last_attempt_P]
+        return np.append(values_A, default)[self._last_attempt_P]  # the index -1 selects ``default``
 
     def _reduce_by_job(self, operation: Any, values_P: Any) -> Any:
+        """Combine the values of each job's Pods with a numpy ufunc, such as ``np.maximum``."""
         return values_P if self.pod_count == self.count else operation.reduceat(values_P, self._trace.first_pod_J[: self.count])
 
     def _sum_by_job(self, values_A: Any) -> Any:
         return np.bincount(self._job_A, values_A[self._attempts], self.count).astype(float, copy=False)
 
     def _started_ns(self) -> Any:
+        """Return when the first Pod of each job was bound, or ``NEVER``."""
         started_J, bound_A = np.full(self.count, LATEST), self._pods.bound_ns_A[self._attempts]
         np.minimum.at(started_J, self._job_A, np.where(bound_A == NEVER, LATEST, bound_A))
         return np.where(started_J == LATEST, NEVER, started_J)
@@ -78,10 +86,10 @@ class Jobs:
             [TIMED_OUT_STATE, FAILED, COMPLETED],
             DELETED,
         )
-        is_running_J = self._reduce_by_job(
-            np.maximum, self._of_last_attempt((pods.bound_ns_A != NEVER) & (pods.ended_ns_A == NEVER), False)
-        )
-        state_J = np.where(ended_J == LATEST, is_running_J, self._reduce_by_job(np.maximum, self._of_last_attempt(state_A, 0)))
+        is_running_A = (pods.bound_ns_A != NEVER) & (pods.ended_ns_A == NEVER)
+        is_running_J = self._reduce_by_job(np.maximum, self._of_last_attempt(is_running_A, False))
+        final_state_J = self._reduce_by_job(np.maximum, self._of_last_attempt(state_A, 0))
+        state_J = np.where(ended_J == LATEST, is_running_J, final_state_J)  # False and True are the indexes of Pending and Running
         return np.where(ended_J == LATEST, NEVER, ended_J), state_J.astype(np.int8)
 
     def _lost_work_columns(self) -> dict[str, Any]:
@@ -98,7 +106,7 @@ class Jobs:
         return columns
 
     def _suspensions(self) -> Any:
-        """Return how often each job was suspended. The Pods of a gang count once together, and independent Pods count separately."""
+        """Return how often each job was suspended. Suspending a gang counts once; suspending independent Pods counts once per Pod."""
         counts_J = self._sum_by_job(self._pods.reason.where(SUSPENDED.__eq__)).astype(np.int64)
         return np.where(self._trace.gang_J[: self.count], counts_J // self._trace.size_J[: self.count], counts_J)
 
@@ -147,7 +155,7 @@ def _job_of_attempts(trace: Trace, pod_A: Any) -> Coded:
     return Coded(np.append(trace.job_P, -1)[pod_A], trace.job_names())
 
 
-def _ordinals(pod_A: Any) -> Any:
+def _attempt_numbers(pod_A: Any) -> Any:
     """Number the attempts of each Pod: 1 for its first, 2 for its second, and so on."""
     order = np.argsort(pod_A, kind="stable")
     ordinal_A = np.empty(len(order), np.int64)
@@ -179,6 +187,6 @@ def by_owner(jobs: Table) -> Table:
     needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith(("lost_", "suspensions"))))
     arrays = Table({"state": jobs.coded("state"), **{name: jobs.array(name) for name in needed}})
     order = np.argsort(owner.codes, kind="stable")
-    groups = np.split(order, np.flatnonzero(np.diff(owner.codes[order])) + 1)
-    rows = [{"owner": owner.values[owner.codes[rows[0]]], **job_metrics(arrays, rows)} for rows in groups]
+    groups = np.split(order, np.flatnonzero(np.diff(owner.codes[order])) + 1)  # the row numbers of each owner's jobs
+    rows = [{"owner": owner.values[owner.codes[group[0]]], **job_metrics(arrays, group)} for group in groups]
     return Table.from_rows(sorted(rows, key=lambda row: (-row["jobs"], row["owner"])))

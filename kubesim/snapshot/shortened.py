@@ -1,4 +1,7 @@
-"""Restore fields that were stripped from a cluster dump, for example by a tool that cleans manifests, where they can be derived."""
+"""Fill in fields that are missing from a dump of a real cluster (a ``Snapshot``), as far as they can be derived from other fields.
+
+Tools that clean up manifests often strip such fields, for example a Pod's status or a Job's selector.
+"""
 
 from kubesim.api.conditions import is_true, set_condition
 from kubesim.api.documents import value_at

@@ -19,11 +19,15 @@ TEMPLATE = ("spec", "template")
 
 
 def align(snapshot: Snapshot, pods: PodsByOwner, hold: bool) -> None:
-    """Adjust the ReplicaSets and ControllerRevisions that templates are compared with, and keep active Jobs running."""
+    """Adjust the ReplicaSets and ControllerRevisions that controllers compare a workload's template with.
+
+    ``hold`` asks that the cluster stay as it was dumped. The templates of active Jobs then get the annotation ``ENDLESS``, so that their
+    new Pods never finish.
+    """
     _mark_old_replica_sets(snapshot)
     _align_revisions(snapshot, pods)
     for job in snapshot.all(JOBS) if hold else ():
-        if job.get("status", {}).get("active"):  # replacement Pods must run forever; if they ended in seconds, a drain would look too easy
+        if job.get("status", {}).get("active"):  # if replacement Pods ended in seconds, a simulated drain would seem to need less capacity
             template = {"metadata": {}, **job["spec"]["template"]}
             snapshot.put(JOBS, with_field(job, TEMPLATE, with_annotations(template, {**ENDLESS, **annotations_of(template)})))
 
@@ -40,11 +44,12 @@ def _mark_old_replica_sets(snapshot: Snapshot) -> None:
 
     Redacting env values can make them equal, and the Deployment controller would then roll back to the oldest.
     """
-    sets = _by_owner(snapshot.all(REPLICA_SETS))
+    replica_sets = _by_owner(snapshot.all(REPLICA_SETS))
     for deployment in snapshot.all(DEPLOYMENTS):
-        equal = [each for each in sets[uid_of(deployment)] if equal_ignoring_hash(each["spec"]["template"], deployment["spec"]["template"])]
-        equal.sort(key=revision_of)
-        for old in equal[:-1]:
+        owned = replica_sets[uid_of(deployment)]
+        same_template = [each for each in owned if equal_ignoring_hash(each["spec"]["template"], deployment["spec"]["template"])]
+        same_template.sort(key=revision_of)
+        for old in same_template[:-1]:
             marked = with_annotations(old["spec"]["template"], {"kubesim.dev/revision": str(revision_of(old))})
             snapshot.put(REPLICA_SETS, with_field(old, TEMPLATE, marked))
 
@@ -61,6 +66,7 @@ def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
                 snapshot.put(REVISIONS, {**history[-1], "data": patch_of(owner)})
             continue
         # The dump has no revisions for this owner, so rebuild those that its status or its newest Pod names.
+        # ``POD_LABEL`` is controller-revision-hash, and ``stand_in`` adds a placeholder object to the dump.
         newest_pod_hashes = [labels_of(pod).get(POD_LABEL) for pod in pods.get(uid_of(owner), [])[-1:]]
         hashes = [status.get("currentRevision"), status["updateRevision"]] if "updateRevision" in status else newest_pod_hashes
         for hash_ in filter(None, dict.fromkeys(hashes)):

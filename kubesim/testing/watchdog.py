@@ -2,6 +2,8 @@
 
 The invariants are the rules in docs/reference/rules.md. Each is checked on the stored objects alone, and shares no code with the component
 that it checks. Cost: O(1) per write, and O(Pods on the node) per write of a Pod.
+
+Constants such as ``REVISIONS`` and ``UIDS`` are those rules. Calling one adds its code and name to an assertion message.
 """
 
 from collections import defaultdict
@@ -115,9 +117,10 @@ class Watchdog:
 
 
 class RollingUpdateBounds:
-    """Checks the rule rollout-bounds. It assumes that the update starts from a fully available Deployment, and that nothing disturbs it.
+    """Checks after every write that one Deployment's rolling update stays within its limits (the rule ``rollout-bounds``).
 
-    At every write: the ReplicaSets want at most ``replicas + maxSurge`` Pods, and at least ``replicas - maxUnavailable`` are available.
+    The ReplicaSets must want at most ``replicas + maxSurge`` Pods, and at least ``replicas - maxUnavailable`` must be available. This
+    assumes that the update starts from a fully available Deployment, and that nothing disturbs it.
     """
 
     def __init__(self, apiserver: ApiServer, namespace: str, name: str) -> None:
@@ -150,16 +153,16 @@ def bounds(deployment: Object) -> tuple[int, int]:
         return 0, deployment["spec"]["replicas"]
     rolling = strategy.get("rollingUpdate") or {}
     replicas = deployment["spec"]["replicas"]
-    surge = _resolve_percent(rolling.get("maxSurge", "25%"), replicas, 99)
-    unavailable = _resolve_percent(rolling.get("maxUnavailable", "25%"), replicas, 0)
+    surge = _resolve_percent(rolling.get("maxSurge", "25%"), replicas, round_up=True)
+    unavailable = _resolve_percent(rolling.get("maxUnavailable", "25%"), replicas, round_up=False)
     return surge, unavailable or (0 if surge else 1)
 
 
-def _resolve_percent(value: Any, replicas: int, rounding: int) -> int:
-    """Resolve a number or a percentage of ``replicas``. ``rounding`` is 99 to round up, and 0 to round down."""
+def _resolve_percent(value: Any, replicas: int, round_up: bool) -> int:
+    """Resolve a number or a percentage of ``replicas``."""
     if isinstance(value, int):
         return value
-    return (int(value.rstrip("%")) * replicas + rounding) // 100
+    return (int(value.rstrip("%")) * replicas + (99 if round_up else 0)) // 100
 
 
 def is_owned(obj: Object, owner: Object) -> bool:

@@ -1,4 +1,5 @@
-"""The base class of what-if results."""
+"""The base class for the results of what-if commands, which load a dump of a real cluster and simulate a change, such as draining a node.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -7,7 +8,7 @@ from dataclasses import asdict, dataclass, field
 from kubesim.report import Report, Section
 from kubesim.types import Object
 
-TRAILING_KEYS = ("warnings", "assumptions")
+TRAILING_KEYS = ("warnings", "assumptions")  # these come last in the JSON output
 
 
 @dataclass(kw_only=True)
@@ -25,7 +26,7 @@ class Answer(ABC):
     @property
     @abstractmethod
     def harmful(self) -> bool:
-        """Whether the result should stop a pipeline; the command then exits with 1."""
+        """Whether the result should fail a CI pipeline. If so, the command exits with status 1."""
 
     @abstractmethod
     def __str__(self) -> str:
@@ -51,8 +52,10 @@ class Answer(ABC):
 
     def report(self) -> Report:
         """The answer as a report; ``report().write("answer.html")`` saves it."""
-        title, sections = f"kubesim {type(self).__name__.lower()}", [each for each in self.sections() if each.rows]
-        sections += [Section("Other assumptions", ("Assumption",), [(each,) for each in self.assumptions])] if self.assumptions else []
+        title = f"kubesim {type(self).__name__.lower()}"
+        sections = [each for each in self.sections() if each.rows]
+        if self.assumptions:
+            sections.append(Section("Other assumptions", ("Assumption",), [(each,) for each in self.assumptions]))
         return Report(title, str(self), verdict="bad" if self.harmful else "good", sections=sections, warnings=self.warnings)
 
     def _repr_html_(self) -> str:

@@ -1,6 +1,9 @@
-"""Prepare manifests for ``capacity`` and ``plan``, so that the simulation creates and schedules all the Pods that they will need.
+"""Prepare manifests for the what-if commands ``capacity`` (how many copies of a workload fit) and ``plan`` (what applying them would do).
 
-Some workloads would otherwise be missed, such as suspended Jobs and custom resources. They are rewritten, or reported as uncounted.
+These commands count the Pods that a simulated cluster creates and schedules. Some workloads would get no Pods there, such as suspended Jobs
+and custom resources, and so would be missed. This module rewrites them so that they do, or reports them as uncounted.
+
+A workload is named by the key ``namespace/Kind/name``.
 """
 
 from collections.abc import Iterator
@@ -26,7 +29,10 @@ SCALABLE_KINDS = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationControl
 
 @dataclass
 class Demand:
-    """A manifest rewritten for simulation. ``uncounted`` maps each workload that cannot be simulated to the reason."""
+    """A manifest rewritten for simulation.
+
+    ``uncounted`` maps each workload that cannot be simulated to the reason. ``rewritten`` has a sentence for the user about each change.
+    """
 
     manifest: Manifest
     uncounted: dict[str, str] = field(default_factory=dict)
@@ -44,17 +50,18 @@ def as_simulated(cluster: Cluster, manifest: Manifest, is_applied: bool = False)
     Set ``is_applied`` if the manifest will be applied to the cluster, as ``plan`` does. Jobs and bare Pods then never finish, because they
     would otherwise seem to fit by running one after another. A custom workload then counts only the replicas that do not exist yet.
     """
-    demand, items = Demand(manifest), list[Item]()
+    demand = Demand(manifest)
+    items: list[Item] = []
     built_in = {(kind.group, kind.kind): kind.resource for kind in KINDS}
     minimums = _minimum_replicas([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
     for item in manifest.items:
         obj, name = item.object, _workload_key(item.object)
         resource = built_in.get((obj["apiVersion"].rpartition("/")[0], obj["kind"]))
-        if resource is None and _has_any(obj.get("spec"), WORKLOAD_FIELD_NAMES):
+        if resource is None and _has_key_at_any_depth(obj.get("spec"), WORKLOAD_FIELD_NAMES):
             items += _substitute_replica_set(cluster, item, max(_replica_count(obj), minimums.get(name, 0)), is_applied, demand)
         elif resource == "cronjobs.batch" and is_applied:
             demand.rewritten.append(f"{name} is left out; give a Job to plan room for its Pods")
-        elif resource in TEMPLATES:
+        elif resource in TEMPLATES:  # a built-in workload; ``TEMPLATES`` has the path of its Pod template
             obj = _made_schedulable(cluster, obj, TEMPLATES[resource], is_applied, demand)
             items.append(item.with_object(_scaled_to_minimum(cluster, obj, resource, minimums.get(name, 0), is_applied, demand)))
         else:
@@ -77,7 +84,7 @@ def waiting_demand(cluster: Cluster) -> dict[str, str]:
     """Return the workloads that will need capacity later, with the reason: suspended, gated, or waiting for another scheduler."""
     found = {_workload_key(job): "the Job is suspended" for job in cluster.objects("jobs.batch") if job["spec"].get("suspend")}
     for pod in cluster.objects("pods"):
-        if is_active(pod) and not node_of(pod) and not stays_with_node(pod):
+        if is_active(pod) and not node_of(pod) and not stays_with_node(pod):  # pending, and neither a DaemonSet's nor a mirror Pod
             if "schedulingGates" in pod["spec"]:
                 found[workload_of(cluster, pod)] = "its Pods have scheduling gates"
             elif not has_scheduler(cluster, pod):
@@ -98,7 +105,8 @@ def _minimum_replicas(objects: list[Object]) -> dict[str, int]:
     """Return the minimum replicas by workload, from HorizontalPodAutoscalers and KEDA ScaledObjects."""
     found = {}
     for obj in (each for each in objects if each["kind"] in ("HorizontalPodAutoscaler", "ScaledObject")):
-        minimum, target = value_at(obj, "spec.minReplicas") or value_at(obj, "spec.minReplicaCount"), value_at(obj, "spec.scaleTargetRef")
+        minimum = value_at(obj, "spec.minReplicas") or value_at(obj, "spec.minReplicaCount")
+        target = value_at(obj, "spec.scaleTargetRef")
         if type(minimum) is int and isinstance(target, dict):
             found[f"{namespace_of(obj) or 'default'}/{target.get('kind', 'Deployment')}/{target.get('name')}"] = minimum
     return found
@@ -114,15 +122,19 @@ def _scaled_to_minimum(cluster: Cluster, obj: Object, resource: str, minimum: in
 
 def _made_schedulable(cluster: Cluster, obj: Object, path: str, is_applied: bool, demand: Demand) -> Object:
     """Remove ``suspend``, scheduling gates and an unknown ``schedulerName``. A malformed workload is left for ``apply`` to reject."""
-    template, changes = value_at(obj, path) if path else obj, []
+    template = value_at(obj, path) if path else obj  # a bare Pod is its own template
+    changes: list[str] = []
     if not isinstance(template, dict) or not isinstance(spec := template.get("spec"), dict):
         return obj
     if obj["kind"] == "Job" and obj["spec"].get("suspend") is True:
-        obj, changes = with_field(obj, ("spec", "suspend"), False), ["it were not suspended"]
+        obj = with_field(obj, ("spec", "suspend"), False)
+        changes.append("it were not suspended")
     if spec.get("schedulingGates"):
-        spec, changes = _without(spec, "schedulingGates"), [*changes, "it had no scheduling gates"]
+        changes.append("it had no scheduling gates")
+        spec = _without(spec, "schedulingGates")
     if isinstance(spec.get("schedulerName"), str) and spec["schedulerName"] and not has_scheduler(cluster, template):
-        spec, changes = _without(spec, "schedulerName"), [*changes, f"it used the default scheduler in place of {spec['schedulerName']}"]
+        changes.append(f"it used the default scheduler in place of {spec['schedulerName']}")
+        spec = _without(spec, "schedulerName")
     if changes:
         demand.rewritten.append(f"{_workload_key(obj)} is counted as if {' and '.join(changes)}")
     template = {**template, "spec": spec}
@@ -140,8 +152,10 @@ def _substitute_replica_set(cluster: Cluster, item: Item, replicas: int, is_appl
         demand.uncounted[name] = "its controller is not simulated; give the workloads that it makes"
         return
     if is_applied:
-        replicas = max(replicas - sum(_belongs_to(cluster, pod, name) for pod in cluster.objects("pods") if is_active(pod)), 0)
-    object_name, template = f"{obj['kind'].lower()}-{name_of(obj)}"[:63].rstrip("-."), obj["spec"]["template"]
+        existing_count = sum(_belongs_to(cluster, pod, name) for pod in cluster.objects("pods") if is_active(pod))
+        replicas = max(replicas - existing_count, 0)
+    object_name = f"{obj['kind'].lower()}-{name_of(obj)}"[:63].rstrip("-.")  # it must also be a valid label value
+    template = obj["spec"]["template"]
     labels = {**(value_at(template, "metadata.labels") or {}), "kubesim.dev/stand-in": object_name}
     template = {"metadata": {"labels": labels}, "spec": {**template["spec"], "restartPolicy": "Always"}}
     spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
@@ -157,10 +171,10 @@ def _belongs_to(cluster: Cluster, pod: Object, workload: str) -> bool:
     return workload.startswith(f"{namespace_of(pod)}/") and workload_of(cluster, pod) == workload
 
 
-def _has_any(value: Any, keys: frozenset[str]) -> bool:
+def _has_key_at_any_depth(value: Any, keys: frozenset[str]) -> bool:
     if isinstance(value, dict):
-        return not keys.isdisjoint(value) or any(_has_any(each, keys) for each in value.values())
-    return isinstance(value, list) and any(_has_any(each, keys) for each in value)
+        return not keys.isdisjoint(value) or any(_has_key_at_any_depth(each, keys) for each in value.values())
+    return isinstance(value, list) and any(_has_key_at_any_depth(each, keys) for each in value)
 
 
 def _without(values: Object, name: str) -> Object:
@@ -168,5 +182,6 @@ def _without(values: Object, name: str) -> Object:
 
 
 def _never_finishing(pod: Object) -> Object:
+    """Annotate a Pod or template so that its simulated containers never exit. Malformed metadata is left as it is."""
     pod = {**pod, "metadata": pod.get("metadata") or {}}
     return with_annotations(pod, ENDLESS) if isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys") else pod

@@ -1,4 +1,7 @@
-"""Read the manifests of a what-if question, and derive the Pods that they would create."""
+"""Read the manifests that are given to a what-if command, and derive a sample Pod from each workload in them.
+
+``capacity`` then creates copies of that Pod in a simulated cluster, to count how many fit.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -23,7 +26,7 @@ COUNTABLE_KINDS = frozenset((
     ("v1", "Pod"), ("v1", "ReplicationController"), ("apps/v1", "Deployment"), ("apps/v1", "ReplicaSet"), ("apps/v1", "StatefulSet"),
     ("batch/v1", "Job"), ("batch/v1", "CronJob"),
 ))  # fmt: skip
-# A copy needs a controller, or a ReplicaSet with the same labels would adopt it and delete a Pod.
+# The fictitious controller of the copies. Without one, a ReplicaSet that selects their labels would adopt them and delete the surplus.
 PROBE_OWNER = {"apiVersion": "kubesim.dev/v1", "kind": "CapacityProbe", "name": "probe", "uid": "capacity-probe", "controller": True}
 
 
@@ -54,7 +57,8 @@ def prepare_templates(cluster: Cluster, manifest: Manifest) -> list[WorkloadTemp
         raise refusal(manifest.source, f"has nothing to count; expected one of {', '.join(sorted(kind for _, kind in COUNTABLE_KINDS))}")
     add_namespaces(cluster, manifest)
     cluster.apply(replace(manifest, items=tuple(item for item in manifest.items if _type_of(item) not in COUNTABLE_KINDS)))
-    return list(map(_workload_template, Decoder(cluster.apiserver, workloads).decode(range(len(workloads)), cluster.warnings)))
+    decoded_workloads = Decoder(cluster.apiserver, workloads).decode(range(len(workloads)), cluster.warnings)
+    return list(map(_workload_template, decoded_workloads))
 
 
 def _type_of(item: Item) -> tuple[str, str]:
@@ -62,19 +66,22 @@ def _type_of(item: Item) -> tuple[str, str]:
 
 
 def _without_server_fields(item: Item) -> Item:
-    """Return an exported object without its server-assigned identity and its node."""
+    """Remove the metadata that a server sets. An object that was exported from a cluster also loses its ``nodeName``."""
     obj = without(item.object, "spec", ("nodeName",)) if "uid" in item.object["metadata"] else item.object
     return item.with_object(without(obj, "metadata", {*SERVER_FIELDS, "ownerReferences"}))
 
 
 def _workload_template(decoded: Decoded) -> WorkloadTemplate:
-    obj, (_, namespace, name) = decoded.object, decoded.key
+    obj = decoded.object
+    _, namespace, name = decoded.key
     spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})
     template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
     name = name or obj["metadata"]["generateName"]
-    pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, {**ENDLESS, ADMIT_AS: f"{obj['kind']}/{name}"})
+    # ENDLESS keeps the Pod running. ADMIT_AS gives it the changes that admission made to this workload's Pods in the cluster dump.
+    annotations = {**ENDLESS, ADMIT_AS: f"{obj['kind']}/{name}"}
+    pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, annotations)
     pod = with_metadata(pod, name=name, namespace=namespace, ownerReferences=[PROBE_OWNER])
-    if node := template["spec"].get("nodeName"):
+    if node := template["spec"].get("nodeName"):  # as a node affinity, so that the scheduler checks whether the Pod fits
         pod = with_field(pod, ("spec", "affinity", "nodeAffinity"), pinned_to(node)["nodeAffinity"])
     replicas = spec.get("replicas", spec.get("parallelism", 1))
     replicas = max(min(replicas, spec.get("completions", replicas)), 1)

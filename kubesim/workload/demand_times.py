@@ -1,7 +1,7 @@
-"""Parse the time column of a demand file, which describes the load on a workload over time.
+"""Parse the time column of a demand file: a table, such as a CSV export, that gives the load on a workload over time.
 
-Single cells are parsed by the same code as the cells of a job trace. The unit of a bare number is inferred here, from the header and
-from the range of the whole column. A ``Grid`` is a table of unparsed cells.
+Each cell is parsed by the code that reads job traces (``trace_cells``). This module first normalizes dates and times of day. It also infers
+the unit of bare numbers, from the header and from the range of the whole column. A ``Grid`` is a table of unparsed cells.
 """
 
 import re
@@ -38,11 +38,15 @@ def cell_rows(grid: Grid, title: str, texts: Iterable[str], unit: str = "") -> I
 
 
 def read_times_ns(grid: Grid, columns: Sequence[int]) -> list[int]:
-    """Read one column of times, or one of dates and one of times of day. Dates and Unix times count from the earliest."""
+    """Return the time of each row, in nanoseconds since the start.
+
+    ``columns`` is one column of times, or a column of dates and a column of times of day. With dates or Unix timestamps, the earliest is
+    the start.
+    """
     title = " ".join(grid.header[column] for column in columns)
     parts = [_with_iso_dates(list(grid.columns[column].texts())) for column in columns]
-    texts = [_with_full_clock(" ".join(cells)) for cells in zip(*parts)]
-    unit = _unit(title, list(cell_rows(grid, title, texts)))
+    texts = [_with_24_hour_time(" ".join(cells)) for cells in zip(*parts)]
+    unit = _infer_unit(title, list(cell_rows(grid, title, texts)))
     times_ns = [trace_cells.time_ns(row, CELL) or 0 for row in cell_rows(grid, title, texts, unit)]
     first_ns = min(times_ns) if min(times_ns) >= EPOCH_MIN_NS else 0
     if min(times_ns) < 0 or max(times_ns) - first_ns >= EPOCH_MIN_NS:
@@ -53,28 +57,28 @@ def read_times_ns(grid: Grid, columns: Sequence[int]) -> list[int]:
 def is_time_of_day(text: str) -> bool:
     """Whether a cell is a time of day without a date."""
     clock = _TIME_OF_DAY.fullmatch(text)
-    return clock is not None and not clock[1]
+    return clock is not None and not clock[1]  # group 1 is the date
 
 
 def _with_iso_dates(texts: Sequence[str]) -> list[str]:
-    """Rewrite a column of dates such as 20260301 or 202603010800."""
+    """If every cell is a compact date such as 20260301 or 202603010800, rewrite each with dashes: ``2026-03-01 0800``."""
     dates = [date for text in texts if (date := _COMPACT_DATE.fullmatch(text))]
     if len(dates) < len(texts):
         return list(texts)
     return [f"{date[1]}-{date[2]}-{date[3]} {date[4] or ''}".strip() for date in dates]
 
 
-def _with_full_clock(text: str) -> str:
+def _with_24_hour_time(text: str) -> str:
     """Rewrite a time of day such as ``1:30 PM`` as ``13:30:00``."""
     clock = _TIME_OF_DAY.fullmatch(text)
     if clock is None:
         return text
-    date, hour, minute, second, half = clock.groups("")
-    hours = int(hour) % 12 + 12 * (half.upper() == "P") if half else int(hour)
+    date, hour, minute, second, am_or_pm = clock.groups("")
+    hours = int(hour) % 12 + 12 * (am_or_pm.upper() == "P") if am_or_pm else int(hour)
     return f"{date} {hours:02}:{minute}{second}" if date else f"{hours:02}:{minute}{second or ':00'}"
 
 
-def _unit(title: str, rows: Sequence[Row]) -> str:
+def _infer_unit(title: str, rows: Sequence[Row]) -> str:
     """Return the unit of bare numbers: the one in the header, or else the one that makes them Unix timestamps, or else seconds."""
     words = [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+", title)]
     header_unit = next((unit for word in words for unit, names in _UNITS.items() if re.fullmatch(names, word)), "")

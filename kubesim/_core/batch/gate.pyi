@@ -1,3 +1,5 @@
+"""Type stubs for gate.pyx, which holds back the jobs of a replayed trace until their owner's quota admits them."""
+
 from kubesim._core.batch.order import Order
 from kubesim._core.replay.feed import Feed
 

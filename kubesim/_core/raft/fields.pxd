@@ -3,9 +3,9 @@ from cpython.tuple cimport PyTuple_Check, PyTuple_GET_ITEM, PyTuple_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
 
 
-cdef enum Kind:                 # Message.type
+cdef enum Kind:                 # Message.type; the names follow the MessageType of etcd's raft library
     UNKNOWN
-    HUP
+    HUP                         # a local request to start an election
     PROPOSE
     APPEND
     APPEND_RESPONSE

@@ -1,4 +1,7 @@
-"""Reads and builds the named tuples of ``messages`` without calling Python code."""
+"""Fast access for the compiled Raft code to ``Message`` and ``Entry``, the named tuples that ``messages.py`` defines.
+
+The functions here read and build them by position, which avoids the Python-level constructors and attribute lookups.
+"""
 
 cimport cython
 
@@ -8,6 +11,7 @@ cdef object Message = messages.Message
 cdef object Entry = messages.Entry
 cdef object new_tuple = tuple.__new__
 
+# Maps each message type, a string, to the C enum of the same name in fields.pxd.
 cdef dict KINDS = {
     messages.HUP: HUP,
     messages.PROPOSE: PROPOSE,

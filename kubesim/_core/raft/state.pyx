@@ -63,7 +63,8 @@ cdef class Raft:
             assert message.term, f"a {message.type} without the term of its campaign"
         else:
             assert not message.term, f"a {message.type} with a term of its own"
-        has_term = message.type not in (messages.PROPOSE, messages.READ_INDEX)  # these are forwarded to the leader like local messages
+        # Proposals and reads carry no term: they are forwarded to the leader, which treats them like its own local requests.
+        has_term = message.type not in (messages.PROPOSE, messages.READ_INDEX)
         message = message.with_sender(message.from_ or self.id, message.term or (self.term if has_term else 0))
         if message.type in messages.AFTER_APPEND_TYPES:
             self.after_append.append(message)
@@ -72,6 +73,8 @@ cdef class Raft:
             self.messages.append(message)
 
     cdef int acknowledge(self, object member, int64_t index) except -1:
+        # Queue a successful append response, which is sent once the log is durable.
+        # The arguments of ``new_message`` are: type, to, sender, term, log_term, index, entries, commit, context.
         self.after_append.append(new_message(APPEND_RESPONSE, member, self.id, self.term, 0, index, (), 0, None))
         return 0
 
@@ -84,7 +87,7 @@ cdef class Raft:
         if progress.paused() or (progress.next > last and not send_if_empty):
             return False
         previous_term = self.log.find_term(previous)
-        if previous_term < 0:
+        if previous_term < 0:  # compacted
             return self.maybe_send_snapshot(member, progress)
         if progress.next <= last and not (progress.state == REPLICATE and progress.inflights.full()):
             entries = tuple(self.log.slice(progress.next, last + 1, self.message_bytes_max))
@@ -137,6 +140,7 @@ cdef class Raft:
         return True
 
     cdef bint maybe_commit(self) except -1:
+        # ``incoming`` are the voters. During a joint configuration, ``outgoing`` are the former voters, and both need a majority.
         return self.log.maybe_commit(min(majority_match(self.incoming), majority_match(self.outgoing)), self.term)
 
     cpdef bint committed_in_term(self) except -1:
@@ -286,7 +290,7 @@ cdef class Raft:
             if self.settings.step_down_on_removal:
                 self.become_follower(self.term, NONE)
         elif config.incoming:
-            if self.maybe_commit():  # a smaller quorum may have more entries
+            if self.maybe_commit():  # the new configuration may need fewer acknowledgements
                 self.broadcast_append()
             else:
                 for member, peer in self.peers:

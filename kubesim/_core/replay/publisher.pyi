@@ -1,3 +1,5 @@
+"""Type stubs for publisher.pyx, which records the scheduler's outcomes when a workload trace is replayed without an API server."""
+
 from collections.abc import Callable
 
 from kubesim._core.replay.attempts import DirectPods

@@ -1,6 +1,7 @@
 """Record the scheduler's bindings, failures and evictions in a *direct replay*, which runs a workload trace without an API server.
 
-In a cluster, ``ApiPublisher`` sends them as API requests instead.
+They are written to ``DirectPods``, the in-memory store that stands in for the API server. Its record of one Pod object, from creation to
+end, is an ``Attempt``. In a simulated cluster, ``ApiPublisher`` sends the same outcomes as API requests.
 """
 
 cimport cython
@@ -27,7 +28,8 @@ cdef class DirectPublisher(Publisher):
 
     cpdef bint bind_directly(self, PodInfo info) except -1:
         """Bind an assumed Pod; false if it was deleted meanwhile."""
-        # ``info.gpus`` is (indexes of the Pod's GPUs, thousandths of each).
+        # ``info.gpus`` is (indexes of the Pod's GPUs, thousandths of each). If the Pod uses a fraction of a GPU, the store records the
+        # index of that GPU, and otherwise NEVER.
         cdef bint has_share = info.gpus is not None and self.gpus.share(info) and info.gpus[0]
         return self.store.bind(info, info.gpus[0][0] if has_share else NEVER)
 
@@ -40,6 +42,7 @@ cdef class DirectPublisher(Publisher):
             return
         cdef Attempt attempt = self.store.attempt(info.uid)
         condition = (failure.is_error, failure.message)
+        # For ``write_status``, None leaves the condition or the nominated node unchanged.
         nominated = None if failure.nominated == (info.nominated_name() or "") else failure.nominated
         if condition == attempt.seen_failure:
             self.store.write_status(attempt, None, nominated)
@@ -60,5 +63,5 @@ cdef class DirectPublisher(Publisher):
         self.store.write_status(self.store.attempt(info.uid), None, "")
 
     cpdef evict(self, PodInfo preemptor, PodInfo victim, node_name):
-        """End a victim, unless it has ended already."""
+        """Record that a Pod was preempted, unless it has ended already."""
         self.store.end(self.store.attempt(victim.uid), PREEMPTED)

@@ -1,5 +1,6 @@
 # Declarations for the resources that are available on each row (node) of the node table to Pods of a given priority.
-# Dimension key: N rows; W the table's resource columns, then one column for GPUs and one for the number of Pods.
+# The suffix of an array gives its shape: N is the number of rows, and W the width of a row. The W columns are the table's resources,
+# followed by one column for GPUs and one for the number of Pods.
 cimport cython
 from libc.stdint cimport int32_t, int64_t
 
@@ -10,7 +11,7 @@ from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.residents cimport Residents
 
 cdef enum:  # the second index of ``amounts_N2W``: what is free now, and what is free after preempting all Pods of lower priority
-    FREE_PLANE, PREEMPTED_PLANE, PLANES
+    FREE_PLANE, PREEMPTED_PLANE, PLANES  # PLANES is their number, 2
 
 cdef enum:  # the last two of the W columns, counted from the end
     SLOTS_FROM_END = 1  # how many more Pods fit
@@ -33,12 +34,12 @@ cdef class AvailabilityCache:
     cdef readonly object table
     cdef readonly Nominator nominator
     cdef public GpuColumns gpus    # None unless a profile filters by shared GPUs
-    cdef Rows rows
-    cdef Residents residents
+    cdef Rows rows                 # the table's allocatable and requested amounts
+    cdef Residents residents       # the table's record of the Pods that are on nodes
     cdef list pods, names          # for each row, its Pods by uid and its node name
-    cdef RowChanges changes
+    cdef RowChanges changes        # when each row last changed, on a logical clock
     cdef dict by_priority          # priority -> ``AvailableResources``
-    cdef Py_ssize_t width, capacity
+    cdef Py_ssize_t width, capacity  # W and N
     cdef int64_t layout_version    # grows whenever ``width`` or ``capacity`` changes
     cdef object requester_uid      # the uid of the Pod being scheduled, if it is nominated; its nomination does not count against it
     cdef Py_ssize_t requester_row  # the row that this Pod is nominated to, or -1

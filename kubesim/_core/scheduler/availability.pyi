@@ -1,3 +1,5 @@
+"""Type stubs for the cache of the resources that each node has available to Pods of a given priority. See availability.pyx."""
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -5,6 +7,7 @@ from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.nominator import Nominator
 from kubesim.scheduler.state.node_table import NodeTable
 
+# Indexes into the second axis of the result of ``of``, whose shape is (nodes, 2, resources).
 FREE: int
 AFTER_PREEMPTION: int
 

@@ -4,10 +4,12 @@
     after preemption = free + requests of Pods of lower priority
 
 Negative amounts count as 0. The GPU column is an upper bound: it ignores nominated Pods, and is unlimited if any Pod can be preempted.
-A row (node) is computed only when it is read and has changed. The compiled scheduling cycle, victim selection and the ``Backlog`` share
-one cache. The reference implementation is in tests/scheduler/test_backlog_search.py.
+Each node is a row of the scheduler's node table, and a row is recomputed only when it is read after a change. One cache serves the
+compiled scheduling cycle, victim selection and the ``Backlog``, which decides which unschedulable Pods are worth a retry. The reference
+implementation is in tests/scheduler/test_backlog_search.py.
 
-Dimension key: N rows of the node table (its capacity); W the table's resource columns, then GPUs and the number of Pods; K selected rows.
+The suffix of an array gives its shape: N rows, R resources, and W = R + 2 columns, of which the last two count GPUs and Pods.
+``pod.facts`` is a Pod's parsed spec, and its ``demand`` holds the requests.
 """
 
 cimport cython
@@ -66,7 +68,7 @@ cdef class AvailabilityCache:
             self.by_priority.clear()
         cdef AvailableResources available = self.by_priority.get(priority)
         if available is None:
-            make_room(self.by_priority, PRIORITIES_MAX)
+            make_room(self.by_priority, PRIORITIES_MAX)  # evicts the oldest entries if the cache is full
             available = self.by_priority[priority] = AvailableResources(priority, self.capacity, self.width)
         available.has_lower = self.residents.has_pods_below(priority)
         return available
@@ -81,7 +83,8 @@ cdef class AvailabilityCache:
             self.changes.mark_row(self.requester_row)
         if row >= 0:
             self.changes.mark_row(row)
-        self.requester_uid, self.requester_row = uid if row >= 0 else None, row
+        self.requester_uid = uid if row >= 0 else None
+        self.requester_row = row
         return 0
 
     cdef int compute(self, AvailableResources available, Py_ssize_t row) except -1:
@@ -126,7 +129,7 @@ cdef class AvailabilityCache:
         return [pod for pod in (<dict> self.pods[row]).values() if pod.facts.priority >= priority]
 
     def of(self, int64_t priority, rows):
-        """Return a copy of what is available on these rows, as int64 (K, 2, W). Raise IndexError for a row that is not in use."""
+        """Return a copy of what is available on these rows, with shape (len(rows), 2, W). Raise IndexError for a row that is not in use."""
         cdef AvailableResources available = self.for_priority(priority, None)
         cdef Py_ssize_t row
         for row in rows:

@@ -10,6 +10,7 @@ from kubesim._core.scheduler.queue cimport Queue
 from kubesim._core.scheduler.waiting cimport QueuedPod
 
 
+# Makes outcomes visible outside the scheduler, for example as API requests. A ``PodInfo`` is the scheduler's record of a Pod.
 cdef class Publisher:
     cpdef bint bind_directly(self, PodInfo info) except -1
     cpdef bound(self, PodInfo info, node_name)
@@ -21,11 +22,11 @@ cdef class Publisher:
 
 @cython.final
 cdef class Outcomes:
-    cdef object kernel
+    cdef object kernel  # the simulation's event loop, for the current time
     cdef Queue queue
-    cdef Assumptions assumptions
+    cdef Assumptions assumptions  # assumes Pods on nodes in the scheduler's cache, and runs Reserve
     cdef Publisher publisher
-    cdef Backlog backlog  # skips retries that would certainly fail; None if every retry is made
+    cdef Backlog backlog  # skips the retries of unschedulable Pods that would certainly fail; None if no retry is skipped
     cdef object bindings  # the ``BindingCycles``, which run Permit, PreBind and Bind
     cdef readonly int64_t scheduled_count, failed_count
 

@@ -1,5 +1,8 @@
 """Act on the outcome of a scheduling cycle: bind the Pod, or requeue it and preempt for it. Every scheduling attempt ends here.
 
+A ``PodInfo`` is the scheduler's record of a Pod, and its ``facts`` are the parsed spec. The ``Backlog`` tracks unschedulable Pods, so that
+retries which would certainly fail can be skipped.
+
 Upstream: pkg/scheduler/schedule_one.go (handleSchedulingFailure), framework/preemption/executor.go (prepareCandidate).
 """
 
@@ -58,7 +61,7 @@ cdef class Outcomes:
         else:
             self.bindings.fail(queued, "Reserve", *refusal)
         if self.backlog is not None and self.backlog.depends_on_pods:
-            self.backlog.screen.pod_changed(info)
+            self.backlog.screen.pod_changed(info)  # some unschedulable Pod depends on where other Pods are, and may fit now
         return 0
 
     cpdef int bind_assumed(self, QueuedPod queued) except -1:
@@ -76,11 +79,15 @@ cdef class Outcomes:
         return 0
 
     cpdef int reject(self, QueuedPod queued, Failure failure, int64_t copies=1) except -1:
-        """Requeue and report a popped Pod, and preempt for it if the failure has victims. ``copies`` is as for ``Queue.fail``."""
+        """Requeue and report a popped Pod, and preempt for it if the failure nominates a node.
+
+        The backlog skips the Pod's retries until ``copies`` such Pods fit. With ``copies=0``, only the queueing hints decide.
+        """
+        # ``failure.nominated`` is a node name, "" to clear the Pod's nomination, or None to keep it.
         if failure.nominated == "" and not failure.is_error and len(self.assumptions.nominator):
             self.assumptions.nominator.remove(queued.info.uid)
         if failure.lacks_resources and self.backlog is not None:
-            self.backlog.record_no_fit(queued.info.facts, 1, 0)
+            self.backlog.record_no_fit(queued.info.facts, 1, 0)  # copies=1, gpu_need=0
         self.queue.fail(queued, failure.plugins, self.kernel.now_ns, copies)
         self.report(queued, failure)
         if failure.nominated:

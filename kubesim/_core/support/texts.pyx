@@ -21,24 +21,24 @@ cdef enum:
     ANNOTATIONS_MAX = 65_536  # in characters; at four bytes each, this is the apiserver's limit of 256 KiB
 
 
-cdef bint read_ipv4(const unsigned char* at, Py_ssize_t size, uint64_t* number) noexcept:
+cdef bint read_ipv4(const unsigned char* chars, Py_ssize_t size, uint64_t* number) noexcept:
     """Whether the characters are an IPv4 address; if so, store it in ``number``."""
     cdef Py_ssize_t index
-    cdef int value = -1, dots = 0  # -1: at the start of an octet
+    cdef int octet = -1, dots = 0  # -1: at the start of an octet
     number[0] = 0
     for index in range(size):
-        if at[index] == c"." and value >= 0:
+        if chars[index] == c"." and octet >= 0:
             dots += 1
-            number[0] = number[0] << 8 | <uint64_t> value
-            value = -1
-        elif c"0" <= at[index] <= c"9" and value:  # a digit after a leading zero is refused
-            value = max(value, 0) * 10 + at[index] - c"0"
-            if value > 255:
+            number[0] = number[0] << 8 | <uint64_t> octet
+            octet = -1
+        elif c"0" <= chars[index] <= c"9" and octet:  # a digit after a leading zero is refused
+            octet = max(octet, 0) * 10 + chars[index] - c"0"
+            if octet > 255:
                 return False
         else:
             return False
-    number[0] = number[0] << 8 | <uint64_t> value
-    return dots == 3 and value >= 0
+    number[0] = number[0] << 8 | <uint64_t> octet
+    return dots == 3 and octet >= 0
 
 
 cpdef bint is_plain_ipv4(text) except -1:
@@ -52,57 +52,57 @@ cpdef bint is_plain_ipv4(text) except -1:
 def is_plain_network(str text not None):
     """Whether a string is an IPv4 CIDR with a prefix length from 10 to 32 and no host bits."""
     cdef Py_ssize_t size = PyUnicode_GET_LENGTH(text) - 3  # the length of the address, without "/NN"
-    cdef const unsigned char* at = PyUnicode_1BYTE_DATA(text)
+    cdef const unsigned char* chars = PyUnicode_1BYTE_DATA(text)
     cdef uint64_t number
-    cdef int bits
-    if PyUnicode_KIND(text) != 1 or size < 0 or at[size] != c"/" or not read_ipv4(at, size, &number):
+    cdef int prefix_length
+    if PyUnicode_KIND(text) != 1 or size < 0 or chars[size] != c"/" or not read_ipv4(chars, size, &number):
         return False
-    bits = (at[size + 1] - c"0") * 10 + at[size + 2] - c"0"
-    if not (c"1" <= at[size + 1] <= c"3" and c"0" <= at[size + 2] <= c"9" and bits <= 32):
+    prefix_length = (chars[size + 1] - c"0") * 10 + chars[size + 2] - c"0"
+    if not (c"1" <= chars[size + 1] <= c"3" and c"0" <= chars[size + 2] <= c"9" and prefix_length <= 32):
         return False
-    return not number & ((<uint64_t> 1 << (32 - bits)) - 1)
+    return not number & ((<uint64_t> 1 << (32 - prefix_length)) - 1)
 
 
 cdef inline bint is_lower_or_digit(unsigned char character) noexcept:
     return c"a" <= character <= c"z" or c"0" <= character <= c"9"
 
 
-cdef bint is_subdomain(const unsigned char* at, Py_ssize_t size, bint is_start=False) noexcept:
-    """Whether the characters are a DNS subdomain (RFC 1123), or with ``is_start`` the beginning of one."""
+cdef bint is_subdomain(const unsigned char* chars, Py_ssize_t size, bint is_prefix=False) noexcept:
+    """Whether the characters are a DNS subdomain (RFC 1123). With ``is_prefix``, they may also end in a dash or a dot."""
     cdef unsigned char previous = c"."
     cdef Py_ssize_t index
     for index in range(size):
-        if at[index] == c"-":
+        if chars[index] == c"-":
             if previous == c".":
                 return False
-        elif at[index] == c".":
+        elif chars[index] == c".":
             if not is_lower_or_digit(previous):
                 return False
-        elif not is_lower_or_digit(at[index]):
+        elif not is_lower_or_digit(chars[index]):
             return False
-        previous = at[index]
-    return size and (is_start or is_lower_or_digit(previous)) and size <= SUBDOMAIN_MAX
+        previous = chars[index]
+    return size and (is_prefix or is_lower_or_digit(previous)) and size <= SUBDOMAIN_MAX
 
 
-cdef bint is_label_value(const unsigned char* at, Py_ssize_t size) noexcept:
+cdef bint is_label_value(const unsigned char* chars, Py_ssize_t size) noexcept:
     """Whether the characters are a label's value, or the name in its key: alphanumeric, with "-", "_" and "." allowed inside."""
     cdef Py_ssize_t index
     for index in range(size):
-        if not is_lower_or_digit(at[index]) and not c"A" <= at[index] <= c"Z" and (
-            index == 0 or index == size - 1 or (at[index] != c"-" and at[index] != c"_" and at[index] != c".")
+        if not is_lower_or_digit(chars[index]) and not c"A" <= chars[index] <= c"Z" and (
+            index == 0 or index == size - 1 or (chars[index] != c"-" and chars[index] != c"_" and chars[index] != c".")
         ):
             return False
     return size <= LABEL_MAX
 
 
-cdef bint is_qualified_name(const unsigned char* at, Py_ssize_t size) noexcept:
+cdef bint is_qualified_name(const unsigned char* chars, Py_ssize_t size) noexcept:
     """Whether the characters are a qualified name: an optional subdomain and slash, and a name."""
     cdef Py_ssize_t slash = 0
-    while slash < size and at[slash] != c"/":
+    while slash < size and chars[slash] != c"/":
         slash += 1
     if slash == size:
-        return size > 0 and is_label_value(at, size)
-    return slash + 1 < size and is_subdomain(at, slash) and is_label_value(at + slash + 1, size - slash - 1)
+        return size > 0 and is_label_value(chars, size)
+    return slash + 1 < size and is_subdomain(chars, slash) and is_label_value(chars + slash + 1, size - slash - 1)
 
 
 cdef inline bint is_one_byte_str(object text) noexcept:
@@ -147,7 +147,7 @@ cdef bint are_valid_annotations(object annotations) except -1:
     return size <= ANNOTATIONS_MAX
 
 
-cdef bint is_one_owner(object references) except -1:
+cdef bint is_single_valid_owner(object references) except -1:
     """Whether ownerReferences is one complete reference to a kind that may be an owner."""
     cdef object reference, version
     if not isinstance(references, list) or len(<list> references) != 1 or not isinstance((<list> references)[0], dict):
@@ -198,6 +198,6 @@ def is_plain_metadata(metadata not None, bint namespaced):
         return False
     return (
         (not labels or are_valid_labels(labels)) and (not annotations or are_valid_annotations(annotations))
-        and (not owners or is_one_owner(owners)) and (not prefix or is_name_prefix(prefix))
+        and (not owners or is_single_valid_owner(owners)) and (not prefix or is_name_prefix(prefix))
         and (not finalizers or are_valid_finalizers(finalizers))
     )

@@ -12,7 +12,8 @@ from kubesim.api.cel.table import METHODS, require_types
 from kubesim.api.cel.values import SECOND, Duration, Timestamp
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-# method -> (how to read it from a timestamp, its unit in ns for a duration or 0 if durations lack the method)
+# Each method maps to a pair: the function that reads it from a timestamp, and the unit (in ns) in which it measures a duration.
+# The unit is 0 if durations do not have the method.
 ACCESSORS: dict[str, tuple[Callable[[datetime], int], int]] = {
     "getFullYear": (lambda time: time.year, 0),
     "getMonth": (lambda time: time.month - 1, 0),
@@ -41,4 +42,5 @@ def _zone(name: str) -> tzinfo:
     return zones.zone(name)
 
 
+# Importing this module registers the accessors with the CEL interpreter.
 METHODS.update({name: partial(_read_component, *accessor) for name, accessor in ACCESSORS.items()})

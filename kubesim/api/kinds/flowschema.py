@@ -47,7 +47,7 @@ def _validate(schema: Object) -> Sequence[FieldError]:
     level = get_in(spec, "priorityLevelConfiguration", "name") or ""
     if level:
         errs += syntax_errors(level, "spec.priorityLevelConfiguration.name", names.check_dns_subdomain)
-    if not level:
+    else:
         errs.append(field.required("spec.priorityLevelConfiguration.name", "must reference a priority level"))
     for index, rule in enumerate(spec.get("rules") or ()):
         errs += flow_rule_errors(rule, f"spec.rules[{index}]")

@@ -59,16 +59,18 @@ def _prepare_create(autoscaler: Object) -> Object:
 
 def _metric_errors(metric: Object, path: str) -> list[FieldError]:
     type_ = metric.get("type", "")
-    expected = _SOURCE_FIELD_BY_TYPE.get(type_)
-    unsupported_type = [] if expected else [field.not_supported(f"{path}.type", type_, sorted(_SOURCE_FIELD_BY_TYPE))]
-    errs = unsupported_type if type_ else [field.required(f"{path}.type", "must specify a metric source type"), *unsupported_type]
+    expected_source = _SOURCE_FIELD_BY_TYPE.get(type_)
+    unsupported_type = [] if expected_source else [field.not_supported(f"{path}.type", type_, sorted(_SOURCE_FIELD_BY_TYPE))]
+    errs = [] if type_ else [field.required(f"{path}.type", "must specify a metric source type")]
+    errs += unsupported_type
     sources_set = [name for name in _SOURCE_ORDER if metric.get(name) is not None]
-    first_errs = _source_errors(metric[sources_set[0]], sources_set[0], f"{path}.{sources_set[0]}") if sources_set else []
-    errs = errs + first_errs  # a new list, because ``errs`` may be ``unsupported_type``
-    if expected and expected not in sources_set:
-        errs.append(field.required(f"{path}.{expected}", "must populate information for the given metric source"))
+    if sources_set:  # only the first source that is set is validated
+        first = sources_set[0]
+        errs += _source_errors(metric[first], first, f"{path}.{first}")
+    if expected_source and expected_source not in sources_set:
+        errs.append(field.required(f"{path}.{expected_source}", "must populate information for the given metric source"))
     errs += unsupported_type  # upstream reports it twice
-    extra_sources = sorted(name for name in sources_set if name != expected) if len(sources_set) > 1 else ()
+    extra_sources = sorted(name for name in sources_set if name != expected_source) if len(sources_set) > 1 else ()
     return errs + [field.forbidden(f"{path}.{name}", "must populate the given metric source only") for name in extra_sources]
 
 
@@ -138,7 +140,7 @@ def _target_errors(target: Object, path: str) -> list[FieldError]:
     return errs
 
 
-def _rules_errors(rules: Object, path: str) -> list[FieldError]:
+def _scaling_rules_errors(rules: Object, path: str) -> list[FieldError]:
     window, tolerance = rules.get("stabilizationWindowSeconds"), rules.get("tolerance")
     errs: list[FieldError] = []
     if window is not None and window < 0:
@@ -151,13 +153,13 @@ def _rules_errors(rules: Object, path: str) -> list[FieldError]:
     if not policies:
         errs.append(field.required(f"{path}.policies", "must specify at least one Policy"))
     for index, policy in enumerate(policies):
-        errs += _policy_errors(policy, f"{path}.policies[{index}]")
+        errs += _scaling_policy_errors(policy, f"{path}.policies[{index}]")
     if tolerance is not None and quantity.parse(tolerance).nanos < 0:
         errs.append(field.invalid(f"{path}.tolerance", quantity.canonical(tolerance), names.NOT_NEGATIVE))
     return errs
 
 
-def _policy_errors(policy: Object, path: str) -> list[FieldError]:
+def _scaling_policy_errors(policy: Object, path: str) -> list[FieldError]:
     type_ = policy.get("type", "")
     errs = [] if type_ in ("Percent", "Pods") else [field.not_supported(f"{path}.type", type_, ("Percent", "Pods"))]
     period = policy.get("periodSeconds", 0)
@@ -191,7 +193,7 @@ def _spec_errors(spec: Object) -> list[FieldError]:
     for name in ("scaleUp", "scaleDown"):
         rules = get_in(spec, "behavior", name)
         if rules is not None:
-            errs += _rules_errors(rules, f"spec.behavior.{name}")
+            errs += _scaling_rules_errors(rules, f"spec.behavior.{name}")
     return errs
 
 

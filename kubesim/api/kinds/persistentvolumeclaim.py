@@ -41,15 +41,15 @@ def _with_canonical_amounts(status: Object) -> Object:
     return map_field(map_field(status, "capacity", canonical_amounts), "allocatedResources", canonical_amounts)
 
 
-def _sync_data_sources(claim: Object, before: Object) -> Object:
-    """Keep ``dataSource`` and ``dataSourceRef`` in sync, since old clients know only the former. ``before`` is the old spec."""
+def _sync_data_sources(claim: Object, old_spec: Object) -> Object:
+    """Keep ``dataSource`` and ``dataSourceRef`` in sync, since old clients know only the former."""
     spec = claim.get("spec") or {}
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     if source is None and reference is None:
         return claim
-    if reference is not None and reference.get("namespace") and before.get("dataSourceRef") is None:
+    if reference is not None and reference.get("namespace") and old_spec.get("dataSourceRef") is None:
         reference = None  # the feature gate CrossNamespaceVolumeDataSource is off
-    keeps_any_source = before.get("dataSource") is not None or before.get("dataSourceRef") is not None or reference is not None
+    keeps_any_source = old_spec.get("dataSource") is not None or old_spec.get("dataSourceRef") is not None or reference is not None
     if source is not None and not keeps_any_source and (source.get("apiGroup") or "", source.get("kind")) not in _SUPPORTED_DATA_SOURCES:
         source = None  # for compatibility, upstream drops an unsupported dataSource
     if source is not None and reference is None:
@@ -67,39 +67,39 @@ def _validate(claim: Object) -> Sequence[FieldError]:
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     """Validate an update. It may set an unset volume name or storage class, and change a bound claim's size or attributes class."""
-    after, before = new.get("spec") or {}, old.get("spec") or {}
+    new_spec, old_spec = new.get("spec") or {}, old.get("spec") or {}
     errs = metadata_update_errors(new, old)
-    if after is before:
+    if new_spec is old_spec:
         return errs
-    masked = dict(after)  # the new spec with each allowed change reverted; it must then equal the old spec
-    if not before.get("volumeName"):
-        masked["volumeName"] = before.get("volumeName")
-    if before.get("storageClassName") is None:
+    masked = dict(new_spec)  # the new spec with each allowed change reverted; it must then equal the old spec
+    if not old_spec.get("volumeName"):
+        masked["volumeName"] = old_spec.get("volumeName")
+    if old_spec.get("storageClassName") is None:
         masked["storageClassName"] = None
     attributes_field = "volumeAttributesClassName"
     if get_in(old, "status", "phase") == "Bound":
-        new_requests = get_in(after, "resources", "requests")
+        new_requests = get_in(new_spec, "resources", "requests")
         if new_requests is not None:
-            requests = {**new_requests, "storage": get_in(before, "resources", "requests", "storage")}
-            masked["resources"] = {**after["resources"], "requests": requests}
-        masked[attributes_field] = before.get(attributes_field)
+            requests = {**new_requests, "storage": get_in(old_spec, "resources", "requests", "storage")}
+            masked["resources"] = {**new_spec["resources"], "requests": requests}
+        masked[attributes_field] = old_spec.get(attributes_field)
     comparable = {key: value for key, value in masked.items() if value is not None}
-    if comparable != {key: value for key, value in before.items() if value is not None}:
-        errs.append(field.forbidden("spec", f"{_IMMUTABLE_MESSAGE}\n{diff(before, comparable, CLAIM_SPEC)}"))
-    errs += _shrink_errors(after, before, get_in(old, "status", "capacity", "storage"))
-    errs += immutable_errors(after.get("volumeMode"), before.get("volumeMode"), "volumeMode")
-    is_removed = after.get(attributes_field) != before.get(attributes_field) and not after.get(attributes_field)
+    if comparable != {key: value for key, value in old_spec.items() if value is not None}:
+        errs.append(field.forbidden("spec", f"{_IMMUTABLE_MESSAGE}\n{diff(old_spec, comparable, CLAIM_SPEC)}"))
+    errs += _shrink_errors(new_spec, old_spec, get_in(old, "status", "capacity", "storage"))
+    errs += immutable_errors(new_spec.get("volumeMode"), old_spec.get("volumeMode"), "volumeMode")
+    is_removed = new_spec.get(attributes_field) != old_spec.get(attributes_field) and not new_spec.get(attributes_field)
     if is_removed and get_in(old, "status", "currentVolumeAttributesClassName") is not None:
-        missing = "nil" if after.get(attributes_field) is None else "empty string"
+        missing = "nil" if new_spec.get(attributes_field) is None else "empty string"
         text = f"update to {missing} is forbidden when status.currentVolumeAttributesClassName is not nil"
         errs.append(field.forbidden(f"spec.{attributes_field}", text))
     return errs
 
 
-def _shrink_errors(after: Object, before: Object, capacity: str | None) -> list[FieldError]:
+def _shrink_errors(new_spec: Object, old_spec: Object, capacity: str | None) -> list[FieldError]:
     """Validate a lowered storage request. It may shrink to recover from a failed expansion, but must stay above ``capacity``."""
-    new_size = get_in(after, "resources", "requests", "storage")
-    old_size = get_in(before, "resources", "requests", "storage")
+    new_size = get_in(new_spec, "resources", "requests", "storage")
+    old_size = get_in(old_spec, "resources", "requests", "storage")
     if (
         new_size is None
         or old_size is None

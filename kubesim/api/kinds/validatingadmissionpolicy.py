@@ -28,7 +28,7 @@ def _default(policy: Object) -> Object:
 
 def _validate(policy: Object) -> Sequence[FieldError]:
     spec = policy.get("spec") or {}
-    environment = environment_of(policy)
+    environment = environment_of(policy)  # the CEL environment in which its expressions are checked
     errs = policy_errors(policy, environment)
     validations, annotations = spec.get("validations") or (), spec.get("auditAnnotations") or ()
     if not validations and not annotations:

@@ -1,6 +1,7 @@
-"""CertificateRequester: sets the requesting user in a CertificateSigningRequest's spec, replacing whatever the client sent.
+"""The admission plugin CertificateRequester, which writes the requesting user into a new CertificateSigningRequest's spec.
 
-Upstream does this in the strategy (pkg/registry/certificates/certificates/strategy.go). Here only plugins see the request's user.
+It replaces whatever the client sent in those fields. Upstream does this in the resource's create strategy
+(pkg/registry/certificates/certificates/strategy.go). In kubesim it is a plugin, because only admission plugins see the request's user.
 """
 
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin

@@ -1,4 +1,6 @@
-"""DefaultStorageClass: a claim that names no class gets the one that is marked as the default, the newest if there are several.
+"""The admission plugin DefaultStorageClass, which gives the default StorageClass to a new PersistentVolumeClaim that names none.
+
+If several classes are marked as the default, the newest is used.
 
 Upstream: plugin/pkg/admission/storage/storageclass/setdefault/admission.go.
 """
@@ -13,7 +15,7 @@ LEGACY_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
 def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
-    """Fill in the class; an empty class name means that none is wanted."""
+    """Return the claim with the default class filled in. An explicit ``storageClassName: ""`` asks for no class, and is kept."""
     claim: Object = attributes.obj
     spec = claim.get("spec") or {}
     if spec.get("storageClassName") is not None or LEGACY_ANNOTATION in annotations_of(claim):

@@ -1,4 +1,4 @@
-"""PodResizeValidator: denies a resize beyond the allocatable resources of the Pod's node.
+"""The admission plugin PodResizeValidator, which denies an in-place resize beyond the allocatable resources of the Pod's node.
 
 Upstream: plugin/pkg/admission/podresize/admission.go.
 """
@@ -18,10 +18,10 @@ def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     node = cluster.peek("nodes", "", name)
     if node is None:
         raise refuse(attributes, f'node "{name}" not found')
-    system = (node["metadata"].get("labels") or {}).get("kubernetes.io/os", "linux")
-    if system != "linux":
-        why = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
-        raise _with_cause(refuse(attributes, why), "UnsupportedPlatform")
+    node_os = (node["metadata"].get("labels") or {}).get("kubernetes.io/os", "linux")
+    if node_os != "linux":
+        message = f'pod resize is only supported on linux nodes, node "{name}" is "{node_os}"'
+        raise _with_cause(refuse(attributes, message), "UnsupportedPlatform")
     shortages = _shortages(spec, node)
     if shortages:
         raise _with_cause(refuse(attributes, f"node didn't have enough allocatable resources: {'; '.join(shortages)}"), "NodeCapacity")
@@ -41,4 +41,4 @@ def _with_cause(error: ApiError, reason: str) -> ApiError:
     return error
 
 
-PLUGIN = Plugin("PodResizeValidator", (), ("pods",), validate=validate, subresources=("resize",))
+PLUGIN = Plugin("PodResizeValidator", operations=(), resources=("pods",), validate=validate, subresources=("resize",))

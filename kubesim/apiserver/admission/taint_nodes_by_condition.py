@@ -1,4 +1,4 @@
-"""TaintNodesByCondition: taints a new Node as not-ready, so that nothing is scheduled there before its kubelet reports Ready.
+"""The admission plugin TaintNodesByCondition, which taints a new Node so that nothing is scheduled there before it reports Ready.
 
 Upstream: plugin/pkg/admission/nodetaint/admission.go.
 """

@@ -1,5 +1,8 @@
 """Runs a request through the configured admission policies and webhooks, which are compiled once after each change.
 
+An ``Operation`` is the request under admission. Its ``body_kind`` is set if the body is not the resource itself, as with a Scale. Its
+``external_form`` method returns an object in the API version that a policy or webhook expects.
+
 Request handlers check ``is_on`` first, and skip dynamic admission while nothing is configured. ``mutate`` and ``validate`` are generators
 that yield the HTTP requests to webhooks and are resumed with the replies.
 
@@ -44,7 +47,7 @@ class DynamicAdmission:
         self._storage = storage
         self._versions_of = versions_of
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
-        self.is_on = False
+        self.is_on = False  # whether any policy or webhook may be configured
         # Backs the CEL variable ``authorizer``. It allows everything until the HTTP server installs its authorizer here.
         self.decide: Callable[..., Decision] = lambda user, attributes: Decision(True)
         self._is_stale = True
@@ -82,8 +85,9 @@ class DynamicAdmission:
         if self._is_stale:
             self._refresh()
         if operation.resource.name not in ADMISSION_CONFIG and (self._mutating or self._mutating_hooks):
+            # These track which policies and which webhooks must run again in the second round.
             policy_state, hook_state = mutating.ReinvocationState(), mutating.ReinvocationState()
-            is_changed = yield from self._mutate_once(operation, policy_state, hook_state, False)
+            is_changed = yield from self._mutate_once(operation, policy_state, hook_state, is_reinvocation=False)
             if is_changed and operation.obj is not None:
                 before_builtin = operation.obj
                 if builtin is not None:
@@ -91,7 +95,7 @@ class DynamicAdmission:
                 if operation.obj != before_builtin:
                     policy_state.note_change()
                     hook_state.note_change()
-                yield from self._mutate_once(operation, policy_state, hook_state, True)
+                yield from self._mutate_once(operation, policy_state, hook_state, is_reinvocation=True)
         obj: Object = operation.obj
         return obj
 
@@ -99,12 +103,12 @@ class DynamicAdmission:
         """Run the validating policies and webhooks. Raises the ApiError of the first that denies the request."""
         if self._is_stale:
             self._refresh()
-        if operation.resource.name in ADMISSION_CONFIG:
+        if operation.resource.name in ADMISSION_CONFIG:  # policies, bindings and webhook configurations are themselves exempt
             return
         versions = self._versions(operation)
         if self._validating:
             policy_invocations = invocations(self._storage, self._validating, operation, versions)
-            validating.validate(operation, policy_invocations, lambda invocation: self._bind(operation, invocation))
+            validating.validate(operation, policy_invocations, lambda invocation: self._cel_variables(operation, invocation))
         matching = []
         for hook in self._validating_hooks:
             version = self._version_to_call(hook, operation, versions)
@@ -137,7 +141,7 @@ class DynamicAdmission:
         if self._mutating:
             policy_invocations = invocations(self._storage, self._mutating, operation, versions)
             is_changed = mutating.mutate(
-                operation, policy_invocations, lambda each: self._bind(operation, each), normalize, policy_state, is_reinvocation
+                operation, policy_invocations, lambda each: self._cel_variables(operation, each), normalize, policy_state, is_reinvocation
             )
             if is_changed:
                 hook_state.note_change()
@@ -161,7 +165,7 @@ class DynamicAdmission:
         return is_changed
 
     def _versions(self, operation: Operation) -> Sequence[str]:
-        """The versions of the resource, that of the request first."""
+        """Return the served API versions of the resource, starting with the one that the request uses."""
         kind = operation.resource.kind
         if not kind.is_custom:
             return (kind.version,)
@@ -170,19 +174,19 @@ class DynamicAdmission:
     def _version_to_call(self, hook: webhooks.Hook, operation: Operation, versions: Sequence[str]) -> str:
         """Return the API version in which a webhook gets the object, or "" if it does not match or is skipped."""
 
-        def bind(version: str) -> Object:
+        def cel_variables(version: str) -> Object:
             return bindings_of(
                 operation.external_form(operation.obj, version), operation.external_form(operation.old, version),
                 operation.admission_request(version), authorizer=self._authorizer(operation),
             )  # fmt: skip
 
-        version = webhooks.matching_version(hook, operation, versions, self._namespace, bind)
+        version = webhooks.matching_version(hook, operation, versions, self._namespace, cel_variables)
         return "" if version and self.skips(webhooks.http_request_of(hook, {})) else version
 
     def _namespace(self, name: str) -> Object | None:
         return self._storage.peek("namespaces", "", name)
 
-    def _bind(self, operation: Operation, invocation: Invocation) -> Object:
+    def _cel_variables(self, operation: Operation, invocation: Invocation) -> Object:
         """Return the CEL variables for one invocation of a policy."""
         version = invocation.version
         namespace = self._namespace(operation.namespace) if operation.namespace and not operation.is_namespace else None

@@ -1,4 +1,7 @@
-"""Finds the admission policies that apply to a request. There is one invocation for each policy, binding and parameter, in name order.
+"""Find the ValidatingAdmissionPolicies or MutatingAdmissionPolicies that apply to an API request (an ``Operation``).
+
+A policy is evaluated once for each of its bindings and each parameter object of that binding, in name order. One such evaluation is an
+``Invocation``.
 
 Upstream: apiserver/pkg/admission/plugin/policy/generic (policy_source.go, policy_matcher.go, policy_dispatcher.go: CollectParams).
 """
@@ -76,7 +79,7 @@ def compile_policies(
 
 
 def invocations(storage: Storage, policies: Sequence[Policy], operation: Operation, versions: Sequence[str]) -> list[Invocation]:
-    """The invocations for an operation."""
+    """Return the invocations that apply to a request. ``versions`` are the API versions of its resource, the request's own first."""
     found: list[Invocation] = []
 
     def namespaces(name: str) -> Object | None:
@@ -91,7 +94,7 @@ def invocations(storage: Storage, policies: Sequence[Policy], operation: Operati
             continue
         if not version:
             continue
-        kind, problem = _param_resource(storage, spec.get("paramKind"))
+        param_resource, problem = _param_resource(storage, spec.get("paramKind"))
         if problem:
             found.append(Invocation(policy, None, version, None, f"failed to configure policy: {problem}"))
             continue
@@ -100,7 +103,7 @@ def invocations(storage: Storage, policies: Sequence[Policy], operation: Operati
                 match = binding["spec"].get("matchResources")
                 if match and not matched_version(match, operation, versions, namespaces):
                     continue
-                params = _params(storage, kind, binding["spec"].get("paramRef"), operation.namespace)
+                params = _params(storage, param_resource, binding["spec"].get("paramRef"), operation.namespace)
             except (ApiError, _BadParams) as error:
                 found.append(Invocation(policy, binding, version, None, f"failed to configure binding: {error}"))
                 continue
@@ -124,11 +127,11 @@ def _param_resource(storage: Storage, kind: Mapping[str, str] | None) -> tuple[R
     return None, f"failed to find resource referenced by paramKind: '{shown}'"
 
 
-def _params(storage: Storage, kind: Resource | None, reference: Mapping[str, Any] | None, namespace: str) -> list[Object | None]:
+def _params(storage: Storage, resource: Resource | None, reference: Mapping[str, Any] | None, namespace: str) -> list[Object | None]:
     """The parameter objects of a binding, or ``[None]`` if it takes none. Raises _BadParams."""
-    if kind is None or reference is None:
+    if resource is None or reference is None:
         return [None]
-    if kind.namespaced:
+    if resource.namespaced:
         namespace = reference.get("namespace") or namespace
         if not namespace:
             raise _BadParams("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources")
@@ -136,11 +139,11 @@ def _params(storage: Storage, kind: Resource | None, reference: Mapping[str, Any
         raise _BadParams("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
     found: list[Object | None] = []
     if reference.get("name"):
-        param = storage.peek(kind.name, namespace if kind.namespaced else "", reference["name"])
+        param = storage.peek(resource.name, namespace if resource.namespaced else "", reference["name"])
         found = [] if param is None else [param]
     else:
         matches = selectors.from_object(reference.get("selector") or {}).matches
-        candidates = storage.peek_all(kind.name, namespace if kind.namespaced else "")
+        candidates = storage.peek_all(resource.name, namespace if resource.namespaced else "")
         found = [each for each in candidates if matches(each["metadata"].get("labels") or {})]
     if not found and reference.get("parameterNotFoundAction") == "Deny":
         raise _BadParams("no params found for policy binding with `Deny` parameterNotFoundAction")

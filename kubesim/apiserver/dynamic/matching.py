@@ -1,4 +1,7 @@
-"""Whether a policy or webhook matches a request, by its rules, selectors and ``matchPolicy``.
+"""Decide whether an admission policy or webhook applies to a request, from its rules, selectors and ``matchPolicy``.
+
+An ``Operation`` is the request under admission. ``versions`` always lists the API versions that serve the resource, the request's own
+first.
 
 Upstream: apiserver/pkg/admission/plugin/webhook/predicates (rules, namespace, object), policy/matching/matching.go.
 """
@@ -15,7 +18,7 @@ Namespaces = Callable[[str], Object | None]  # looks up a Namespace by name
 ALL = "*"
 
 
-def _has(values: Sequence[str], value: str) -> bool:
+def _contains_or_wildcard(values: Sequence[str], value: str) -> bool:
     return ALL in values or value in values
 
 
@@ -24,9 +27,9 @@ def rule_matches(rule: Mapping[str, Any], operation: Operation, version: str) ->
     kind = operation.resource.kind
     return (
         _scope_matches(rule.get("scope") or ALL, operation)
-        and _has(rule.get("operations") or (), operation.operation)
-        and _has(rule.get("apiGroups") or (), kind.group)
-        and _has(rule.get("apiVersions") or (), version)
+        and _contains_or_wildcard(rule.get("operations") or (), operation.operation)
+        and _contains_or_wildcard(rule.get("apiGroups") or (), kind.group)
+        and _contains_or_wildcard(rule.get("apiVersions") or (), version)
         and any(_resource_matches(each, kind.plural, operation.subresource) for each in rule.get("resources") or ())
         and (not rule.get("resourceNames") or operation.name in rule["resourceNames"])
     )
@@ -45,7 +48,7 @@ def _scope_matches(scope: str, operation: Operation) -> bool:
 
 
 def version_of(rules: Iterable[Mapping[str, Any]], operation: Operation, versions: Sequence[str]) -> str:
-    """The first of ``versions`` that a rule matches, or "". The request's own version comes first, followed by the equivalent ones."""
+    """Return the first of ``versions`` in which one of the rules matches the operation, or "" if there is none."""
     rule_list = list(rules)
     for version in versions:
         if any(rule_matches(rule, operation, version) for rule in rule_list):

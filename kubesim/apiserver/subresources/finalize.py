@@ -1,4 +1,6 @@
-"""The finalize subresource of a Namespace, which replaces ``spec.finalizers``. A terminating Namespace is removed with the last one.
+"""The finalize subresource of a Namespace, through which ``spec.finalizers`` is replaced.
+
+A terminating Namespace is deleted once its last finalizer has been removed.
 
 Upstream: pkg/registry/core/namespace/{strategy.go,storage/storage.go}.
 """
@@ -13,7 +15,7 @@ from kubesim.types import Object
 
 
 def finalize_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
-    """The stored Namespace with the ``spec.finalizers`` of the new one."""
+    """Return the stored Namespace ``old`` with the ``spec.finalizers`` of ``new``. Raises ApiError 422 if the result is invalid."""
     finalizers = (new.get("spec") or {}).get("finalizers") or []
     spec = {**(old.get("spec") or {}), "finalizers": finalizers}
     if not finalizers:

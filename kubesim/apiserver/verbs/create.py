@@ -1,4 +1,7 @@
-"""The request handlers that create an object or a batch of Events. They are generators that yield etcd requests.
+"""The apiserver's handlers that create one object or a batch of Events.
+
+They are generators: they yield etcd requests, and the apiserver resumes them with each response. ``Pipeline.write`` runs the stages that
+all writes share, such as admission and storage. ``CREATE_STRATEGY`` supplies the one stage that is specific to a create.
 
 Upstream: endpoints/handlers/create.go and registry/rest/create.go (BeforeCreate).
 """
@@ -52,10 +55,11 @@ def _before_create(api: Pipeline, resource: Resource, request: Request, new: Obj
     kind, sent_metadata = resource.kind, new["metadata"]
     name = sent_metadata.get("name") or sent_metadata.get("generateName") or ""
     if name and not sent_metadata.get("name") and kind.generates_names:
-        name = name[: meta.GENERATED_BASE_SIZE_MAX] + api.name_stream.suffix()
+        name = name[: meta.GENERATED_BASE_SIZE_MAX] + api.name_stream.suffix()  # a seeded random suffix
     metadata = meta.for_create(resource, sent_metadata, name, request.namespace, api.storage.uid_stream.uuid(), api.storage.now_text())
     obj = kind.prepare_create({**new, "metadata": metadata})
     if errors := create_errors(kind, obj):
+        # Upstream's messages show the empty lists and maps that the client sent. Only the option "decoded" still has them.
         errors = rerender_with_empty_values(errors, partial(create_errors, kind), obj, request.options.get("decoded"))
         raise invalid(kind.kind, name, errors, kind.group)
     return obj
@@ -67,7 +71,7 @@ CREATE_STRATEGY = Strategy(_before_create, is_main_resource=True)
 def create_batch(sink: ServerSink, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Store a batch of Events from a component on another host. Rejected Events are dropped, as upstream's recorders drop them.
 
-    ``sink`` is the fast path: it prepares etcd writes for as many leading Events as it can. Any other Event goes through ``create``.
+    ``sink.writes`` is a fast path. It turns Events into etcd writes, and stops at the first Event that needs the full ``create`` handler.
     """
     if resource.name != EVENTS:
         raise no_such_method()
@@ -79,10 +83,10 @@ def create_batch(sink: ServerSink, api: Pipeline, resource: Resource, request: R
             yield from _create_event(api, resource, batch[0])
         revisions = (yield ("put_each", tuple(writes))) if writes else ()
         for event, write, revision in zip(batch, writes, revisions):
-            if isinstance(revision, Exception):  # the lease has expired meanwhile
+            if isinstance(revision, Exception):  # the etcd lease that gives the Event its TTL has expired meanwhile
                 yield from _create_event(api, resource, event)
-            elif revision:  # 0: the batch was sent twice
-                sink.committed(write[1], revision)
+            elif revision:  # 0 means that the key exists, because the batch was sent twice
+                sink.committed(write[1], revision)  # a write is (key, value, expected revision, lease ID)
         start += len(writes) or 1
     return {}
 

@@ -1,9 +1,10 @@
-"""Get and list, at the latest or at an earlier revision. All pages of a list show the same revision.
+"""The apiserver's handlers for get and list, at the latest or at an earlier etcd revision.
 
-A continue token holds the revision of the first page and the next key. If that revision is compacted, the response is 410 with a token that
-continues at the latest revision.
+All pages of a list show the same revision: a continue token holds the revision of the first page and the next key. If that revision is
+compacted, the response is 410 with a token that continues at the latest revision.
 
-The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+The handlers are generators. They yield the etcd requests ``("get", key)`` and ``("range", start, end, revision, limit)``, and the apiserver
+resumes them with each response. A revision of 0 means the latest, and a limit of 0 means none.
 
 Upstream: registry/generic/registry/store.go (Get, List), storage/etcd3/store.go and storage/continue.go.
 """
@@ -46,7 +47,7 @@ def get(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, A
     record = yield ("get", resource.key(request.namespace, request.name))
     if record is None:
         raise not_found(resource.name, request.name)
-    if resource.name in LAZILY_RENEWED:  # a Lease may be renewed lazily, when it is read
+    if resource.name in LAZILY_RENEWED:  # to save time, a Lease's periodic renewals may be written only when it is read
         return (yield from renew(api.storage, resource, record))
     return as_read(resource, record)
 
@@ -55,7 +56,7 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
     """List objects in key order. Raises 400 for a bad selector or token, 410 when the version asked for is compacted."""
     options = request.options
     matches = compile_selection(resource, request.namespace, options.get("labelSelector", ""), options.get("fieldSelector", ""))
-    revision, after = _list_start(resource, request, api.storage.store.revision)
+    revision, start_key = _list_start(resource, request, api.storage.store.revision)
     start, end = resource.range(request.namespace)
     # Upstream serves resourceVersion=0 from its watch cache, which ignores the limit.
     limit = 0 if options.get("resourceVersion") == "0" else max(0, int(options.get("limit") or 0))
@@ -63,7 +64,7 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
         for record in (yield ("range", start, end, 0, 0)).kvs:
             yield from renew(api.storage, resource, record)
     items: list[Object] = []
-    cursor = start + after.encode() if after else start
+    cursor = start + start_key.encode() if start_key else start
     while True:
         page = yield from _page(api, request, cursor, end, revision, limit - len(items) if limit else 0)
         revision = revision or page.revision
@@ -87,7 +88,7 @@ def _page(api: Pipeline, request: Request, start: bytes, end: bytes, revision: i
         error = gone(TOKEN_TOO_OLD)
         rest = start[len(_range_start(api, request)) :].decode()
         error.details = {}
-        error.continue_token = encode_token(-1, rest)  # type: ignore[attr-defined]
+        error.continue_token = encode_token(-1, rest)  # type: ignore[attr-defined]  # -1: continue at the latest revision
         raise error
     page = yield ("range", start, end, revision, limit)
     return page
@@ -103,10 +104,10 @@ def _list_start(resource: Resource, request: Request, latest: int) -> tuple[int,
     version_text, match, token = options.get("resourceVersion"), options.get("resourceVersionMatch"), options.get("continue")
     _check_options(options)
     if token:
-        revision, after = decode_token(token)
+        revision, start_key = decode_token(token)
         if version_text and version_text != "0":
             raise bad_request("specifying resource version is not allowed when using continue")
-        return max(revision, 0), after
+        return max(revision, 0), start_key
     version = _parse_version(version_text, "invalid resource version: ")
     if version > latest:
         raise too_large(version, latest)
@@ -132,9 +133,10 @@ def _check_options(options: Mapping[str, Any]) -> None:
 
 
 def _parse_version(text: str | None, list_prefix: str) -> int:
-    """Parse a resourceVersion; 0 if it is empty.
+    """Parse a resourceVersion; return 0 if it is empty.
 
-    As upstream, an invalid one is a 400 for a list, which passes the start of the message as ``list_prefix``, and a 500 for a get.
+    As upstream, an invalid version is a 400 for a list and a 500 for a get. ``list_prefix`` starts the message of a list, and is "" for a
+    get.
     """
     if not text:
         return 0
@@ -180,7 +182,8 @@ def _from_base64(token: str) -> bytes:
     """Decode unpadded base64. Raises ValueError with Go's message."""
     valid_count = next((index for index, letter in enumerate(token) if letter not in _BASE64), len(token))
     if valid_count < len(token) or valid_count % 4 == 1:
-        raise ValueError(f"illegal base64 data at input byte {valid_count - (valid_count == len(token))}")
+        position = min(valid_count, len(token) - 1)  # the first invalid letter, or the last letter if only the length is wrong
+        raise ValueError(f"illegal base64 data at input byte {position}")
     return base64.urlsafe_b64decode(token + "=" * (-valid_count % 4))
 
 

@@ -1,7 +1,8 @@
-"""Run the functions started with ``Cluster.spawn``.
+"""Run the user's functions that are started with ``Cluster.spawn``, such as a hand-written operator.
 
-Each function runs in a ``Process``, which is a thread on the cluster's virtual clock rather than an OS process. It is also registered as a
-controller, so that faults can target it by name and convergence waits for its timers.
+Each function runs in a ``Process``, which is a thread on the cluster's virtual clock rather than an OS process. It is also registered with
+the ``Supervisor``, which starts and restarts the user's controllers. Injected faults can therefore target it by name, and
+``run_until_converged`` waits for its timers. The "kernel" is the simulation's event loop.
 """
 
 import traceback
@@ -50,6 +51,7 @@ class ClusterProcess(Process):
         self._end()
 
     def _prepare(self, runtime: Any) -> None:
+        """Set up the API endpoint for one start of the function. ``runtime`` runs its threads, and reports their connections."""
         from kubesim.server.operators.function_api import FunctionApi
 
         self.is_crashed = False
@@ -60,9 +62,11 @@ class ClusterProcess(Process):
         runtime.after_close.callback(self._api.close)
 
     def _environment(self) -> AbstractContextManager[object]:
+        """Return a context in which the Kubernetes client libraries point at this process's endpoint."""
         return self._api.turn()
 
     def _run_round(self) -> None:
+        """Let the function run, or wake it later if it is being rate-limited."""
         if delay_ns := self._supervisor.throttle_ns():
             self.kernel.after(delay_ns, self.wake)
         else:
@@ -148,25 +152,34 @@ class SpawnedFunction(Controller):
         return self.process.resume
 
     def busy_until_ns(self) -> int:
-        runtime, progress = self.process.runtime, self._supervisor.progress
+        """Return the time until which the cluster must not count as converged because of this function's timers, or 0 if it has none.
+
+        That is ``QUIET_NS`` after the cluster's last change, or later if a timer that was pending at that change fires later. Timers that
+        are more than ``TIMER_NS_MAX`` away are ignored.
+        """
+        runtime, changes = self.process.runtime, self._supervisor.progress
         if runtime is None or self.process.is_paused:
             return 0
         now_ns = self._supervisor.kernel.now_ns
         timers = [each for each in runtime.timers_ns() if each <= now_ns + TIMER_NS_MAX]
-        if self._seen_change_count != progress.count or progress.time_ns == now_ns:
-            self._seen_change_count = progress.count
+        if self._seen_change_count != changes.count or changes.time_ns == now_ns:
+            self._seen_change_count = changes.count
             self._last_awaited_timer_ns = max(timers, default=0)
         if not timers:
             return 0
-        quiet_ns = max(progress.time_ns, self._supervisor.faults.held_until_ns) + QUIET_NS
-        return max(quiet_ns, self._last_awaited_timer_ns)
+        # A fault may delay watch events until ``held_until_ns``, so the quiet period cannot start earlier.
+        quiet_until_ns = max(changes.time_ns, self._supervisor.faults.held_until_ns) + QUIET_NS
+        return max(quiet_until_ns, self._last_awaited_timer_ns)
 
     def close(self) -> None:
         self.process.kill()
 
 
 def wait_for_cluster(kernel: Kernel, until_ns: int, predicate: Callable[[], bool] | None = None, until_idle: bool = False) -> str:
-    """Implement the ``run_*`` methods inside a spawned function. The kernel is already running there, so this only waits."""
+    """Implement the ``Cluster.run_*`` methods for a caller inside a spawned function.
+
+    The kernel is already running there, so this only waits. It returns "" in place of the reason why a run stopped.
+    """
     if until_idle:
         wait_until(kernel, lambda: kernel.is_idle, until_ns - kernel.now_ns)
     elif predicate is not None:

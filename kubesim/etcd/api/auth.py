@@ -1,5 +1,8 @@
 """The handlers of etcd's Auth service. Passwords are hashed and checked here, so that no clear-text password reaches the Raft log.
 
+Each handler gets the serving member (``context``), the caller's metadata (``call``) and the gRPC request as a dict (``message``).
+``context.propose`` replicates a request through Raft, and returns the result of applying it.
+
 Upstream: etcd ``v3_server.go``.
 """
 

@@ -1,7 +1,10 @@
-"""Forwards API requests that only another member can serve. Promoting a learner needs this, since only the leader tracks its progress.
+"""Forward etcd API requests that only another member can serve.
+
+There are two: promoting a learner, because only the leader tracks its progress, and waiting until a member has caught up.
 
 Between members, a request is ``("ask", request ID, request)`` and its response is ``("told", request ID, error, value)``, where the error
 is None or (gRPC code, message).
+
 Upstream: etcd ``server/etcdserver/server.go`` (PromoteMember), which retries at the leader's peer URL until the request times out.
 """
 
@@ -91,7 +94,7 @@ class Forwarder:
         if request[0] == "member_promote":
             self._service.submit(request, done)
         elif request[0] == "catch_up":
-            self._member.reads.add(lambda error: done(None, error))
+            self._member.reads.add(lambda error: done(None, error))  # responds when a linearizable read could be served
 
     def _on_response(self, source: str, request_id: int, error: tuple[int, str] | None, value: Any = None) -> None:
         future = self._pending.get(request_id)

@@ -1,5 +1,7 @@
 """The handlers of etcd's Maintenance service, except for Snapshot, which is in ``snapshot_stream.py``.
 
+Each handler gets the serving member (``context``), the caller's metadata (``call``) and the gRPC request as a dict (``message``).
+
 Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``.
 """
 

@@ -1,7 +1,10 @@
-"""Faults of workloads: failing image pulls, OOM kills, crash loops and deleted Pods.
+"""The injectable faults that affect workloads: failing image pulls, OOM kills, crash loops and deleted Pods.
 
-They act on the simulated kubelets, in which a ``PodWorker`` runs one Pod. A fault function returns a function that ends the fault, or None
-if there is nothing to undo.
+``FAULTS`` lists each kind with its parameters and the function that starts it. That function gets the simulated cluster (``target``) and a
+stream of random numbers. It returns a function that ends the fault, or None if there is nothing to undo.
+
+The faults act on the simulated kubelets. Each kubelet (``agent``) has one ``PodWorker`` per Pod, and a ``PodBehaviour`` is the script that
+says when the Pod's containers exit.
 """
 
 from collections.abc import Iterator
@@ -30,6 +33,7 @@ def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> Undo:
         del errors[pattern]
         target.kubelets.await_retries()
 
+    # Several faults may name the same pattern. ``hold_level`` applies one of their errors, and calls ``undo`` when the last has ended.
     return target.effects.hold_level(("image", pattern), parameters["error"], partial(errors.__setitem__, pattern), undo)
 
 
@@ -58,7 +62,7 @@ def _is_selected(pod: Object, parameters: Parameters) -> bool:
 
 
 def _running_indexes(worker: PodWorker, parameters: Parameters) -> list[int]:
-    """Return the indexes of the Pod's running containers; only of the one named by the parameter ``container``, if that is set."""
+    """Return the indexes of the Pod's running containers. If the parameter ``container`` is set, consider only that container."""
     name = parameters["container"]
     return [each.parsed.index for each in worker.state.containers if each.status == RUNNING and name in (None, each.parsed.name)]
 
@@ -73,7 +77,7 @@ def _oom(target: Target, parameters: Parameters, stream: Stream) -> None:
 
 def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Make the selected containers exit now, and again after each restart, until the fault ends."""
-    crashes = Crashes(COUNT_MAX, parameters["after"], parameters["code"])
+    crashes = Crashes(COUNT_MAX, parameters["after"], parameters["code"])  # (how often, after how long, exit code)
     name = parameters["container"]
 
     def add_crashes(pod: Object, behaviour: PodBehaviour) -> PodBehaviour:

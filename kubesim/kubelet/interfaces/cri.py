@@ -13,9 +13,10 @@ from kubesim.kubelet.facts import ContainerFacts
 from kubesim.types import Object
 
 # The outcomes are plain tuples for speed: each container start makes one or two.
-SandboxOutcome = tuple[str, str, int]  # the Pod's address, error, duration_ns
+# In each of them, the error is a message, or "" on success.
+SandboxOutcome = tuple[str, str, int]  # the Pod's IP address, error, duration_ns
 PullOutcome = tuple[str, int, int, int]  # error, size_bytes, waited_ns (in the queue), duration_ns
-StartOutcome = tuple[str, str, str, int]  # container ID, waiting reason (with an error), error, duration_ns
+StartOutcome = tuple[str, str, str, int]  # container ID, waiting reason (set only on failure), error, duration_ns
 StopOutcome = tuple[int, str, int]  # exit code, reason, duration_ns
 
 
@@ -36,7 +37,7 @@ class RuntimeService(Protocol):
         """Disconnect and remove a Pod's sandbox, if it has one."""
 
     def start_container(self, uid: str, pod: Object, container: ContainerFacts, attempt: int) -> StartOutcome:
-        """Create and start a container, including its postStart hook."""
+        """Create and start a container, including its postStart hook. ``container`` is its parsed spec, and ``uid`` is the Pod's."""
 
     def stop_container(self, uid: str, pod: Object, container: ContainerFacts, grace_ns: int) -> StopOutcome:
         """Run the preStop hook, send TERM, and KILL when ``grace_ns`` is over."""

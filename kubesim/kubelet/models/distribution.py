@@ -1,7 +1,7 @@
-"""Parses and samples the distributions of durations and exit codes. Samples are integers.
+"""Parse and sample the random distributions that users can give for a simulated container's durations and exit codes.
 
 The forms are ``uniform(LOW, HIGH)``, ``normal(MEAN, DEVIATION)`` (clipped at zero), ``exponential(MEAN)``, and
-``choice(SHARE: VALUE, ...)`` with shares such as ``90%`` that sum to 100 %.
+``choice(SHARE: VALUE, ...)`` with shares such as ``90%`` that sum to 100 %. Samples are integers.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,6 @@
-"""The functions that kwok offers in the Go templates of Stages, in addition to those of Go and sprig.
+"""The functions that can be called in the Go templates of a Stage, in addition to those of Go and of the sprig library.
+
+A Stage is a custom resource of kwok (Kubernetes WithOut Kubelet). Its template produces the next status of a simulated Node or Pod.
 
 Upstream: kwok's pkg/utils/gotpl/funcs.go.
 """
@@ -11,9 +13,10 @@ from kubesim.kubelet.registration import CONDITIONS
 from kubesim.version import VERSION
 
 NODE_PORT = 10250
-NETWORK = ("NetworkUnavailable", "False", "RouteCreated", "RouteController created a route")
+NETWORK_CONDITION = ("NetworkUnavailable", "False", "RouteCreated", "RouteController created a route")
 NODE_CONDITIONS = [
-    {"type": type_, "status": status, "reason": reason, "message": message} for type_, status, reason, message in (*CONDITIONS, NETWORK)
+    {"type": type_, "status": status, "reason": reason, "message": message}
+    for type_, status, reason, message in (*CONDITIONS, NETWORK_CONDITION)
 ]
 
 

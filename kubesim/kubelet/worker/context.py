@@ -32,15 +32,15 @@ STDOUT = "/dev/stdout"
 class PodHost(Node, Protocol):
     """The operations of a node's kubelet that its Pod workers use. ``NodeAgent`` implements them."""
 
-    user: str
-    link: Link
-    host: Host
-    model: Model
-    stream: Stream
+    user: str  # the kubelet's user name at the apiserver
+    link: Link  # the API client
+    host: Host  # the node's IP addresses
+    model: Model  # decides the behaviour of Pods
+    stream: Stream  # the node's seeded random numbers
     runtime: SimulatedRuntime
     resources: NodeResources
     monitor: NodeMonitor | None
-    resizes: dict[str, "PodContext"]
+    resizes: dict[str, "PodContext"]  # by uid, the Pods whose in-place resize is deferred
 
     def ensure_monitor(self) -> NodeMonitor:
         """The eviction monitor, created on first use."""
@@ -73,6 +73,8 @@ class PodContext:
         allocated: The parsed spec whose requests the node has allocated; None before admission and after termination.
         mount_waits: A message for each thing that the Pod's volumes wait for.
         files: By container index, the functions that stop the container's periodic writes to files.
+        empty_dirs: The simulated files in the Pod's emptyDir volumes; None until one is used.
+        stdout: By container name, the simulated standard output; None until one is used.
     """
 
     __slots__ = (
@@ -114,10 +116,10 @@ class PodContext:
         self.empty_dirs: EmptyDirs | None = None
         self.stdout: dict[str, File] | None = None
         self.files: dict[int, list[Callable[[int], None]]] | None = None
-        self.added_memory = ("", 0)  # (container name, bytes) that a simulated load adds to the container's usage
+        self.added_memory = ("", 0)  # (container name, bytes): extra memory that one container uses because of simulated traffic
 
     def added_bytes(self, container: str) -> int:
-        """Return the memory that a simulated load adds to this container's usage."""
+        """Return the extra memory that a container uses because of simulated traffic."""
         return self.added_memory[1] if self.added_memory[0] == container else 0
 
     @abstractmethod

@@ -1,5 +1,6 @@
 """``Cluster.waits``: list the Pods, workloads, PersistentVolumeClaims and Services that are not running or ready, each with the cause.
 
+Each entry is a ``Wait``: the name of an object, and a phrase that completes the sentence "<object> waits for ...".
 Pods that have the same owner and wait for the same reason are merged into one entry with a count.
 """
 
@@ -42,7 +43,7 @@ def waits(
         drivers: The volume types beyond ``LOCAL_VOLUMES`` that nodes can mount.
         schedulers: The names of the scheduler's profiles; empty if they are not known.
         on_nodes: Reasons that the kubelets report and the API does not show, as (``namespace/name`` of a Pod, message).
-        rejections: Why a kubelet last rejected a Pod, by its controller (``StatefulSet default/db``).
+        rejections: For each workload, such as ``StatefulSet default/db``, why a kubelet last rejected one of its Pods.
     """
     result = list(_disabled_controller_waits(objects, kinds, controllers))
     if "persistentvolumeclaims" in kinds:
@@ -74,18 +75,18 @@ def _claim_waits(objects: Lister, controllers: Collection[str]) -> Iterable[Wait
             continue
         spec = claim.get("spec") or {}
         class_name = spec.get("storageClassName")
-        volume = f'a PersistentVolume of class "{class_name}"' if class_name else "a PersistentVolume"
+        awaited = f'a PersistentVolume of class "{class_name}"' if class_name else "a PersistentVolume"
         if class_name and class_name not in classes:
-            volume += " (there is no such StorageClass)"
-        elif class_name and classes[class_name].get("volumeBindingMode") == "WaitForFirstConsumer" and not _has_node(claim):
-            volume += ", which is bound when a Pod that uses the claim is scheduled"
+            awaited += " (there is no such StorageClass)"
+        elif class_name and classes[class_name].get("volumeBindingMode") == "WaitForFirstConsumer" and not _has_selected_node(claim):
+            awaited += ", which is bound when a Pod that uses the claim is scheduled"
         elif class_name:
-            volume += f' from the provisioner "{classes[class_name]["provisioner"]}"'
-        missing = "" if CLAIM_CONTROLLER in controllers else f" and for the {CLAIM_CONTROLLER}, which is switched off"
-        yield Wait(name_of("PersistentVolumeClaim", claim), volume + missing)
+            awaited += f' from the provisioner "{classes[class_name]["provisioner"]}"'
+        controller_note = "" if CLAIM_CONTROLLER in controllers else f" and for the {CLAIM_CONTROLLER}, which is switched off"
+        yield Wait(name_of("PersistentVolumeClaim", claim), awaited + controller_note)
 
 
-def _has_node(claim: Object) -> bool:
+def _has_selected_node(claim: Object) -> bool:
     return "volume.kubernetes.io/selected-node" in (claim["metadata"].get("annotations") or ())
 
 

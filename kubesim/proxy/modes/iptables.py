@@ -1,4 +1,8 @@
-"""The iptables mode: picks an endpoint at random, and dumps the tables filter and nat in the format of iptables-restore.
+"""The iptables mode of the simulated kube-proxy. It picks endpoints at random, and prints a node's rules as iptables-restore reads them.
+
+A ``Table`` has one ``Rule`` for each destination (IP, protocol, port) of a Service. ``rule.usable`` holds the endpoints that the node may
+use under the Cluster and the Local traffic policy. A Service port has these chains: KUBE-SVC balances over all endpoints, KUBE-SVL over
+those on the node, KUBE-EXT handles external traffic, and KUBE-FW checks its source. Each endpoint has a KUBE-SEP chain.
 
 Upstream: pkg/proxy/iptables/proxier.go. Chain names end in the first 16 characters of base32(sha256(name + protocol [+ endpoint])).
 """
@@ -23,7 +27,7 @@ def chain_hash(text: str) -> str:
 
 
 def chain(prefix: str, port: ServicePort, endpoint: str = "") -> str:
-    """The name of a chain: ``KUBE-SVC``, ``-SVL``, ``-EXT``, ``-FW`` of a Service port, ``KUBE-SEP`` of an endpoint."""
+    """Return the name of a Service port's chain with this prefix, such as ``KUBE-SVC``. For ``KUBE-SEP``, also pass the endpoint."""
     return f"{prefix}-{chain_hash(port.name + port.protocol.lower() + endpoint)}"
 
 
@@ -36,8 +40,8 @@ def dump(table: Table) -> str:
     filters: list[str] = []
     nat: list[str] = []
     for entries in by_port.values():
-        for (ip, _, number), rule in entries:
-            _add_destination_rule(rule, ip, number, filters, nat)
+        for (ip, _, port_number), rule in entries:
+            _add_destination_rule(rule, ip, port_number, filters, nat)
         _, first_rule = entries[0]
         _add_port_chains(first_rule, {rule.kind for _, rule in entries}, chains, nat)
     nat.append('-A KUBE-SERVICES -m comment --comment "kubernetes service nodeports; NOTE: this must be the last rule in this chain" '
@@ -58,20 +62,20 @@ def dump(table: Table) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _match(port: ServicePort) -> str:
+def _proto_match(port: ServicePort) -> str:
     return f"-m {port.protocol.lower()} -p {port.protocol.lower()}"
 
 
-def _add_destination_rule(rule: Rule, ip: str, number: int, filters: list[str], nat: list[str]) -> None:
+def _add_destination_rule(rule: Rule, ip: str, port_number: int, filters: list[str], nat: list[str]) -> None:
     """Add the rule that jumps from a destination to its Service port's chain, or rejects or drops it if there are no endpoints."""
     port = rule.port
     description = f"{port.name} {rule.kind}" if rule.kind != NODE_PORT else port.name
-    destination_match = f"-d {ip} --dport {number}" if ip else f"--dport {number}"
+    destination_match = f"-d {ip} --dport {port_number}" if ip else f"--dport {port_number}"
     if not (rule.usable.cluster or rule.usable.local):
         table_chain = "KUBE-SERVICES" if rule.kind == CLUSTER_IP else "KUBE-EXTERNAL-SERVICES"
         local = "" if ip else " -m addrtype --dst-type LOCAL"
         missing, verdict = ("has no local endpoints", "DROP") if rule.usable.has_any else ("has no endpoints", "REJECT")
-        matches = f"{_match(port)} {destination_match}"
+        matches = f"{_proto_match(port)} {destination_match}"
         filters.append(f'-A {table_chain} -m comment --comment "{port.name} {missing}"{local} {matches} -j {verdict}')
         return
     target = chain("KUBE-FW" if rule.kind == LOAD_BALANCER and port.source_ranges else "KUBE-EXT", port)
@@ -79,7 +83,7 @@ def _add_destination_rule(rule: Rule, ip: str, number: int, filters: list[str], 
         target = chain("KUBE-SVL" if port.internal_local else "KUBE-SVC", port)
     comment = f'"{description}"' if " " in description else description
     parent_chain = "KUBE-SERVICES" if ip else "KUBE-NODEPORTS"
-    nat.append(f"-A {parent_chain} -m comment --comment {comment} {_match(port)} {destination_match} -j {target}")
+    nat.append(f"-A {parent_chain} -m comment --comment {comment} {_proto_match(port)} {destination_match} -j {target}")
 
 
 def _add_port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[str]) -> None:
@@ -88,7 +92,7 @@ def _add_port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[s
     svc, svl, ext = chain("KUBE-SVC", port), chain("KUBE-SVL", port), chain("KUBE-EXT", port)
     if usable.cluster and (not port.internal_local or port.is_external):
         chains.append(svc)
-        nat.append(f'-A {svc} -m comment --comment "{port.name} cluster IP" {_match(port)} -d {port.cluster_ip} --dport {port.port} '
+        nat.append(f'-A {svc} -m comment --comment "{port.name} cluster IP" {_proto_match(port)} -d {port.cluster_ip} --dport {port.port} '
                    f"! -s {CLUSTER_CIDR} -j KUBE-MARK-MASQ")
         nat.extend(_balancing_rules(svc, port, usable.cluster))
     if port.uses_local_endpoints and usable.local:
@@ -118,7 +122,7 @@ def _add_port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[s
         chains.append(sep)
         nat.append(f"-A {sep} -m comment --comment {port.name} -s {endpoint.ip} -j KUBE-MARK-MASQ")
         affinity = f" -m recent --name {sep} --set" if port.affinity_seconds else ""
-        nat.append(f"-A {sep} -m comment --comment {port.name}{affinity} {_match(port)} -j DNAT --to-destination {endpoint.address}")
+        nat.append(f"-A {sep} -m comment --comment {port.name}{affinity} {_proto_match(port)} -j DNAT --to-destination {endpoint.address}")
 
 
 def _balancing_rules(name: str, port: ServicePort, endpoints: Sequence[Endpoint]) -> Iterator[str]:

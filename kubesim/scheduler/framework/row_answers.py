@@ -1,7 +1,11 @@
-"""A cache of the filter codes and raw scores of plugins that run in numpy, because they have no compiled form.
+"""A per-node cache of the Filter and Score results of scheduler plugins that are written in Python rather than compiled.
 
-Results are keyed by the plugin's signature of a Pod (the parts of the Pod that it reads), so one array serves all Pods with that signature.
-Only the rows that changed are computed again. A row is a node's index in the node table; ``_N`` arrays have one per row.
+Each result is an array with one value per row; a row is a node's index in the node table, and ``_N`` marks such arrays. Only the rows that
+have changed are computed again.
+
+Results are keyed by the plugin's *signature* of a Pod, which consists of the Pod's fields that the plugin reads. All Pods with one
+signature share an array, except that the signature ``UNSIGNABLE`` is never cached. A plugin's ``Scope`` says what else its result depends
+on: the Node (``NODE``), the Node and its Pods (``ROW``), or anything (``CLUSTER``).
 """
 
 from collections.abc import Callable, Hashable
@@ -16,17 +20,21 @@ from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 CACHED_ARRAYS_MAX = 256
-ALL_ROWS_SHARE = 8  # if more than 1/8 of the rows changed, compute all rows again
+FULL_REFRESH_DIVISOR = 8  # if more than 1/8 of the rows changed, compute all rows again
 
 
 class CachedRowResults:
-    """The results of ``compute(state, rows)`` in ``values_N``, which has the table's capacity."""
+    """The per-node results of one plugin for one signature.
 
-    __slots__ = ("_compute", "_positions", "state", "values_N", "version")
+    ``compute(state, rows)`` fills ``values_N``; ``state`` is what the plugin prepared for the Pod, and ``rows=None`` means all rows. The
+    entry is discarded as a whole when its ``version`` is out of date.
+    """
+
+    __slots__ = ("_compute", "_log_positions", "state", "values_N", "version")
 
     def __init__(self, compute: Callable[[Any, Any], Any], state: Any, values_N: Any, version: Hashable) -> None:
         self._compute = compute
-        self._positions = (-1, -1)  # how far the table's ``node_log`` and ``pod_log`` have been read
+        self._log_positions = (-1, -1)  # how far the table's ``node_log`` and ``pod_log`` have been read
         self.state = state
         self.values_N = values_N
         self.version = version
@@ -34,14 +42,14 @@ class CachedRowResults:
     def refresh(self, table: NodeTable, reads_pods: bool) -> None:
         """Recompute the rows whose Node changed, and with ``reads_pods`` also the rows whose Pods changed."""
         positions = (table.node_log.end, table.pod_log.end if reads_pods else 0)
-        if positions != self._positions:
-            rows = table.changed_rows(*self._positions) if reads_pods else table.node_log.since(self._positions[0])
-            if rows is None or len(rows) * ALL_ROWS_SHARE > table.row_count:
+        if positions != self._log_positions:
+            rows = table.changed_rows(*self._log_positions) if reads_pods else table.node_log.since(self._log_positions[0])
+            if rows is None or len(rows) * FULL_REFRESH_DIVISOR > table.row_count:
                 self.values_N[: table.row_count] = self._compute(self.state, None)
             else:
                 index = np.array(rows, np.int64)
                 self.values_N[index] = self._compute(self.state, index)
-            self._positions = positions
+            self._log_positions = positions
 
 
 class RowResultCache:
@@ -52,11 +60,11 @@ class RowResultCache:
         self._entries: dict[Hashable, CachedRowResults] = {}
 
     def codes(self, plugin: Plugin, pod: PodInfo, state: Any) -> CachedRowResults:
-        """A filter's current reason codes (int64)."""
+        """Return a Filter plugin's up-to-date reason code for each node, as int64. The code is 0 if the node passes."""
         return self._get(plugin, pod, state, plugin.filter, plugin.filter_scope, np.int64)
 
     def scores(self, plugin: Plugin, pod: PodInfo, state: Any) -> CachedRowResults:
-        """A plugin's current raw scores (whole numbers in float64)."""
+        """Return a Score plugin's up-to-date score for each node, before normalization. The scores are whole numbers in float64."""
 
         def integer_scores(state: Any, rows: RowsOrAll) -> Ints:
             return np.asarray(plugin.score(state, rows), np.int64)
@@ -73,14 +81,15 @@ class RowResultCache:
             signature = UNSIGNABLE if plugin_version is None else signature
             version = (table.layout, table.node_epoch, table.index_of_pods.generation, plugin_version)
         key = (plugin.name, dtype, signature)
-        found = self._entries.get(key)
-        if found is None or found.version != version:
-            found = CachedRowResults(compute, state, np.zeros(table.capacity, dtype), version)
+        entry = self._entries.get(key)
+        if entry is None or entry.version != version:
+            entry = CachedRowResults(compute, state, np.zeros(table.capacity, dtype), version)
             if signature is not UNSIGNABLE:
                 make_room(self._entries, CACHED_ARRAYS_MAX)
-                self._entries[key] = found
-        found.refresh(table, scope is Scope.ROW)
-        if found.state is not state and plugin.signature(pod) != signature:
-            # A ScalarPlugin has just read a new metadata field, which extends its signature. The Pods may no longer share this entry.
+                self._entries[key] = entry
+        entry.refresh(table, scope is Scope.ROW)
+        if entry.state is not state and plugin.signature(pod) != signature:
+            # The signature of a user's ``ScalarPlugin`` grows when it reads a metadata field for the first time, as it has just done.
+            # This Pod may differ in that field from the Pod that the entry was made for, so look it up again.
             return self._get(plugin, pod, state, compute, scope, dtype)
-        return found
+        return entry

@@ -1,7 +1,8 @@
-"""Give the compiled scheduling cycle (``_core/scheduler/cycle.pyx``) what it needs from a profile, so that it calls no plugin per Pod.
+"""The bridge from a scheduler profile (a configured set of plugins) to the compiled scheduling cycle, ``_core/scheduler/cycle.pyx``.
 
-That cycle handles *simple* Pods: those that only node rules, resource requests, shared GPUs and nominated Pods can keep off a node. A Pod's
-node rules are its tolerations, ``nodeSelector`` and node affinity.
+That cycle is a fast path in Cython which calls no plugin per Pod. It asks ``CycleSource`` for what the plugins would decide, and caches the
+result. It handles only Pods that can be kept off a node by nothing but node rules, resource requests, shared GPUs and nominated Pods. A
+Pod's *node rules* are its tolerations, ``nodeSelector`` and node affinity. ``pod.facts`` is the parsed Pod spec.
 """
 
 from collections.abc import Callable
@@ -26,6 +27,7 @@ from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS, NodeVerdi
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 CONSTRAINT_ADDING_PLUGINS = ("PodTopologySpread", "NodeAffinity")  # the arguments of these plugins can add constraints to every Pod
+# The reasons that a FailedScheduling message may list for GPUs and for preemption.
 REASONS = (NO_FREE_GPU.reasons[0], NO_VICTIMS.reasons[0], NOT_HELPFUL.reasons[0])
 
 
@@ -33,7 +35,7 @@ class CycleSource:
     """The compiled cycle's view of one profile. The cycle caches most results per set of node rules, until a node changes.
 
     Attributes:
-        fixed_plan: A function that returns the steps for all Pods with a given Pod's node rules, or None if the steps depend on more.
+        fixed_plan: A function that returns a Pod's filter and score steps if all Pods with the same node rules share them, else None.
     """
 
     def __init__(self, framework: Framework, stream: Stream | None, fixed_plan: Callable[[PodInfo], FixedPlan | None]) -> None:
@@ -42,13 +44,13 @@ class CycleSource:
         self.fixed_plan = fixed_plan
 
     @cached_property
-    def _fit(self) -> NodeResourcesFit | None:
+    def _resources_fit_plugin(self) -> NodeResourcesFit | None:
         """The NodeResourcesFit plugin if the compiled cycle supports this profile, else None.
 
         Only the filters of node rules may precede NodeResourcesFit, and only GpuDevices may follow it.
         """
         framework = self._framework
-        active = framework.plugins_with(0)
+        active = framework.plugins_with(0)  # the plugins that run for a Pod with no special features
         other_filters = [plugin for plugin in active.filter if type(plugin) not in NODE_RULE_PLUGINS]
         if not other_filters:
             return None
@@ -70,24 +72,28 @@ class CycleSource:
 
     def mask(self, pod: PodInfo) -> NodeVerdicts | None:
         """Return the nodes that a Pod's node rules allow, or None if the compiled cycle does not support the profile or these rules."""
-        if self._fit is None or pod.facts.node_rules.selects_by_name:
+        if self._resources_fit_plugin is None or pod.facts.node_rules.selects_by_name:
             return None
         return self._framework.verdicts.of(pod)
 
     def fitted(self, pod: PodInfo) -> Demand:
-        """Return the requests that must fit, for a Pod that has a ``mask``."""
-        assert self._fit is not None
-        return self._fit.without_ignored(self._framework.table.demand(pod.facts))
+        """Return the requests that NodeResourcesFit checks, without the resources that it ignores. ``mask(pod)`` must not be None."""
+        assert self._resources_fit_plugin is not None
+        return self._resources_fit_plugin.without_ignored(self._framework.table.demand(pod.facts))
 
     def wording(self, pod: PodInfo) -> FailureMessages:
-        """Return the builder of the FailedScheduling message for a Pod that has a ``mask``."""
+        """Return the object that builds a Pod's FailedScheduling message. ``mask(pod)`` must not be None."""
         rejections = list(self._framework.verdicts.of(pod).rejections())
         histogram = histogram_of((rejection, count) for _, rejection, count in rejections)
         plugins = {plugin for plugin, _, _ in rejections}
         return FailureMessages(self._framework.table, histogram, plugins, NodeResourcesFit.name, GpuDevices.name, REASONS)
 
     def post_filter(self) -> PostFilter:
-        """Return what PostFilter does for the Pods that have a ``mask``."""
+        """Describe the profile's PostFilter plugins to the compiled cycle.
+
+        Only DefaultPreemption acts on the Pods that the cycle handles. Any other plugin is DynamicResources, which only adds a fixed
+        message.
+        """
         plugins = self._framework.post_filter
         preemption = next((plugin for plugin in plugins if isinstance(plugin, DefaultPreemption)), None)
         before_count = len(plugins) if preemption is None else plugins.index(preemption)
@@ -96,7 +102,10 @@ class CycleSource:
 
 
 def as_decision(pod: PodInfo, failure: Failure, framework: Framework) -> ScheduleResult:
-    """Convert a failure of the compiled cycle to a ``ScheduleResult``. It has no diagnosis, and only the chosen preemption candidate."""
+    """Convert a failure of the compiled cycle to a ``ScheduleResult``.
+
+    Unlike a result of the general path, it has no per-node diagnosis, and lists only the preemption candidate that was chosen.
+    """
     decision = ScheduleResult(pod, UNSCHEDULABLE, message=failure.message)
     decision.unschedulable_plugins = failure.plugins
     if failure.nominated:

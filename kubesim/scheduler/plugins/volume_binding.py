@@ -1,8 +1,11 @@
-"""VolumeBinding: a bound PersistentVolumeClaim limits a Pod to the nodes that can use its volume. An unbound WaitForFirstConsumer claim
-needs a matching volume or a provisioner on the node.
+"""The scheduler's VolumeBinding plugin, which keeps a Pod on the nodes where its PersistentVolumeClaims can be used.
 
-A *reach* is a set of nodes, given as node selector terms. A row is a node's index in the node table, and ``_K`` arrays have one entry per
-requested row.
+A bound claim limits the Pod to the nodes that can access its volume. An unbound WaitForFirstConsumer claim needs a matching volume or a
+provisioner on the node.
+
+The *reach* of a volume or provisioner is the set of nodes that it can serve, given as node selector terms. A *row* is a node's index in the
+node table. The filter returns a reason code for each node, which is 0 if the node passes. ``filter_row`` checks one node, and ``filter``
+checks many with numpy; its ``_K`` arrays have one entry per requested row.
 
 Upstream: plugins/volumebinding/{volume_binding,binder}.go.
 """
@@ -82,7 +85,7 @@ UNBOUND_IMMEDIATE_MESSAGE = "pod has unbound immediate PersistentVolumeClaims"
 
 
 class Claims(NamedTuple):
-    """A Pod's claims: bound ones, and those to be bound when it is scheduled (smallest first)."""
+    """A Pod's claims. ``waiting`` are the unbound ones, smallest first, which will be bound when the Pod is scheduled."""
 
     bound: tuple[Object, ...]
     waiting: tuple[Object, ...]
@@ -110,6 +113,7 @@ class VolumeBinding(Plugin):
         self._reserved: dict[str, VolumeWrites] = {}  # by the Pod's uid, until it is bound
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Return the key under which Pods share cached filter results. A Pod with storage shares none (``UNSIGNABLE``)."""
         return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
@@ -131,12 +135,14 @@ class VolumeBinding(Plugin):
         return Prepared(Claims(tuple(bound), tuple(sorted(unbound, key=requested_bytes))))
 
     def filter(self, state: Claims, rows: RowsOrAll) -> Ints:
-        codes_K = self._bound_codes(state, rows) | self._waiting_codes(state, rows)
+        codes_K = self._bound_codes(state, rows) | self._unbound_codes(state, rows)
         return np.where(self.table.take(self.table.alive_N, rows), codes_K, NO_VOLUME)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
-        """Return the filter as compiled steps, one cached mask per reach. Return None unless each claim is bound or can only be
-        provisioned.
+        """Return the filter as steps for the compiled scheduler. Each step is a cached mask of the nodes outside one reach.
+
+        Return None if masks cannot express the filter: PreFilter rejects the Pod, or an unbound claim has a selected node or candidate
+        volumes.
         """
         outcome = self.pre_filter(pod)
         if not isinstance(outcome, Prepared):
@@ -144,12 +150,12 @@ class VolumeBinding(Plugin):
         objects = self.objects
         bound, waiting = outcome.state
         volumes = [objects.get("persistentvolumes", claim["spec"]["volumeName"]) for claim in bound]
-        needed = [() if volume is None else reach_of(volume) for volume in volumes]
+        required_reaches = [() if volume is None else reach_of(volume) for volume in volumes]
         for claim in waiting:
             if _selected_node(claim) or volumes_for(objects, claim):
                 return None
-            needed += (provisioning_reach(class_of(objects, claim)), capacity_reach(objects, claim))
-        return [step for reach in needed for step in domains.mask((self.name, reach), partial(self._out_of_reach, reach))]
+            required_reaches += (provisioning_reach(class_of(objects, claim)), capacity_reach(objects, claim))
+        return [step for reach in required_reaches for step in domains.mask((self.name, reach), partial(self._out_of_reach, reach))]
 
     def _out_of_reach(self, reach: Reach) -> Any:
         return ~self._in_reach(reach, None)
@@ -162,7 +168,7 @@ class VolumeBinding(Plugin):
         return reached_K
 
     def _bound_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
-        """``_bound_code`` for many rows: int64 (K,). The first claim that fails gives the code."""
+        """Return each row's reason code for the bound claims, as ``_bound_code`` does for one row. The first failing claim decides."""
         codes_K = np.zeros(len(self.table.index(rows)), np.int64)
         for claim in reversed(state.bound):
             volume = self.objects.get("persistentvolumes", claim["spec"]["volumeName"])
@@ -172,14 +178,16 @@ class VolumeBinding(Plugin):
                 codes_K[~self._in_reach(reach_of(volume), rows)] = CONFLICT
         return codes_K
 
-    def _waiting_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
-        """The code of ``bindings`` for many rows: int64 (K,). O(K) for each volume that a claim could have."""
+    def _unbound_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
+        """Return each row's reason code for the unbound claims, as ``bindings`` does for one row. O(K) per candidate volume."""
         index = self.table.index(rows)
         codes_K = np.zeros(len(index), np.int64)
-        if selected := next(filter(None, map(_selected_node, state.waiting)), ""):
+        selected = next(filter(None, map(_selected_node, state.waiting)), "")
+        if selected:  # a claim is already being provisioned for one node, so no other node can pass
             row = self.table.find(selected)
-            return np.where(index == row, self.bindings(state, row).code if row >= 0 else NO_VOLUME, NO_VOLUME)
-        taken: dict[str, Any] = {}  # volume -> the rows where an earlier claim has it
+            selected_code = self.bindings(state, row).code if row >= 0 else NO_VOLUME
+            return np.where(index == row, selected_code, NO_VOLUME)
+        taken: dict[str, Any] = {}  # volume name -> a mask of the rows on which an earlier claim was matched to it
         for claim in state.waiting:
             unmatched_K = codes_K == 0
             for volume in volumes_for(self.objects, claim):
@@ -252,6 +260,7 @@ class VolumeBinding(Plugin):
     # ---- after node selection ------------------------------------------------------------------------------------------------
 
     def concerns(self, pod: PodInfo) -> bool:
+        """Return whether Reserve and PreBind apply to the Pod."""
         return pod.facts.has_claims
 
     def reserve(self, pod: PodInfo, row: int) -> Rejection | None:
@@ -283,6 +292,7 @@ class VolumeBinding(Plugin):
         return rejection
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
+        """Return the cluster events that can make a rejected Pod schedulable, each with its queueing hint."""
         unconditional = (NODE_ADD, NODE_LABEL, VOLUME_ADD, VOLUME_UPDATE, CLASS_ADD, CSI_NODE_ADD, CAPACITY_ADD)
         return {
             **dict.fromkeys(unconditional, always),
@@ -308,8 +318,8 @@ def _has_more_capacity(pod: PodInfo, old: Object, new: Object) -> bool:
 def _stopped_reporting_capacity(pod: PodInfo, old: Object, new: Object) -> bool:
     """Queueing hint: the driver of one of the Pod's inline volumes stopped reporting its capacity."""
     drivers = [volume["csi"]["driver"] for volume in pod.facts.spec.get("volumes") or () if "csi" in volume]
-    was, now = ((driver.get("spec") or {}).get("storageCapacity") for driver in (old, new))
-    return new["metadata"]["name"] in drivers and bool(was) and not now
+    reported_before, reports_now = ((driver.get("spec") or {}).get("storageCapacity") for driver in (old, new))
+    return new["metadata"]["name"] in drivers and bool(reported_before) and not reports_now
 
 
 def _claim_problem(pod: PodInfo, name: str, is_ephemeral: bool, claim: Mapping[str, Any] | None) -> str:

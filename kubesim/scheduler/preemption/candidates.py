@@ -1,5 +1,7 @@
 """Preemption candidates: the lower-priority victims on each node, and the criteria for choosing among nodes.
 
+A ``PodInfo`` is the scheduler's record of a Pod. Its ``facts`` are the parsed spec, and ``start_number()`` orders Pods by start time.
+
 Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreemption/default_preemption.go.
 """
 
@@ -11,7 +13,7 @@ from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 BUDGETS = "poddisruptionbudgets"
-PRIORITY_OFFSET = 2**31  # makes every priority positive, so that fewer victims have the lower sum
+PRIORITY_OFFSET = 2**31  # added to each priority, so that a victim with a negative priority cannot lower the sum
 
 
 class Candidate(NamedTuple):
@@ -27,10 +29,10 @@ class Candidate(NamedTuple):
 
     def ranking_key(self) -> tuple[int, int, int, int, int]:
         """The sort key, lowest first: PDB violations, highest victim priority, priority sum, victim count, negated start time."""
-        highest = self.victims[0].facts.priority
+        highest_priority = self.victims[0].facts.priority
         priority_sum = sum(info.facts.priority + PRIORITY_OFFSET for info in self.victims)
-        start = min(info.start_number() for info in self.victims if info.facts.priority == highest)
-        return self.violation_count, highest, priority_sum, len(self.victims), -start
+        earliest_start = min(info.start_number() for info in self.victims if info.facts.priority == highest_priority)
+        return self.violation_count, highest_priority, priority_sum, len(self.victims), -earliest_start
 
 
 NO_VICTIMS = Rejection("UnschedulableAndUnresolvable", ("No preemption victims found for incoming pod",))
@@ -89,7 +91,10 @@ def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) 
 
 
 def awaits_victims(pod: PodInfo, on_node: Iterable[PodInfo]) -> bool:
-    """Whether a preempted Pod of lower priority is still terminating on a node; a Pod nominated there does not preempt again."""
+    """Return whether a preempted Pod of lower priority than ``pod`` is still terminating on a node.
+
+    If ``pod`` is nominated to that node, it waits for these victims instead of preempting again.
+    """
     return any(other.facts.priority < pod.facts.priority and is_terminating_by_preemption(other) for other in on_node)
 
 

@@ -1,6 +1,7 @@
-"""Support for ``Trial``, which changes a scheduling engine and then rolls it back.
+"""The undo records behind the scheduler's ``Trial``: a dry run that changes the scheduler's state and then rolls it back.
 
-Before the engine changes a Pod, a reservation or another object, this module records in the node table's undo log how to restore it.
+Before a Pod, a reservation or another object changes, ``UndoRecorder`` appends the calls that restore it to the node table's undo log. A
+rollback makes those calls in reverse order. A ``PodInfo`` is the scheduler's record of a Pod, and its ``facts`` are the parsed spec.
 """
 
 from collections.abc import Mapping
@@ -82,7 +83,7 @@ class UndoRecorder:
         info.obj = saved.obj
         info.node_name = saved.node_name
         info.gpus = saved.gpus
-        self._table.reclaim(saved.row, saved.node_name)
+        self._table.reclaim(saved.row, saved.node_name)  # if the node's row was freed meanwhile, give it the same row again
         if saved.is_assumed:
             self._cache.assume(info, saved.node_name)
         else:
@@ -92,12 +93,15 @@ class UndoRecorder:
 
     def after_reserve(self, pod: PodInfo) -> None:
         """Record that a Pod was assumed and has passed Reserve."""
-        if self._frameworks[pod.facts.scheduler_name].acts_after(pod):
+        if self._frameworks[pod.facts.scheduler_name].acts_after(pod):  # some plugin acts on it at Reserve, Permit or PreBind
             self._reserved[pod.uid] = pod
             self._log.record(self._unreserve, pod)
 
     def release(self, uid: str) -> None:
-        """Run Unreserve for a Pod that is about to be removed, if an open trial reserved it. Pods reserved earlier count as bound."""
+        """Run Unreserve for a Pod that is about to be removed, if it was reserved in an open trial.
+
+        A Pod that was reserved before the trial is treated as bound, so nothing is run for it.
+        """
         pod = self._reserved.get(uid)
         if pod is not None:
             self._log.record(self._reserve_again, pod, pod.gpus)
@@ -117,7 +121,8 @@ def reserve_again(framework: Framework, pod: PodInfo, gpus: tuple[tuple[int, ...
     framework.repeat_reserve(pod)
     if pod.gpus != gpus:
         table, row = framework.table, pod.row
-        order = dict(table.pods[row])
+        # Take the Pod off the node to free the GPUs that Reserve chose. Then restore the node's Pods in their original order.
+        pods_on_node = dict(table.pods[row])
         table.remove_pod(pod)
         pod.gpus = gpus
-        table.restore_pods(row, pod.node_name, order)
+        table.restore_pods(row, pod.node_name, pods_on_node)

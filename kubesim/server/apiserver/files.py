@@ -35,16 +35,17 @@ class ServerFiles:
     """
 
     def __init__(self, flags: Flags, cleanup: contextlib.ExitStack) -> None:
-        home = Path(flags.data_dir or cleanup.enter_context(tempfile.TemporaryDirectory(prefix="kubesim-"))).expanduser()
-        self.kubeconfig = Path(flags.kubeconfig or home / "kubeconfig").expanduser()
+        data_dir = Path(flags.data_dir or cleanup.enter_context(tempfile.TemporaryDirectory(prefix="kubesim-"))).expanduser()
+        self.kubeconfig = Path(flags.kubeconfig or data_dir / "kubeconfig").expanduser()
         with file_errors():
             kubeconfig.read(self.kubeconfig)  # fail early if the path is some other file
-            self.journal = cleanup.enter_context(contextlib.closing(Journal(home / "log"))) if flags.data_dir else None
+            # The journal is the log in which API objects persist. Without --data-dir, they are kept only in memory.
+            self.journal = cleanup.enter_context(contextlib.closing(Journal(data_dir / "log"))) if flags.data_dir else None
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.verify_mode = ssl.CERT_OPTIONAL
         self.context.set_alpn_protocols(["http/1.1"])
         self.client_authorities = ""  # the CA certificates that verify clients, in PEM
-        directory = Path(flags.cert_dir or home / "pki").expanduser()
+        directory = Path(flags.cert_dir or data_dir / "pki").expanduser()
         with file_errors(f"the certificates in {directory}"):
             self.certificates = certificates.Directory(directory, [flags.bind_address, flags.advertise_address])
             self.context.load_cert_chain(*self.certificates.pair_files("apiserver"))
@@ -55,6 +56,7 @@ class ServerFiles:
         self.token_keys = self._token_keys(flags)
 
     def _token_keys(self, flags: Flags) -> TokenKeys:
+        """Return the key that signs ServiceAccount tokens, together with the other public keys that are accepted for them."""
         with file_errors("--service-account-key-file"):
             accepted = tuple(key for path in flags.service_account_key_file for key in read_public_keys(Path(path)))
         if not flags.service_account_signing_key_file:

@@ -27,7 +27,9 @@ class Target(NamedTuple):
 
 
 def parse_target(method: str, path: str, is_watch: bool, name_in_selector: str = "") -> Target:
-    """Parse a request. ``path`` is still percent-encoded. ``is_watch`` and ``name_in_selector`` come from the query."""
+    """Parse a request. ``path`` is still percent-encoded.
+    ``is_watch`` is the query's ``watch`` parameter, and ``name_in_selector`` is the ``metadata.name`` that its field selector requires.
+    """
     segments = [unquote(segment) for segment in path.strip("/").split("/")] if path.strip("/") else []
     non_resource = Target(False, method.lower(), path)
     if len(segments) < 3 or segments[0] not in ("api", "apis"):

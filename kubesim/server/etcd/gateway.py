@@ -1,7 +1,9 @@
 """etcd's JSON gateway, which offers the gRPC API under /v3/ over HTTP/1.1. Streams are sent as lines of JSON or over a WebSocket.
 
-``http1`` creates a ``UnaryCall`` or a ``StreamingCall`` for each request. Both decode requests for an ``Exchange``, the
-transport-independent side of a call, which calls back ``send``, ``end`` and ``is_full``.
+The HTTP/1.1 server (``http1.py``) creates a ``UnaryCall`` or a ``StreamingCall`` for each request. Both decode the JSON and pass it to an
+``Exchange``, which runs the gRPC method regardless of the transport. The exchange responds by calling their methods ``send`` and ``end``,
+and pauses while ``is_full`` is true.
+
 Upstream: grpc-gateway v2 and grpc-websocket-proxy as etcd sets them up.
 """
 
@@ -27,7 +29,10 @@ def error_body(error: Exception) -> tuple[int, bytes]:
 
 
 def call_of(headers: dict[str, str]) -> Call:
-    """Return the metadata of a call. As in etcd, a client certificate does not identify the user of the gateway."""
+    """Read a call's auth token and its "require leader" flag from the HTTP headers.
+
+    As in etcd, a client certificate does not identify the user of the gateway.
+    """
     token = headers.get("grpc-metadata-token", headers.get("authorization"))
     if token is None and headers.get("sec-websocket-protocol", "").startswith("Bearer"):
         token = headers["sec-websocket-protocol"].partition(",")[2].strip()
@@ -44,7 +49,7 @@ class UnaryCall:
         self._respond = respond
         self._message: Fields = {}
         self._exchange: Exchange | None = None
-        self._is_over = False
+        self._has_ended = False
 
     def start(self, body: bytes) -> None:
         """Start the call with its complete body."""
@@ -65,9 +70,9 @@ class UnaryCall:
 
     def end(self, error: Exception | None) -> None:
         """Send the response or the error."""
-        if self._is_over:
+        if self._has_ended:
             return
-        self._is_over = True
+        self._has_ended = True
         if error is None:
             self._respond(200, to_json(self._method.response, self._message))
         else:
@@ -79,7 +84,7 @@ class UnaryCall:
 
     def close(self) -> None:
         """Drop the call."""
-        self._is_over = True
+        self._has_ended = True
         if self._exchange is not None:
             self._exchange.close()
 
@@ -109,7 +114,7 @@ class StreamingCall:
         self.is_full = is_full
         self._unparsed = ""
         self._exchange: Exchange | None = None
-        self._is_over = False
+        self._has_ended = False
 
     def start(self) -> None:
         """Start the call."""
@@ -117,7 +122,7 @@ class StreamingCall:
             call = call_of(self._headers)
             self._exchange = open_exchange(self._context, call, self._method, self)
             if call.needs_leader:
-                self._monitor.add(self)
+                self._monitor.add(self)  # it ends the stream if this member stays without a leader
         except Exception as error:
             self.end(error)
 
@@ -151,14 +156,14 @@ class StreamingCall:
 
     def send(self, message: Fields) -> None:
         """Send a response."""
-        if not self._is_over:
+        if not self._has_ended:
             self._write(200, b'{"result":' + to_json(self._method.response, message) + b"}")
 
     def end(self, error: Exception | None) -> None:
         """End the stream."""
-        if self._is_over:
+        if self._has_ended:
             return
-        self._is_over = True
+        self._has_ended = True
         if error is not None:
             status, body = error_body(error)
             self._write(status, b'{"error":' + body + b"}")
@@ -167,7 +172,7 @@ class StreamingCall:
 
     def close(self) -> None:
         """Drop the call."""
-        self._is_over = True
+        self._has_ended = True
         self._monitor.drop(self)
         exchange, self._exchange = self._exchange, None
         if exchange is not None:

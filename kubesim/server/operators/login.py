@@ -1,7 +1,8 @@
-"""Points the Kubernetes client libraries at the endpoint of one simulated process, such as a kopf operator or a spawned function.
+"""Point the Kubernetes client libraries at the API endpoint of one simulated process, such as a kopf operator or a spawned function.
 
-The clients read environment variables and class-level defaults, which are global to the interpreter. A ``Login`` installs its values when
-its process gets a turn to run. They stay until another process has a turn, or until ``close``.
+Simulated processes share one interpreter and take turns to run, and each has its own endpoint. But the client libraries read environment
+variables and class-level defaults, which are global. A ``Login`` therefore installs its process's values at the start of each turn. They
+stay until another process has a turn, or until ``close``.
 """
 
 import os
@@ -28,7 +29,7 @@ class Login:
         self._variables: dict[str, str | None] = {**dict.fromkeys(IN_CLUSTER), **variables, "KUBECONFIG": str(endpoint.kubeconfig)}
         self._variables |= {name: f"{HOST},{os.environ.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")}
         self._defaults: dict[Any, Any] = {}  # a client's Configuration class -> its default in this process
-        self._undo = ExitStack()
+        self._undo = ExitStack()  # closing it restores the global values
 
     @contextmanager
     def turn(self) -> Iterator[None]:
@@ -50,13 +51,14 @@ class Login:
         Login._active = self
         self._undo.callback(setattr, Login, "_active", None)
         self._undo.callback(self._log_out)
-        self._undo.callback(swap, os.environ, swap(os.environ, self._variables))
+        former_variables = swap(os.environ, self._variables)
+        self._undo.callback(swap, os.environ, former_variables)
         self._install()
 
     def _install(self) -> None:
         """Point the official clients and pykube at the endpoint, whether the code loads a kubeconfig, the in-cluster one or none."""
         kubeconfig = str(self.endpoint.kubeconfig)
-        values: list[tuple[Any, str, object]] = []
+        values: list[tuple[Any, str, object]] = []  # the attributes to patch, as (object, name, new value)
         if pykube := getattr(sys.modules.get("pykube"), "KubeConfig", None):
             values.append((pykube, "from_service_account", lambda *_, **__: pykube.from_file(kubeconfig)))
         for config, configuration in _imported_clients():
@@ -87,16 +89,16 @@ class Login:
 
     def _log_out(self) -> None:
         """Reset the clients that were first imported during a turn, and so took the endpoint as their default."""
-        for config, configuration in _imported_clients():
-            if self._points_at_endpoint(configuration._default):
-                self._defaults.setdefault(configuration, configuration._default)
-                configuration._default = None
-            for module in (config, config.kube_config):
+        for config_module, configuration_class in _imported_clients():
+            if self._points_at_endpoint(configuration_class._default):
+                self._defaults.setdefault(configuration_class, configuration_class._default)
+                configuration_class._default = None
+            for module in (config_module, config_module.kube_config):
                 if vars(module).get("KUBE_CONFIG_DEFAULT_LOCATION") == str(self.endpoint.kubeconfig):
                     vars(module)["KUBE_CONFIG_DEFAULT_LOCATION"] = os.environ.get("KUBECONFIG", "~/.kube/config")
 
     def close(self) -> None:
-        """Leave the interpreter as it was found. Another turn may follow."""
+        """Restore the global values that this login has replaced. It can still be used for another turn."""
         if Login._active is self:
             self._undo.close()
 

@@ -1,7 +1,10 @@
-"""``Player``: the base class that runs one replay of a trace, by submitting each job's Pods when the job arrives.
+"""``Player``, the base class that replays a workload trace (a list of jobs with arrival times) by submitting each job's Pods on arrival.
 
 ``DirectPlayer`` implements it on the scheduler alone, and ``ClusterPlayer`` on a whole simulated cluster. Batch queues, node autoscalers
-and stepped replays use only this interface, so they work with both.
+and user code that advances a replay step by step use only this interface, so they work with both.
+
+The compiled base class ``Feed`` provides ``submit``, ``release``, ``interrupt`` and ``done``. The suffix of an array says what it has one
+entry for: ``_J`` jobs, ``_P`` Pods, ``_N`` nodes. A *gang* is a job whose Pods must all start together.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -33,9 +36,10 @@ class Player(Feed):
 
     Attributes:
         kernel (Kernel): The event loop. The trace's time 0 is ``origin_ns`` on its clock.
-        gate (Callable | None): If set, called with each arriving job instead of creating it. It calls ``submit`` or ``release`` later or
-            now.
-        requeue (Callable | None): If set, called with each interrupted unit's first Pod instead of recreating it. It must call ``release``.
+        gate (Callable | None): If set, an arriving job is passed to it and no Pods are created. The gate calls ``submit`` or ``release``
+            when the job may start.
+        requeue (Callable | None): If set, an interrupted unit is not created again. Its first Pod is passed to this function, which must
+            call ``release`` when the unit may start again.
         on_bind (list): Called with a Pod and its node. These callbacks run inside a scheduling cycle, so they must defer any action.
         on_unschedulable (list): Called with a Pod and its nominated node or "", when its failure or its nomination changes. These too run
             inside a scheduling cycle.
@@ -63,12 +67,12 @@ class Player(Feed):
 
     @cached_property
     def offers(self) -> PodOffers:
-        """Pauses the scheduler at each Pod, so that user code can choose its node or a batch queue can limit its nodes."""
+        """The helper that pauses the scheduler at each Pod, so that user code can choose its node or a batch queue can limit its nodes."""
         return PodOffers(self.scheduler, self._pod_of, self.unit_pods)
 
     @cached_property
     def row_P(self) -> Ints:
-        """The row in the node table of each Pod, or -1. It is kept up to date from its first use on."""
+        """For each Pod, the row of its node in the node table, or -1 if it has none. The array is kept up to date after its first use."""
         table = self.engine.table
         row_P = np.full(self.trace.pod_count, -1, np.int64)
         for row in range(table.row_count):

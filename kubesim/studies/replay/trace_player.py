@@ -1,6 +1,7 @@
-"""Cluster mode: replay a trace of jobs by submitting its Pods to a simulated cluster's apiserver, as a batch system would.
+"""Replay a workload trace (a list of jobs with arrival times) by submitting its Pods to a simulated cluster, as a batch system would.
 
-Pods are identified by their index in the trace. The base class ``Player`` decides when each one is created.
+Pods are identified by their index in the trace. The base class ``Player`` decides when each one is created. The suffix of one of the
+trace's arrays says what it has one entry for: ``_J`` jobs, ``_P`` Pods, ``_PR`` Pods and resources.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -32,16 +33,21 @@ STATE_BY_REASON = {STATES[state].reason: state for state in (State.PREEMPTED, St
 
 
 class ClusterPlayer(Player):
-    """Deletes each Pod when it has ended. A Pod that a ResourceQuota rejects is submitted again when a quota is updated."""
+    """Replays a trace through the apiserver of a simulated cluster.
+
+    It deletes each Pod when it has ended. A Pod that a ResourceQuota rejects is submitted again when a quota is updated.
+    """
 
     def __init__(self, cluster: Cluster, trace: Trace) -> None:
-        if cluster.recorder is None or cluster.config.is_spread:
+        if cluster.recorder is None or cluster.config.is_spread:  # ``is_spread``: the control plane has several hosts
             raise ValueError("a trace needs record=True and a control plane in one process")
-        self.cluster, self.pods, self._recorder = cluster, TracePods(trace, cluster.kernel.now_ns), cluster.recorder
+        self.cluster = cluster
+        self.pods = TracePods(trace, cluster.kernel.now_ns)
+        self._recorder = cluster.recorder  # keeps the history of every Pod and node
         self._existing: dict[tuple[str, str], int] = {}  # (namespace, name) -> the Pod's index in the trace
         self._refused: list[int] = []  # the Pods that a ResourceQuota rejected
         self._retry = Wakeup(cluster.kernel, self._retry_refused)
-        cluster.apply(prerequisites(trace))
+        cluster.apply(prerequisites(trace))  # priority classes, namespaces and service accounts
         for job in np.flatnonzero(trace.gang_J).tolist():
             group = self.pods.group(job)
             self._send(create("podgroups.scheduling.k8s.io", group["metadata"]["namespace"], group))
@@ -81,6 +87,7 @@ class ClusterPlayer(Player):
         return tabulate(self._recorder, self.kernel.now_ns, faults, notes, self.trace, self.origin_ns, scaling)
 
     def _location(self, pod: int) -> str:
+        """Return where a Pod's job is in the trace file, for messages."""
         return self.trace.location(self.trace.job_P[pod])
 
     # ---- Pods ----------------------------------------------------------------------------------------------------------------
@@ -117,7 +124,7 @@ class ClusterPlayer(Player):
                 self._refused.append(pod)
                 continue
             self._create(pod)
-            if self._refused[-1:] == [pod]:
+            if self._refused[-1:] == [pod]:  # it was rejected again
                 refused_requests.setdefault(template, []).append(requests)
 
     def _interrupt(self, pod: int, state: int) -> None:
@@ -177,9 +184,10 @@ class ClusterPlayer(Player):
         """Add a node, or replace its labels, taints and ``unschedulable``."""
         kubelets, name = self.cluster.parts.kubelets, node["metadata"]["name"]
         if name not in kubelets.nodes:
-            kubelets.add_node(with_share_resource(node))
+            kubelets.add_node(with_share_resource(node))  # adds the resource for fractions of a GPU
             return
         spec, labels = node.get("spec") or {}, node["metadata"].get("labels") or {}
+        # In a merge patch, None removes a key. The old labels are removed, except for Kubernetes' own.
         dropped = [key for key in self.cluster.get("Node", name)["metadata"]["labels"] if "kubernetes.io/" not in key]
         changes = {"taints": spec.get("taints") or None, "unschedulable": spec.get("unschedulable") or None}
         self._send(patch("nodes", "", name, {"metadata": {"labels": dict.fromkeys(dropped) | labels}, "spec": changes}, "merge"))
@@ -196,4 +204,5 @@ def _sample_pods(trace: Trace) -> Iterator[int]:
     """Return one Pod of each template, to validate with a dry run. If the trace was given as objects, return one of each spec."""
     if trace.objects is not None:
         return iter({id(obj["spec"]): pod for pod, obj in enumerate(trace.objects)}.values())
-    return iter(trace.first_pod_J[np.unique(trace.template_J, return_index=True)[1]].tolist())
+    _, first_job_of_template = np.unique(trace.template_J, return_index=True)
+    return iter(trace.first_pod_J[first_job_of_template].tolist())

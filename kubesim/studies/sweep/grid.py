@@ -1,4 +1,7 @@
-"""Expand the ``grid`` and ``seeds`` arguments of ``sweep`` into a list of points (sets of keyword arguments) and a list of seeds."""
+"""Expand the ``grid`` and ``seeds`` arguments of ``sweep``, which runs a function once for each combination of arguments and each seed.
+
+A *point* is one such combination. For example, the grid ``{"nodes": [10, 20], "zones": [1, 3]}`` has four points.
+"""
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -34,12 +37,12 @@ def expand(grid: Grid, seeds: Seeds) -> tuple[list[Point], list[int]]:
         Point({name: value for name, _, value in each}, {name: label for name, label, _ in each})
         for each in islice(combinations, RUNS_MAX + 1)
     ]
-    numbers = seed_list(seeds)
+    seed_numbers = seed_list(seeds)
     if any(name in point.labels for point in points for name in ("seed", "error")):
         raise ValueError('"seed" and "error" are columns of the result; expected other names in the grid, and the seeds in seeds=')
-    if len(points) * len(numbers) > RUNS_MAX:
+    if len(points) * len(seed_numbers) > RUNS_MAX:
         raise ValueError(f"the grid and the seeds make too many runs; expected at most {RUNS_MAX:,}")
-    return points, numbers
+    return points, seed_numbers
 
 
 def seed_list(seeds: Seeds) -> list[int]:
@@ -63,7 +66,7 @@ def _axis(name: str, values: Any) -> list[tuple[str, Any, Any]]:
 
 
 def _argument(value: Any) -> Any:
-    """Return a value as it is sent to a worker. The ``Path`` of a file is replaced by the file's name and content."""
+    """Return a value as it is sent to a worker process. The ``Path`` of a file is replaced by the file's name and content."""
     return InputFile(value.name, value.read_bytes()) if isinstance(value, Path) and value.is_file() else value
 
 
@@ -73,7 +76,7 @@ def _label(name: str, value: Any) -> Any:
     def to_json(part: Any) -> Any:
         if hasattr(part, "__name__"):
             return part.__name__
-        if " at 0x" in str(part):
+        if " at 0x" in str(part):  # the default repr, whose address would differ in every run
             raise ValueError(f'a {type(part).__name__} has no name for the table; label it: grid={{"{name}": {{"label": value}}}}')
         return part.tolist() if hasattr(part, "tolist") else str(part)
 

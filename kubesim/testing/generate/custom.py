@@ -69,7 +69,7 @@ def custom_objects(definition: Any, names: Names = NAMES, *, kind: str = "", nam
         return {**type_meta, "metadata": {"name": name, **({"namespace": namespace} if is_namespaced else {})}, **body}
 
     samples = _read_examples(examples, type_meta["kind"])
-    return st.builds(build, names, _values(_body_schema(version["schema"]["openAPIV3Schema"], samples), samples)).filter(is_accepted)
+    return st.builds(build, names, _strategy_for(_body_schema(version["schema"]["openAPIV3Schema"], samples), samples)).filter(is_accepted)
 
 
 def _read_examples(sources: Any, kind: str) -> list[Object]:
@@ -90,14 +90,14 @@ def _body_schema(schema: Object, samples: list[Object]) -> Object:
     free_form: Object = {PRESERVE_UNKNOWN: True} if samples else {"type": "object", PRESERVE_UNKNOWN: True}
     fields = dict.fromkeys(unlisted, free_form) | schema.get("properties", {})
     fields = {name: each for name, each in fields.items() if name not in ("apiVersion", "kind", "metadata")}
-    shared = [name for name in unlisted if name != "status" and all(name in each for each in samples)]
-    required = [name for name in fields if name in ("spec", *schema.get("required", ()), *shared)]
+    in_every_sample = [name for name in unlisted if name != "status" and all(name in each for each in samples)]
+    required = [name for name in fields if name in ("spec", *schema.get("required", ()), *in_every_sample)]
     if "status" not in required:
         fields.pop("status", None)
     return {"type": "object", "properties": fields, "required": required}
 
 
-def _values(schema: Object, samples: list[Any]) -> st.SearchStrategy[Any]:
+def _strategy_for(schema: Object, samples: list[Any]) -> st.SearchStrategy[Any]:
     """A strategy for a schema. Scalars come from hypothesis-jsonschema; objects and lists stay small, since CRDs can be huge."""
     if schema.get("enum"):
         return st.sampled_from(schema["enum"])
@@ -106,19 +106,19 @@ def _values(schema: Object, samples: list[Any]) -> st.SearchStrategy[Any]:
     if schema.get(PRESERVE_UNKNOWN) and "type" not in schema and not schema.get("properties"):
         return _JSON
     if schema.get("type") == "array":
-        items = _lazily(schema["items"], [item for each in samples for item in each])
+        items = _lazy_strategy(schema["items"], [item for each in samples for item in each])
         return st.lists(items, unique_by=_uniqueness_key(schema), **_size_limits(schema, "Items"))
     if schema.get("type") != "object":
         return _scalars(schema)
     if schema.get("x-kubernetes-embedded-resource") and not schema.get("properties"):
         return NAMES.map(lambda name: {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
     if isinstance(schema.get("additionalProperties"), dict):
-        values = _lazily(schema["additionalProperties"], [value for each in samples for value in each.values()])
+        values = _lazy_strategy(schema["additionalProperties"], [value for each in samples for value in each.values()])
         return st.dictionaries(NAMES, values, **_size_limits(schema, "Properties"))
     if schema.get(PRESERVE_UNKNOWN) and not schema.get("properties") and not schema.get("required"):
         return st.dictionaries(NAMES, _JSON, **_size_limits(schema, "Properties"))
     unlisted = {name: {PRESERVE_UNKNOWN: True} for each in samples for name in each} if schema.get(PRESERVE_UNKNOWN) else {}
-    fields = {name: _lazily(each, _field_samples(samples, name)) for name, each in (unlisted | schema.get("properties", {})).items()}
+    fields = {name: _lazy_strategy(each, _field_samples(samples, name)) for name, each in (unlisted | schema.get("properties", {})).items()}
     in_every_sample = [name for name in unlisted if all(name in each for each in samples)]
     required = [*dict.fromkeys([*schema.get("required", []), *in_every_sample])]
     optional = [name for name in fields if name not in required]
@@ -152,7 +152,8 @@ def _similar_values(samples: list[Any]) -> st.SearchStrategy[Any]:
     if all(isinstance(each, bool) for each in samples):
         return st.sampled_from([samples[0], not samples[0]])
     if all(isinstance(each, int) for each in samples):
-        nearby = (each + step for step in (0, 1, -1, 2) for each in samples if each + step >= min(each, 0))  # 0 never becomes negative
+        # Numbers close to the samples. A sample that is not negative never becomes negative.
+        nearby = (each + step for step in (0, 1, -1, 2) for each in samples if each + step >= min(each, 0))
         return st.sampled_from([*dict.fromkeys(nearby)])
     return st.sampled_from(samples)
 
@@ -161,15 +162,16 @@ def _similar_items(items: list[Any]) -> st.SearchStrategy[list[Any]]:
     return st.tuples(*(_similar_values([each]) for each in items)).map(list)
 
 
-def _lazily(schema: Object, samples: list[Any]) -> st.SearchStrategy[Any]:
+def _lazy_strategy(schema: Object, samples: list[Any]) -> st.SearchStrategy[Any]:
     """Build the strategy at its first draw. With ``st.deferred``, hypothesis would expand it earlier."""
-    build = cache(lambda: _values(schema, samples))
+    build = cache(lambda: _strategy_for(schema, samples))
     return st.none().flatmap(lambda _: build())
 
 
-def _size_limits(schema: Object, what: str) -> dict[str, Any]:
-    low = schema.get(f"min{what}", 0)
-    return {"min_size": low, "max_size": min(schema.get(f"max{what}", 2**31), low + ITEMS_EXTRA_MAX)}
+def _size_limits(schema: Object, keyword_suffix: str) -> dict[str, Any]:
+    """Return hypothesis's size arguments from ``minItems`` and ``maxItems``, or from ``minProperties`` and ``maxProperties``."""
+    minimum = schema.get(f"min{keyword_suffix}", 0)
+    return {"min_size": minimum, "max_size": min(schema.get(f"max{keyword_suffix}", 2**31), minimum + ITEMS_EXTRA_MAX)}
 
 
 def _scalars(schema: Object) -> st.SearchStrategy[Any]:
@@ -182,7 +184,9 @@ def _scalars(schema: Object) -> st.SearchStrategy[Any]:
     for side in ("Minimum", "Maximum"):
         if json_schema.pop(f"exclusive{side}", False):  # a flag in OpenAPI 3.0, a number in JSON Schema
             json_schema[f"exclusive{side}"] = json_schema.pop(side.lower())
-    if "pattern" in json_schema:  # in Go, $ does not match before a final newline, and (?i) may stand anywhere
+    # Translate a Go pattern for Python. Go's $ does not match before a final newline, so it becomes \Z. Go allows (?i) anywhere in a
+    # pattern and Python does not, so it is dropped.
+    if "pattern" in json_schema:
         json_schema["pattern"] = re.sub(r"(?<!\\)\$(?=\)*(\||$))", r"\\Z", json_schema["pattern"].replace("(?i)", ""))
     has_ascii_pattern = "pattern" in json_schema and json_schema["pattern"].isascii()
     return from_schema(json_schema, codec="ascii" if has_ascii_pattern else "utf-8")

@@ -50,10 +50,12 @@ def selector_errors(selector: Object, path: str) -> list[FieldError]:
     at = f"{path}.cel.expression"
     if len(text) > TEXT_SIZE_MAX:
         return [field.too_long(at, TEXT_SIZE_MAX)]
+
+    def field_type(owner: Type, name: str) -> Type | None:
+        return _DEVICE_FIELD_TYPES.get(name) if owner == _DEVICE else None
+
     try:
-        result_type = check(
-            text, {"device": _DEVICE}, lambda owner, name: _DEVICE_FIELD_TYPES.get(name) if owner == _DEVICE else None, has_bind=True
-        ).type
+        result_type = check(text, {"device": _DEVICE}, field_type, has_bind=True).type  # ``has_bind`` allows the macro cel.bind
     except CompileError as error:
         return [field.invalid(at, text, f"compilation failed: {error}")]
     return [] if result_type in (BOOL, DYN) else [field.invalid(at, text, f"must evaluate to bool or the unknown type, not {result_type}")]
@@ -91,7 +93,7 @@ def qualified_name_errors(name: str, path: str) -> list[FieldError]:
     domain, slash, last = name.rpartition("/")
     if not slash:
         return _identifier_errors(name, path)
-    if "/" in domain:  # upstream lets these pass
+    if "/" in domain:  # upstream does not check a name with several slashes
         return []
     errs = driver_name_errors(domain, path) if domain else [field.invalid(path, "", "the domain must not be empty")]
     return errs + (_identifier_errors(last, path) if last else [field.invalid(path, "", "the name must not be empty")])

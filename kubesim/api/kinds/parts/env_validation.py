@@ -67,7 +67,8 @@ def resource_ref_errors(reference: Object, path: str, needs_container: bool) -> 
 def _divisor_errors(name: str, divisor: str, path: str) -> list[FieldError]:
     resource = name.partition(".")[2]
     resource = "hugepages" if resource.startswith("hugepages-") else resource
-    if quantity.canonical(divisor) in ("0", *_DIVISORS.get(resource, (divisor,))):
+    valid_divisors = _DIVISORS.get(resource, (divisor,))  # an unknown resource has no list to check against
+    if quantity.canonical(divisor) in ("0", *valid_divisors):  # "0" means unset
         return []
     allowed = " and ".join(_DIVISORS[resource]) if resource == "cpu" else ", ".join(_DIVISORS[resource])
     display_name = "local ephemeral storage" if resource == "ephemeral-storage" else resource

@@ -1,4 +1,9 @@
-"""Defaults of volumes: a volume without a source is an emptyDir. Upstream: pkg/apis/core/v1/defaults.go."""
+"""Apply the API defaults to the volumes of a Pod. For example, a volume without a source becomes an emptyDir.
+
+No input is modified: ``map_field(obj, name, function)`` returns ``obj`` with ``function`` applied to that field, if it is set.
+
+Upstream: pkg/apis/core/v1/defaults.go.
+"""
 
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.types import Object
@@ -51,8 +56,9 @@ def _default_source(source: Object) -> Object:
 
 def _default_image(image: Object) -> Object:
     reference = image.get("reference", "")
-    latest = "@" not in reference and (reference.rpartition("/")[2].partition(":")[2] or "latest") == "latest"
-    return with_defaults(image, {"pullPolicy": "Always" if latest else "IfNotPresent"})
+    tag = reference.rpartition("/")[2].partition(":")[2]
+    is_latest = "@" not in reference and tag in ("", "latest")  # "@" starts a digest
+    return with_defaults(image, {"pullPolicy": "Always" if is_latest else "IfNotPresent"})
 
 
 def default_claim_template(template: Object) -> Object:

@@ -1,7 +1,7 @@
-"""Consumable capacity: several claims share a device, and each consumes an amount of every capacity that it has.
+"""Consumable capacity in Dynamic Resource Allocation: several ResourceClaims share one device, and each uses up part of its capacities.
 
-A request consumes its amount, rounded up by the device's policy. Without an amount it consumes the policy's default, or else the whole
-capacity. Amounts are in units of 10^-9.
+A request consumes the amount that it names, rounded up by the device's request policy. If it names no amount for a capacity, it consumes
+the policy's default, or else that whole capacity. Amounts are integers in units of 10^-9 ("nanos").
 
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating (consumable capacity).
 """

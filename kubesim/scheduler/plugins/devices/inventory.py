@@ -1,7 +1,8 @@
-"""Which nodes can allocate a set of ResourceClaims, cached per node and updated when a pool's slices or allocations change.
+"""Track which nodes have the devices for a Pod's ResourceClaims, for the scheduler's Dynamic Resource Allocation plugin.
 
-Claims with equal specs share one cache entry. An allocation changes one pool, and so usually one node. Scheduling a Pod therefore costs one
-device search, instead of one per node.
+Searching a node's devices is expensive, so the result is cached per node, and claims with equal specs share one cache entry. A node is
+searched again only when the ResourceSlices or allocations of a pool that it can use change. An allocation changes one pool, and so usually
+one node. Scheduling a Pod therefore costs one search, instead of one per node.
 
 A row is a node's index in the node table, and ``_N`` arrays have one entry per row.
 """
@@ -29,22 +30,22 @@ ANY_NODE = ""  # the node name under which slices without ``spec.nodeName`` are 
 
 @dataclass(slots=True)
 class CachedScores:
-    """For each row, the ``preference`` of the claims' allocation, ``NO_SOLUTION`` or ``FAILED``."""
+    """The cached result for one set of claims. Each row has the allocation's score (see ``preference``), ``NO_SOLUTION`` or ``FAILED``."""
 
     scores_N: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
     position: int = -1  # how far the inventory's log of changed rows has been applied
 
 
 class DeviceInventory:
-    """The pools that each node sees, and the claims that hold their devices."""
+    """The device pools that each node can use, and the claims that have been allocated devices from them."""
 
     def __init__(self, table: NodeTable, objects: Objects) -> None:
         self._table, self._objects = table, objects
-        self._holders: dict[str, dict[str, Object]] = {}  # pool -> the claims with devices of it, by key
+        self._claims_by_pool: dict[str, dict[str, Object]] = {}  # pool -> the claims with devices of it, by key
         self._pools: dict[int, Sequence[Pool]] = {}  # by row
         self._equal_pools: dict[Hashable, Sequence[Pool]] = {}  # nodes that see the same devices share one list, and one search
         self._scores_by_claims: dict[str, CachedScores] = {}
-        self._log = ChangeLog()
+        self._changed_rows = ChangeLog()
         self._node_position = table.node_log.end
         for resource, observer in zip(DEVICE_RESOURCES, (self._class_changed, self._slice_changed, self._claim_changed)):
             objects.observers.setdefault(resource, []).append(observer)
@@ -57,12 +58,15 @@ class DeviceInventory:
         key = repr([(claim.get("spec") or {}).get("devices") for claim in claims])
         if key not in self._scores_by_claims:
             make_room(self._scores_by_claims, CACHE_ENTRIES_MAX)
-        cached, count = self._scores_by_claims.setdefault(key, CachedScores()), self._table.row_count
-        changed = self._log.since(cached.position)
+        cached = self._scores_by_claims.setdefault(key, CachedScores())
+        count = self._table.row_count
+        changed = self._changed_rows.since(cached.position)  # None if the log does not reach back that far
         valid_count = 0 if changed is None else min(count, len(cached.scores_N))
-        cached.scores_N, cached.position = np.resize(cached.scores_N, count), self._log.end
-        score_by_pools: dict[int, int] = {}
-        for row in (*(row for row in dict.fromkeys(changed or ()) if row < valid_count), *range(valid_count, count)):
+        cached.scores_N = np.resize(cached.scores_N, count)
+        cached.position = self._changed_rows.end
+        stale_rows = [row for row in dict.fromkeys(changed or ()) if row < valid_count]
+        score_by_pools: dict[int, int] = {}  # keyed by id(pools), which is the same for nodes with the same devices
+        for row in (*stale_rows, *range(valid_count, count)):
             pools = self._pools_at(row)
             if id(pools) not in score_by_pools:
                 score_by_pools[id(pools)] = self._score(claims, row)
@@ -73,8 +77,8 @@ class DeviceInventory:
         """Return an allocation per claim on one node, or None. Raises DeviceError."""
         self._apply_node_changes()
         pools = self._pools_at(row)
-        holders = {key: claim for pool in pools for key, claim in self._holders.get(pool.id, {}).items()}
-        return Allocator(pools, devices_in_use(holders.values()), classes_of(self._objects)).allocate(claims)
+        allocated_claims = {key: claim for pool in pools for key, claim in self._claims_by_pool.get(pool.id, {}).items()}
+        return Allocator(pools, devices_in_use(allocated_claims.values()), classes_of(self._objects)).allocate(claims)
 
     def _score(self, claims: Sequence[Object], row: int) -> int:
         try:
@@ -87,10 +91,10 @@ class DeviceInventory:
         if row not in self._pools:
             name = self._table.names[row] or ""
             by_node, by_pool = (self._objects.grouped("resourceslices", group_of) for group_of in (_node_of, _pool_of))
-            ids = dict.fromkeys(_pool_of(each) for node in (name, ANY_NODE) for each in by_node.get(node, {}).values())
-            pools = pools_of((each for pool in ids for each in by_pool[pool].values()), self._table.labels[row], name)
-            seen = tuple((pool.id, tuple(id(device.obj) for device in pool.devices)) for pool in pools)
-            self._pools[row] = self._equal_pools.setdefault(seen, pools)
+            pool_ids = dict.fromkeys(_pool_of(each) for node in (name, ANY_NODE) for each in by_node.get(node, {}).values())
+            pools = pools_of((each for pool in pool_ids for each in by_pool[pool].values()), self._table.labels[row], name)
+            devices_key = tuple((pool.id, tuple(id(device.obj) for device in pool.devices)) for pool in pools)
+            self._pools[row] = self._equal_pools.setdefault(devices_key, pools)
         return self._pools[row]
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
@@ -114,14 +118,14 @@ class DeviceInventory:
             return
         key = key_of("resourceclaims", new or old or {})
         for pool in _pools_used_by(old):
-            self._holders[pool].pop(key, None)
+            self._claims_by_pool[pool].pop(key, None)
             self._invalidate(self._rows_of(pool))
         for pool in _pools_used_by(new):
-            self._holders.setdefault(pool, {})[key] = new or {}
+            self._claims_by_pool.setdefault(pool, {})[key] = new or {}
             self._invalidate(self._rows_of(pool))
 
     def _rows_of(self, pool: str, *extra_node_names: str) -> list[int] | None:
-        """The rows that may see a pool; None for all."""
+        """Return the rows of the nodes that may use a pool, and of ``extra_node_names``. None stands for all rows."""
         names = [*extra_node_names, *map(_node_of, self._objects.grouped("resourceslices", _pool_of).get(pool, {}).values())]
         return None if ANY_NODE in names else [row for row in map(self._table.find, names) if row >= 0]
 
@@ -129,7 +133,7 @@ class DeviceInventory:
         if rows is None:
             self._scores_by_claims.clear()
         else:
-            self._log.extend(rows)
+            self._changed_rows.extend(rows)
         if devices_changed:
             for row in list(self._pools) if rows is None else rows:
                 self._pools.pop(row, None)

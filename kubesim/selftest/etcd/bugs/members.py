@@ -1,7 +1,10 @@
-"""Planted bugs of etcd members and clients: in applying entries, snapshots, lease expiry, forwarded proposals and retries.
+"""Bugs that can be deliberately switched on in kubesim's etcd members and clients, to prove that the self-test detects them.
 
-Each function below takes the original method and returns a faulty replacement. ``MEMBER_BUGS`` describes each bug, and lists the codes of
-the rules (docs/reference/rules.md) that are expected to catch it.
+They affect applying entries, snapshots, lease expiry, forwarded proposals and retries. Each function below takes the original method and
+returns a faulty replacement, which a ``Patch`` installs.
+
+An entry of ``MEMBER_BUGS`` has: a name, the etcd issue or other source of the bug, a description, the codes of the invariants
+(docs/reference/rules.md) that are expected to catch it, and its patches.
 """
 
 from typing import Any
@@ -20,6 +23,7 @@ from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
 
 def _skip_first_entry_after_restart(original: Any) -> Any:
+    """After a restart (``epoch > 1``), do not apply the first entry that follows the snapshot."""
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         if self.epoch > 1 and entry.index == self.disk.storage.snapshot_state.index + 1:
             self._report_result(entry, proposal, None, None)
@@ -30,6 +34,7 @@ def _skip_first_entry_after_restart(original: Any) -> Any:
 
 
 def _revision_from_records(original: Any) -> Any:
+    """On load, derive the revision from the newest record, after dropping a delete at the compaction revision. It may go back."""
     def load(self: State, dump: Any, now_ns: int) -> None:
         records = [record for record in dump.records if not (record.is_delete and record.mod_revision == dump.compact_revision)]
         revision = max((record.mod_revision for record in records), default=1)
@@ -40,6 +45,7 @@ def _revision_from_records(original: Any) -> Any:
 
 
 def _strip_compacted_ranges(original: Any) -> Any:
+    """On members that do not serve a transaction, drop its reads of compacted revisions, so that it fails only where it is served."""
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         if proposal.request[0] == "txn" and proposal.number not in self.on_apply:
             txn = proposal.request[1]
@@ -52,6 +58,7 @@ def _strip_compacted_ranges(original: Any) -> Any:
 
 
 def _lose_leases(original: Any) -> Any:
+    """Leave the leases out of snapshots."""
     def snapshot(self: Member) -> Any:
         complete = original(self)
         data: SnapshotData = complete.data
@@ -73,6 +80,7 @@ def _revoke_in_several_revisions(original: Any) -> Any:
 
 
 def _always_revoke(original: Any) -> Any:
+    """Revoke expired leases without checking that this member is still the leader."""
     def revoke_expired(self: LeaseManager) -> None:
         now_ns = self.member.clock.now_ns
         for lease_id in self.member.state.leases.expired(now_ns):
@@ -82,6 +90,7 @@ def _always_revoke(original: Any) -> Any:
 
 
 def _accept_duplicates(original: Any) -> Any:
+    """Accept a forwarded proposal even if it has arrived before."""
     def take_once(self: Machine, source: str, sent_ns: int, message: Message) -> None:
         self.member.receive(source, message)
 
@@ -89,6 +98,7 @@ def _accept_duplicates(original: Any) -> Any:
 
 
 def _retry_writes(original: Any) -> Any:
+    """Retry every request that failed as UNAVAILABLE, even a write that may have been executed."""
     def is_repeatable(request: Any, error: Exception) -> bool:
         return status_of(error)[0] == UNAVAILABLE
 

@@ -1,4 +1,7 @@
-"""Back the ``authorizer`` variable of CEL expressions, in admission policies and match conditions, with the server's authorizer."""
+"""Implement the CEL variable ``authorizer``, with which admission policies and match conditions check a user's permissions.
+
+Each check is passed to the API server's own authorizer.
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -25,7 +25,7 @@ def message_of(api_version: str, kind: str) -> str:
         return META + kind
     if api_version == "apidiscovery.k8s.io/v2":
         return f"k8s.io.api.apidiscovery.v2.{kind}"
-    for name in (kind, kind.removesuffix("List")):
+    for name in (kind, kind.removesuffix("List")):  # the message of a PodList is that of a Pod with "List" appended
         found = KINDS.find_gvk(api_version, name)
         schema = found.schema if found is not None else SCHEMAS.get((api_version, name), "")
         if schema:

@@ -1,10 +1,10 @@
-"""Compute the sort keys of the jobs in a batch queue. The job with the smallest key goes first.
+"""Compute the sort keys of the jobs that wait in a batch queue during the replay of a workload trace. The smallest key goes first.
 
-A user's ``order`` function and the built-in "fifo" and "sjf" (shortest job first) give an order that is computed once. A user's ``rank``
-function and the built-in "srtf" (shortest remaining time first) and "las" (least attained service) are evaluated for each pass over
-the queue. Built-in keys sort by priority first.
+Some orders never change, and are computed once: a user's ``order`` function, "fifo" and "sjf" (shortest job first). The others are computed
+again each time the queue is scanned for jobs to start: a user's ``rank`` function, "srtf" (shortest remaining time first) and "las" (least
+attained service). The built-in orders sort by priority first.
 
-Dimension key: J jobs of the trace, Q the jobs of one pass.
+The suffix of an array says what it has one entry for: ``_J`` all jobs of the trace, ``_Q`` the jobs that are queued now.
 """
 
 from collections.abc import Sequence
@@ -65,7 +65,7 @@ class SortKeys:
         key_Q = np.asarray(keys)
         if key_Q.shape != jobs_Q.shape:
             raise ValueError(f"it returned {keys!r:.60}, of shape {key_Q.shape}; expected a key for each of {len(jobs_Q)} jobs")
-        is_nan_Q = key_Q != key_Q  # noqa: PLR0124
+        is_nan_Q = key_Q != key_Q  # noqa: PLR0124 (only NaN differs from itself)
         if np.count_nonzero(is_nan_Q):
             raise ValueError(f"the key of the job at {self._columns.trace.location(jobs_Q[is_nan_Q.argmax()])} is NaN")
         return key_Q

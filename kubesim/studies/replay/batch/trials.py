@@ -1,8 +1,10 @@
-"""Dry-run the scheduler for a batch queue, when resource amounts alone do not determine whether a job fits.
+"""Answer "does this job fit?" for the batch queue of a trace replay, by making a dry run of the scheduler and rolling it back.
 
-That is the case with custom filter plugins, with Pod affinity, and for gangs whose Pods have different requests. Each dry run (a *trial*)
-is rolled back. Pods are identified by their index in the trace, and nodes by their row in the scheduler's node table (N rows). A *unit*
-is a gang or a single Pod, identified by its first Pod.
+The queue usually compares resource amounts. That is not enough with custom filter plugins, with Pod affinity, or for a gang (Pods that must
+start together) whose Pods have different requests. It then asks for a dry run, called a *trial*.
+
+Pods are identified by their index in the trace, and nodes by their row in the scheduler's node table. A *unit* is a gang or a single Pod,
+and is identified by its first Pod. Arrays with the suffix ``_N`` have one entry per node.
 """
 
 from collections.abc import Iterable, Sequence
@@ -20,42 +22,43 @@ from kubesim.studies.replay.player import Player
 
 
 class SchedulerTrials:
-    """The checks that the Cython queue calls. A ``limit_N`` is the number of the unit's Pods that each node may take."""
+    """The trials that the compiled batch queue calls. The argument ``limit_N`` is how many of the unit's Pods each node may take."""
 
     def __init__(self, player: Player) -> None:
         self._player, self._engine = player, player.engine
         self.has_pods_below = player.engine.table.has_pods_below
-        self._possible_rows_cache: dict[int, Bools] = {}
-        self._cache_epoch = -1
+        self._possible_rows_cache: dict[int, Bools] = {}  # by unit
+        self._cache_epoch = -1  # the table's ``node_epoch`` for which that cache is valid
 
     def fits(self, unit: int, limit_N: Ints | None) -> bool:
         """Return whether the scheduler can place a unit now."""
         return bool(self._try_placement(unit, limit_N))
 
-    def fits_beside(self, unit: int, limit_N: Ints, first: int, ending: Sequence[int]) -> bool:
-        """Return whether ``unit`` fits now, and still lets the unit ``first`` fit once the Pods in ``ending`` have ended.
+    def fits_beside(self, unit: int, limit_N: Ints, blocked_unit: int, ending_pods: Sequence[int]) -> bool:
+        """Return whether ``unit`` can start now without delaying ``blocked_unit``, which waits for ``ending_pods`` to end.
 
-        If ``unit`` fits, ``limit_N`` is overwritten with the number of its Pods that the trial put on each node.
+        If ``unit`` fits now, ``limit_N`` is overwritten with the number of its Pods that the trial put on each node.
         """
-        running = self._running()
-        with TrialPlacement(self._engine, self._infos(unit), limit_N) as placing:
+        running = self._running_pods()
+        with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placing:
             if not placing.complete():
                 return False
-            _remove(placing.trial, running, ending)
+            _remove_pods(placing.trial, running, ending_pods)
             limit_N[:] = np.bincount(placing.rows, minlength=len(limit_N))
-            return self.fits(first, None)
+            return self.fits(blocked_unit, None)
 
     def earliest(self, unit: int, start_ns: int, ends: Sequence[tuple[int, int]]) -> tuple[int, list[int]]:
         """Return the earliest time from ``start_ns`` on at which a unit fits, and the node row of each of its Pods.
 
-        ``ends`` has the sorted (expected end time, Pod) of the running Pods. The time is ``ENDLESS_NS`` if the unit never fits.
+        ``ends`` is a sorted list of (expected end time, Pod) pairs for the running Pods. If the unit never fits, the returned time is
+        ``ENDLESS_NS``.
         """
-        running = self._running()
+        running = self._running_pods()
         with self._engine.trial() as trial:
             for end_ns, group in groupby(ends, itemgetter(0)):
                 if end_ns > start_ns and (rows := self._try_placement(unit, None)):
                     return start_ns, rows
-                _remove(trial, running, [pod for _, pod in group])
+                _remove_pods(trial, running, [pod for _, pod in group])
                 start_ns = max(start_ns, end_ns)
             rows = self._try_placement(unit, None)
         return start_ns if rows else ENDLESS_NS, rows
@@ -66,27 +69,28 @@ class SchedulerTrials:
             self._cache_epoch = self._engine.table.node_epoch  # the nodes have changed
             self._possible_rows_cache = {}
         if unit not in self._possible_rows_cache:
-            running = self._running()
+            running = self._running_pods()
             with self._engine.trial() as trial:
-                _remove(trial, running, running)
-                self._possible_rows_cache[unit] = self._engine.feasible_N(self._infos(unit)[-1]).copy()
-        return np.pad(self._possible_rows_cache[unit], (0, max(row_count - len(self._possible_rows_cache[unit]), 0)))
+                _remove_pods(trial, running, running)
+                self._possible_rows_cache[unit] = self._engine.feasible_N(self._parsed_pods(unit)[-1]).copy()
+        possible_N = self._possible_rows_cache[unit]
+        return np.pad(possible_N, (0, max(row_count - len(possible_N), 0)))
 
     def _try_placement(self, unit: int, limit_N: Ints | None) -> list[int]:
         """Return the node row that the scheduler would choose for each Pod of a unit, or [] if the unit does not fit."""
-        with TrialPlacement(self._engine, self._infos(unit), limit_N) as placing:
+        with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placing:
             return placing.rows if placing.complete() else []
 
-    def _infos(self, unit: int) -> list[PodInfo]:
+    def _parsed_pods(self, unit: int) -> list[PodInfo]:
         """Return the parsed Pods of a unit, without their reference to a PodGroup."""
         objects = (self._player.pods.stored_object(pod, f"trial-{pod}") for pod in self._player.unit_pods(unit))
         return [self._engine.parse(without_field(obj, ("spec", "schedulingGroup"))) for obj in objects]
 
-    def _running(self) -> dict[int, PodInfo]:
+    def _running_pods(self) -> dict[int, PodInfo]:
         return {pod: info for row in range(self._engine.table.row_count) for pod, info in self._player.infos_on(row)}
 
 
-def _remove(trial: Trial, running: dict[int, PodInfo], pods: Iterable[int]) -> None:
+def _remove_pods(trial: Trial, running: dict[int, PodInfo], pods: Iterable[int]) -> None:
     for pod in pods:
         if pod in running:
             trial.remove_pod(running[pod].obj)

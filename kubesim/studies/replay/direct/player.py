@@ -1,7 +1,7 @@
-"""Direct mode: replay a trace on the scheduler and a virtual clock alone, which is much faster than simulating a cluster.
+"""Replay a workload trace in *direct mode*: with only the scheduler and a virtual clock, which is much faster than simulating a cluster.
 
-``DirectPods`` stands in for the apiserver and the kubelets. It records each *attempt*: one creation of a Pod of the trace, which is
-created again if it is preempted or evicted. Pods are identified by their index in the trace.
+``DirectPods`` stands in for the apiserver and the kubelets. Pods are identified by their index in the trace. A Pod that is preempted or
+evicted is created again, and each creation is recorded as an *attempt*. Arrays with the suffix ``_A`` have one entry per attempt.
 """
 
 from collections.abc import Callable, Iterable
@@ -31,19 +31,23 @@ from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
 LATENCIES_NS = (0, MILLISECOND)  # the supported watch latencies: the default with a batch queue, and the default without one
-# A cluster takes this long, plus one watch latency, to start. Direct mode copies that offset, because back-offs end on whole seconds.
+# A simulated cluster takes this long, plus one watch latency, to start. Direct mode starts the trace at the same clock time, because
+# scheduling back-offs end on whole seconds, and a different start would change the results.
 BOOT_NS = 10 * MILLISECOND
 KUBELET = KubeletConfig()
 
 
 class DirectPlayer(Player):
-    """Gives each Pod the same node and times as a cluster would. ``modes.cluster_requirements`` lists the unsupported inputs."""
+    """Replays a trace so that each Pod gets the same node and the same times as in a simulated cluster.
 
-    @virtual.POSTPONEMENT.during_call()
+    ``modes.cluster_requirements`` lists the inputs that direct mode does not support.
+    """
+
+    @virtual.POSTPONEMENT.during_call()  # postpones full runs of Python's garbage collector, for speed
     def __init__(self, config: ClusterConfig, trace: Trace) -> None:
         kernel = Kernel(config.seed, config.start_ns)
         self._latency_ns = config.watch_latency_ns
-        origin_ns = config.start_ns + BOOT_NS + (self._latency_ns if config.nodes else 0)
+        origin_ns = config.start_ns + BOOT_NS + (self._latency_ns if config.nodes else 0)  # when the trace starts
         self.pods = TracePods(trace, origin_ns)
         self._store = DirectPods(kernel, self, self.pods, self._latency_ns)
         self._scheduler = DirectScheduler(kernel, config, self._store, trace, self.pods)
@@ -99,8 +103,10 @@ class DirectPlayer(Player):
         """Return the Pods on a node. If ``node_name`` is empty, return the Pods that have no node."""
         if not node_name:
             return self._store.pods_on(-1)
-        row = self.engine.table.find(node_name)  # the scheduler assumes a Pod before it is bound
-        return self._store.pods_on(self._store.node_numbers[node_name], self.engine.table.pods[row] if row >= 0 else None)
+        row = self.engine.table.find(node_name)
+        # The scheduler's table has a Pod from the moment it is assumed, so it includes every bound Pod of the node.
+        scheduler_pods = self.engine.table.pods[row] if row >= 0 else None
+        return self._store.pods_on(self._store.node_numbers[node_name], scheduler_pods)
 
     def _pod_of(self, info: PodInfo) -> int | None:
         return self._store.attempt(info.uid).pod
@@ -126,14 +132,16 @@ class DirectPlayer(Player):
         """Add a node, or replace its labels, taints and ``unschedulable``."""
         name = node["metadata"]["name"]
         if (old := self._current_node(name)) is None:
-            new = self._store_node(with_share_resource(node))
+            new = self._store_node(with_share_resource(node))  # adds the resource for fractions of a GPU
         else:
-            named = with_identity(node, self._store.node_numbers[name] % NODE_COUNT_MAX)
-            new = {**named, "status": old["status"]}
+            with_defaults = with_identity(node, self._store.node_numbers[name] % NODE_COUNT_MAX)  # adds default labels and a Pod CIDR
+            new = {**with_defaults, "status": old["status"]}
             states = self._node_history[name]
-            # A cluster records a new state only if the node's ``traits`` change. If they are the same, replace the last state.
+            # A simulated cluster records a new state only if the node's ``traits`` (allocatable, labels and annotations) change.
+            # If they are the same, replace the last state but keep its time.
             is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))
-            states.append(NodeState(states.pop().time_ns if is_same else self.now_ns, new, True))
+            since_ns = states.pop().time_ns if is_same else self.now_ns
+            states.append(NodeState(since_ns, new, True))
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, old, new)
         self._nodes_changed()
 

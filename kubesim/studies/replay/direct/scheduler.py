@@ -29,7 +29,10 @@ MESSAGES_CACHED = 4096
 
 
 class DirectScheduler(SchedulingLoop):
-    """For speed, full Pod objects are maintained only if a custom plugin may read them, or if the trace was given as objects.
+    """The scheduling loop, connected to a ``DirectPods`` store.
+
+    A trace is usually a table of requests, but may be given as Pod objects (``trace.objects``). For speed, the Pod object in each scheduler
+    record (``info.obj``) is kept up to date only in that case, or if a custom plugin may read it.
 
     Attributes:
         wait_reasons: A number for each distinct cause of a scheduling failure. The store records only the number.
@@ -38,7 +41,7 @@ class DirectScheduler(SchedulingLoop):
     def __init__(self, kernel: Kernel, config: ClusterConfig, store: DirectPods, trace: Trace, pods: TracePods) -> None:
         assert config.scheduler is not None
         self.wait_reasons: dict[str, int] = {"": 0}
-        publisher = DirectPublisher(store, lru_cache(MESSAGES_CACHED)(self._wait_reason))
+        publisher = DirectPublisher(store, lru_cache(MESSAGES_CACHED)(self._wait_reason_number))
         scheduler = _without_gang_plugin(config.scheduler)
         super().__init__(kernel, self, publisher, scheduler, plugins=config.scheduler_plugins, has_whole_gangs=True)
         publisher.gpus = self.engine.table.gpus
@@ -59,8 +62,8 @@ class DirectScheduler(SchedulingLoop):
             for name in dict.fromkeys(template.namespace for template in trace.templates):
                 self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
 
-    def _wait_reason(self, message: str) -> int:
-        return self.wait_reasons.setdefault(cause(message), len(self.wait_reasons))
+    def _wait_reason_number(self, message: str) -> int:
+        return self.wait_reasons.setdefault(cause(message), len(self.wait_reasons))  # ``cause`` strips the node counts
 
     # ---- called by ``self.watcher``, which handles Pod changes ---------------------------------------------------------------
 
@@ -105,7 +108,7 @@ def _admitted_specs(trace: Trace) -> list[Object]:
 
     cluster = Cluster(nodes=0, record=False)
     cluster.apply(prerequisites(trace))
-    admitted: dict[tuple[int, int], Object] = {}
+    admitted: dict[tuple[int, int], Object] = {}  # by (id of the spec, index of the template), so that equal Pods are admitted once
     keys = [(id(obj["spec"]), template) for obj, template in zip(trace.objects or (), trace.template_P.tolist())]
     for key, obj in zip(keys, trace.objects or ()):
         try:

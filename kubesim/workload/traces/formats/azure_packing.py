@@ -15,9 +15,10 @@ from kubesim.workload.traces.options import MACHINE, ReadContext
 from kubesim.workload.traces.tables.content import SQLITE, Content
 
 FILES = ("packing_trace_zone_a_v1",)  # the usual file names, without suffixes
-REQUESTS = ("vmId", "tenantId", "vmTypeId", "priority", "starttime", "endtime")  # the columns of the table of VMs
-TYPES = ("vmTypeId", "machineId", "core", "memory")  # the size of each VM type, as a fraction of each kind of machine that can host it
-ROWS_AT_ONCE = 50_000
+VM_COLUMNS = ("vmId", "tenantId", "vmTypeId", "priority", "starttime", "endtime")  # the columns of the table of VMs
+# The table of VM types gives the size of each type as a fraction of each kind of machine that can host it.
+VM_TYPE_COLUMNS = ("vmTypeId", "machineId", "core", "memory")
+ROWS_PER_FETCH = 50_000
 
 
 def matches(content: Content) -> bool:
@@ -27,7 +28,8 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the VMs that one kind of machine can host: the one given by ``--machine id=N``, or else the one that can host the most."""
-    (name, tenant, vm_type, priority, start, end), types = (table.T for table in _tables(content))
+    vms, types = (table.T for table in _tables(content))  # transposed, so that they unpack into columns
+    name, tenant, vm_type, priority, start, end = vms
     if not len(name) or not types.size:
         raise ValueError(f"{content.name}: there are no requests or no types; expected at least one of each")
     type_ids, machine_ids, _, _ = types
@@ -37,14 +39,16 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
         raise ValueError(f"{content.name}: there is no machineId {machine}; expected one of {', '.join(map(str, hosted_counts))}")
     hosted_types = types[:, machine_ids == machine]
     hosted_ids, _, cores, memory = hosted_types[:, np.argsort(hosted_types[0])]  # sorted by vmTypeId
-    row = np.minimum(np.searchsorted(hosted_ids, vm_type), len(hosted_ids) - 1)  # of each VM's type, if the machine hosts it
+    type_index = np.minimum(np.searchsorted(hosted_ids, vm_type), len(hosted_ids) - 1)  # meaningless if the type is not hosted
     arrival = np.maximum(start, 0)  # a negative start is before the trace began
-    columns = {"name": name, "owner": tenant, "priority": (priority == 0).astype(int), "cpu": cores[row], "memory": memory[row]}
+    pod_priority = (priority == 0).astype(int)  # Azure's priority 0 is the high one
+    columns = {"name": name, "owner": tenant, "priority": pod_priority, "cpu": cores[type_index], "memory": memory[type_index]}
     frame = new_frame(content.name, np.arange(1, len(name) + 1), **columns, arrival=arrival, duration=np.maximum(end - arrival, 0))
+    # For each field, give its header in the file and its unit: days, or a fraction of a machine.
     frame.headers |= {"arrival": ("starttime", "d"), "duration": ("endtime", "d"), "cpu": ("core", MACHINE), "memory": ("memory", MACHINE)}
     context.warn(f"{content.name}: amounts are those on machineId {machine} (set another with --machine id=N)")
     context.warn(f"{content.name}: disk and network requests are not modelled")
-    frame.skip(hosted_ids[row] != vm_type, f"requests of types that machineId {machine} does not host", context.warn)
+    frame.skip(hosted_ids[type_index] != vm_type, f"requests of types that machineId {machine} does not host", context.warn)
     return ParsedJobs(frame)
 
 
@@ -55,7 +59,7 @@ def _tables(content: Content) -> list[Any]:
         with closing(sqlite3.connect(":memory:")) as database:
             # Bytes 18 and 19 of the header select the journal mode. Reset them, since a database in memory cannot be in WAL mode.
             database.deserialize(content.raw[:18] + b"\1\1" + content.raw[20:])
-            return [_select(database, columns, content.name) for columns in (REQUESTS, TYPES)]
+            return [_select(database, columns, content.name) for columns in (VM_COLUMNS, VM_TYPE_COLUMNS)]
     except sqlite3.Error as error:
         raise ValueError(f"{content.name}: the database is cut off or damaged: {error}") from None
 
@@ -67,6 +71,6 @@ def _select(database: Any, columns: Sequence[str], source: str) -> Any:
         if found.issuperset(map(str.lower, columns)):
             quoted = table.replace('"', '""')
             cursor = database.execute(f'SELECT {", ".join(f"CAST({each} AS REAL)" for each in columns)} FROM "{quoted}"')
-            parts = (np.array(rows, float) for rows in iter(lambda: cursor.fetchmany(ROWS_AT_ONCE), []))  # noqa: B023
+            parts = (np.array(rows, float) for rows in iter(lambda: cursor.fetchmany(ROWS_PER_FETCH), []))  # noqa: B023
             return np.concatenate([np.zeros((0, len(columns))), *parts])
     raise ValueError(f"{source}: no table has the columns {', '.join(columns)}; expected Azure's packing trace")
