@@ -1,7 +1,7 @@
 """Compacts etcd every five minutes, to the revision that it had at the previous round.
 
-A list continuation or a watch can therefore resume for five to ten minutes. Upstream coordinates rounds by writing ``compact_rev_key``.
-Here the timer stops when nothing was written, so that an idle cluster leaves nothing in the simulation's event queue.
+A list continuation or a watch can therefore resume for five to ten minutes. Upstream writes the key ``compact_rev_key`` in every round.
+This implementation does not, and stops its timer once all history is compacted, so that an idle simulation has no events left.
 
 Upstream: apiserver/pkg/storage/etcd3/compact.go.
 """

@@ -1,6 +1,8 @@
-"""Read-only copies of objects for ``debug=True``. Code that modifies a sent or stored object raises an error at that line.
+"""Read-only copies of API objects, which the apiserver uses with ``debug=True``.
 
-Frozen dicts and lists are cached by the identity of the original, so Pods that shared a spec before freezing still share it.
+Objects are shared instead of copied, so they must not change once they are sent or stored. With these copies, code that breaks this rule
+gets an error at the offending line. Frozen dicts and lists are cached by the identity of the original, so Pods that shared a spec before
+freezing still share it.
 """
 
 from typing import Any, NoReturn
@@ -30,7 +32,7 @@ class FrozenList(list[Any]):
 
 
 def _freeze_container(value: Any) -> Any:
-    if isinstance(value, FrozenDict | FrozenList | Verbatim):
+    if isinstance(value, FrozenDict | FrozenList | Verbatim):  # a Verbatim is a dict with its raw JSON text, which a copy would lose
         return value
     if isinstance(value, dict):
         return FrozenDict((key, _freeze_value(item)) for key, item in value.items())

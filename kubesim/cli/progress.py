@@ -1,4 +1,4 @@
-"""The progress line, shown only on a terminal, and the process's peak memory."""
+"""The live progress line that the command line shows during a simulation, and a helper that measures the process's peak memory."""
 
 import resource
 import sys
@@ -71,7 +71,7 @@ class Progress(StatusLine):
 
 
 class ReplayProgress(Progress):
-    """The progress line of a trace replay. Its ``cluster`` argument is the player of the trace."""
+    """The progress line of the replay of a job trace. Instead of a cluster, it is given the ``Player`` that runs the replay."""
 
     def _text(self, seconds: float) -> str:
         player = self._cluster

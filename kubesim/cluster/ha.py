@@ -47,8 +47,9 @@ WATCH_PROGRESS_NS = 5 * SECOND  # how soon an apiserver notices that its watch o
 LEASE_KEYS = b"/registry/leases/"
 
 
-# Each API client (link) at an address numbers its connections, requests and watches within a separate range of this size.
-LINK_NUMBERS = 1 << 40
+# A "link" is an API client on the simulated network. Successive links at one address number their connections, requests and watches in
+# separate ranges of this size, so that a late message for an old link is never mistaken for one of the new link's.
+IDS_PER_LINK = 1 << 40
 
 
 class ComponentAddress:
@@ -75,7 +76,7 @@ class Candidate:
     def __init__(self, plane: "HAControlPlane", master: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
         self.name = name
         self.master = master
-        self.part: Any = None  # the Scheduler or ControllerManager while this process is the leader
+        self.component: Any = None  # the Scheduler or ControllerManager while this process is the leader
         self.link: NetworkLink | None = None
         self.elector: LeaderElector | None = None
         self._plane = plane
@@ -88,14 +89,14 @@ class Candidate:
     @property
     def is_leader(self) -> bool:
         """Whether it holds the Lease."""
-        return self.part is not None
+        return self.component is not None
 
     def start(self) -> None:
         """Start the process, unless it runs."""
         if self.link is not None:
             return
         plane = self._plane
-        plane.network.announce_fault()  # any start or stop of a process resumes the timers that ``IdlePlane`` has suspended
+        plane.network.announce_fault()  # a process that starts or stops ends the idle state, so suspended heartbeats must resume
         self._start_count += 1
         self.link = plane.new_link(self._address, self.name)
         if self._is_paused:  # it lost its Lease while it was paused
@@ -112,9 +113,9 @@ class Candidate:
         if self.elector is not None and self.link is not None:
             self.elector.stop()
             self.link.close()
-            if isinstance(self.part, ControllerManager):
-                self.part.stop()
-        self.link = self.elector = self.part = None
+            if isinstance(self.component, ControllerManager):
+                self.component.stop()
+        self.link = self.elector = self.component = None
         self._address.receiver = None
 
     def pause(self) -> None:
@@ -131,8 +132,8 @@ class Candidate:
 
     def _on_elected(self) -> None:
         assert self.link is not None
-        self.part = self._make_component(self.link)
-        self.part.start()
+        self.component = self._make_component(self.link)
+        self.component.start()
         self._plane.record_leader(self)
 
     def _on_lease_lost(self) -> None:
@@ -151,9 +152,8 @@ class HAControlPlane:
         self.network = Network(self.kernel, self.link_profile)
         self.audit = audit
         self.observers: list[Any] = []  # called on each reconcile; shared by successive controller managers
-        self.outside = FunctionWebhooks(
-            self.kernel
-        )  # the Python functions that serve webhooks and aggregated APIs, shared by all apiservers
+        # The Python functions that serve webhooks and aggregated APIs, shared by all apiservers.
+        self.outside = FunctionWebhooks(self.kernel)
         self.hops: Hops = ()  # the network hops of the request being handled
         self.address = VirtualAddress(self.kernel, BALANCERS[0][0])
         self.hosts = Hosts(self.network, self.link_profile)
@@ -167,18 +167,18 @@ class HAControlPlane:
             hosts=[f"{host}/etcd" for host in etcd_hosts],
             settings=MemberSettings(progress_ns=WATCH_PROGRESS_NS),
             link=replace(self.link_profile, is_background=True),
-            in_turns=True,
+            in_turns=True,  # a member batches all input of one instant into a single Raft step
         )
-        self.idle = IdlePlane(self)
+        self.idle = IdlePlane(self)  # suspends periodic timers, such as Lease renewals, while the cluster is idle
         self.apiservers: dict[str, ApiProcess] = {}
         self.candidates: list[Candidate] = []
         for name in names:
-            self._add_master(name, stacked=not config.etcd_members)
+            self._add_control_plane_host(name, stacked=not config.etcd_members)
         for host in etcd_hosts if config.etcd_members else ():
             self.hosts.add(host, [etcd_process(self.etcd_cluster, host)])
         self.balancers = [self._add_balancer(host, priority) for host, priority in BALANCERS]
         self.apiserver = HAClient(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outside)
-        self.apiserver.read_leases = self.idle.with_skipped_renewals
+        self.apiserver.read_leases = self.idle.with_skipped_renewals  # Leases look renewed although their timers are suspended
         self.wait = self.apiserver.wait
         self.kubelets = make_kubelets(config, self.kernel, self.link("kubelet"))
         self.usage = KubeletUsage(self.kubelets)
@@ -196,7 +196,7 @@ class HAControlPlane:
 
     # -- building
 
-    def _add_master(self, name: str, stacked: bool) -> None:
+    def _add_control_plane_host(self, name: str, stacked: bool) -> None:
         address = f"{name}/kube-apiserver"
         endpoints = [f"{name}/etcd"] if stacked else self.etcd_cluster.hosts
         client = self.etcd_cluster.client(f"{address}/etcd-client", endpoints)
@@ -248,7 +248,7 @@ class HAControlPlane:
 
     def new_link(self, address: ComponentAddress, user: str) -> NetworkLink:
         """Open an API client at an address. An earlier client at the same address stops receiving messages."""
-        number = address.link_count * LINK_NUMBERS
+        number = address.link_count * IDS_PER_LINK
         link = NetworkLink(self.kernel, self.network, address.name, user, lambda: self.address.holder, number=number)
         address.link_count += 1
         address.receiver = link.receive
@@ -264,7 +264,7 @@ class HAControlPlane:
 
     def record_leader(self, candidate: Candidate) -> None:
         """Record the component that a new leader runs."""
-        self._last_leaders[candidate.name] = candidate.part
+        self._last_leaders[candidate.name] = candidate.component
 
     # -- components
 
@@ -297,7 +297,7 @@ class HAControlPlane:
         return self._leading_component("kube-scheduler")
 
     def _leading_component(self, name: str) -> Any:
-        leading = (candidate.part for candidate in self.candidates if candidate.name == name and candidate.part is not None)
+        leading = (candidate.component for candidate in self.candidates if candidate.name == name and candidate.component is not None)
         found = next(leading, None) or self._last_leaders.get(name)
         if found is None:
             raise RuntimeError(f"no {name} has been elected yet; let the cluster run")
@@ -330,6 +330,7 @@ class HAControlPlane:
         return member.slow_disk(latency_ns)
 
     def _hosts_with(self, component: str, host: str) -> list[Host]:
+        """Return the hosts that run ``component``: all of them if ``host`` is empty, or else the one of that name."""
         found = [each for name, each in self.hosts.items() if component in each.processes and host in ("", name)]
         if not found:
             raise ScenarioError(f'host: "{host}": there is no {component} on it')
@@ -364,7 +365,7 @@ class HAControlPlane:
     def _is_current(self, process: ApiProcess) -> bool:
         """Return whether an apiserver has seen every write except Lease renewals.
 
-        An empty event queue does not prove this, because idle detection ignores Raft messages, even delayed ones.
+        ``kernel.is_idle`` does not prove this, because it ignores Raft messages that are still in flight.
         """
         store = self._store()
         if process.server is None or process.revision < store.compact_revision:

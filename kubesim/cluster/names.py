@@ -16,8 +16,9 @@ GATED_KINDS = {
 }
 
 
-@IdentityMemo
+@IdentityMemo  # cached by the identity of the argument
 def _by_kind(resources: Mapping[str, Resource]) -> dict[str, Resource]:
+    """Index resources by their kind. If several have the same kind, the first wins."""
     return {resource.kind.kind: resource for resource in reversed(list(resources.values()))}
 
 

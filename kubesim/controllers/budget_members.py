@@ -51,9 +51,8 @@ class Members:
 class BudgetMembers:
     """The Pods of every PDB, in ``members`` by PDB key.
 
-    ``touched`` lists the PDBs that the latest Pod event affected. If there are any, the event gets the BUDGET_MEMBERS flag, which triggers
-    the
-    disruption controller's event handler.
+    ``touched`` lists the PDBs that the latest Pod event affected. If there are any, ``on_pod`` sets the bit BUDGET_MEMBERS on the event,
+    which makes the informer call the disruption controller's event handler next.
     """
 
     __slots__ = ("_budgets_of", "_caches", "_pods", "_selectors", "members", "touched")
@@ -66,10 +65,10 @@ class BudgetMembers:
         self._budgets_of: dict[str, tuple[str, ...]] = {}  # by Pod key
         self._pods = caches.informer("pods")
         caches.informer(BUDGETS).add_keyed_handler(self.on_budget)
-        self._pods.add_keyed_handler(self.on_pod, while_any=self.members)
+        self._pods.add_keyed_handler(self.on_pod, while_any=self.members)  # skipped while there are no PDBs
 
     def budgets_of(self, pod: str) -> tuple[str, ...]:
-        """Return the keys of the PDBs that select a Pod. Its changes enqueue the first."""
+        """Return the keys of the PDBs that select the Pod with this key."""
         return self._budgets_of.get(pod, ())
 
     def on_budget(self, key: str, old: Object | None, new: Object | None) -> None:
@@ -96,6 +95,7 @@ class BudgetMembers:
         old_budgets = self.budgets_of(key)
         if old is not None and new is not None and labels_of(old) is labels_of(new):
             self._set_memberships(key, new, old_budgets)
+            # The PDBs are affected only if the Pod has changed between waiting, ready, terminating and finished.
             self.touched = old_budgets if old_budgets and state_of(old) != state_of(new) else ()
         else:
             budgets = () if new is None else self._selectors.selecting(key.partition("/")[0], labels_of(new))

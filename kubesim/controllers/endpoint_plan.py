@@ -9,6 +9,9 @@ The EndpointSlice controller calls ``plan`` for each IP family of a Service. For
 A delete and a create are merged into one update. A Service without endpoints keeps one empty slice. Only the Pods whose endpoints differ
 from the published ones, and the slices that contain them, are examined.
 
+The input is a ``FamilyEndpoints``. By Pod key, it has the ``desired`` endpoint and the ``actual`` (slice key, published endpoint), and
+``out_of_sync`` lists the Pods for which they differ. ``groups`` has each set of ports that some desired endpoint uses.
+
 Upstream: endpointslice/reconciler.go (reconcileByPortMapping, finalize), endpointslice/utils.go (getSliceToFill, newEndpointSlice).
 """
 
@@ -45,7 +48,7 @@ def plan(family: FamilyEndpoints, foreign: frozenset[str] = frozenset()) -> Plan
     for ports, endpoints in added.items():
         create += _distribute_endpoints(family, ports, endpoints, changed_slices, delete)
     update = [(key, slice_ports_key(family.slices[key]), slice_endpoints) for key, slice_endpoints in changed_slices.items()]
-    if len(delete) == len(family.slices) and not create:
+    if len(delete) == len(family.slices) and not create:  # no slice would be left, so keep or create an empty placeholder
         create.append(((), []))
         if len(delete) == 1 and delete[0] not in foreign and _is_placeholder(family.slices[delete[0]]):
             return Plan([], update, [])
@@ -137,10 +140,10 @@ def _is_placeholder(slice_: Object) -> bool:
     return not slice_.get("endpoints") and not slice_.get("ports")
 
 
-def _merge_deletes_and_creates(draft: Plan, foreign: frozenset[str]) -> Plan:
+def _merge_deletes_and_creates(unmerged: Plan, foreign: frozenset[str]) -> Plan:
     """Turn pairs of a delete and a create into one update."""
-    create, update, delete = list(draft.create), list(draft.update), []
-    for key in draft.delete:
+    create, update, delete = list(unmerged.create), list(unmerged.update), []
+    for key in unmerged.delete:
         if create and key not in foreign:
             ports, endpoints = create.pop()
             update.append((key, ports, endpoints))

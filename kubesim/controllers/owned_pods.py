@@ -24,6 +24,8 @@ from kubesim.types import Object
 ACTIVE = (WAITING, READY)
 ENDED = ("Succeeded", "Failed")
 COUNTS_ONLY_KINDS = ("ReplicaSet", "ReplicationController")  # their controllers need only counts, not each Pod change
+# OWNED_PODS has an event flag (one bit) for each kind of owner. Setting it in ``Informer.changed``, the bit mask of the event that is being
+# delivered, makes the informer call the Pod event handler of that kind's controller.
 ALL_OWNER_FLAGS = reduce(or_, OWNED_PODS.values())
 Labels = frozenset[tuple[str, str]]
 
@@ -67,7 +69,10 @@ class PodGroup(PodCounts):
         self.changes: dict[str, None] | None = None  # keys of changed Pods; None until the first ``take_changes``
 
     def take_changes(self) -> Iterable[str]:
-        """Return the keys of the Pods changed since the last call, or all on the first. O(result). Not for COUNTS_ONLY_KINDS."""
+        """Return the keys of the Pods that changed since the last call, or of all Pods on the first call. O(result).
+
+        This does not work for owners in COUNTS_ONLY_KINDS, because not every change of their Pods is recorded.
+        """
         changed_keys, self.changes = self.changes, {}
         return tuple(self.states) if changed_keys is None else changed_keys
 
@@ -117,10 +122,12 @@ class PodGroup(PodCounts):
 class OwnedPods:
     """The PodGroups by owner uid, and the orphan Pods by namespace and label set.
 
-    Two attributes describe the Pod event being delivered, for the controllers' event handlers that run afterwards. ``changed`` lists the
-    affected groups (a ReplicaSet's group only if its counts changed). ``orphan`` is the Pod if it is a new or relabelled orphan. The event
-    also
-    gets the OWNED_PODS flag of the owner's kind, or of every kind for an orphan, which selects the handlers that run.
+    The controllers' event handlers run after this index is updated, and read two attributes that describe the current Pod event.
+    ``changed`` lists the affected groups (a ReplicaSet's group only if its counts changed). ``orphan`` is the Pod if it is a new or
+    relabelled orphan. The event also gets the flag of the owner's kind, or of every kind for an orphan, which selects the handlers that
+    run.
+
+    ``@looks_at`` lists the fields that a handler reads. The informer skips the handler for updates that change none of them.
     """
 
     __slots__ = ("_detailed_group_of", "_group_of", "_membership_bits", "_pods", "changed", "groups", "orphan", "orphans")
@@ -135,7 +142,7 @@ class OwnedPods:
         self._pods = caches.informer("pods")
         # The bits of ``Informer.changed`` for the fields that decide which group a Pod belongs to.
         self._membership_bits = self._pods.field_bit("metadata.ownerReferences") | self._pods.field_bit("metadata.labels")
-        self._pods.add_keyed_handler(self.on_pod_detail, while_any=self._detailed_group_of)
+        self._pods.add_keyed_handler(self.on_pod_detail, while_any=self._detailed_group_of)  # skipped while that dict is empty
         self._pods.add_keyed_handler(self.on_pod)
 
     def group(self, uid: str) -> PodGroup | None:
@@ -188,9 +195,9 @@ class OwnedPods:
         self.changed = ()
         self.orphan = None
         if new is None:
-            self._leave(key, group, old)
+            self._remove_pod(key, group, old)
         else:
-            self._join(key, group, old, new)
+            self._add_or_move_pod(key, group, old, new)
         new_group = self._group_of.get(key)
         # An orphan may still carry a finalizer that a controller has to remove.
         if self.orphan is not None or (new_group is None and new is not None and "finalizers" in new["metadata"]):
@@ -199,12 +206,12 @@ class OwnedPods:
             if each is not None:
                 self._pods.changed |= each.signal
 
-    def _join(self, key: str, old_group: PodGroup | None, old: Object | None, new: Object) -> None:
+    def _add_or_move_pod(self, key: str, old_group: PodGroup | None, old: Object | None, new: Object) -> None:
         """Add a Pod to its owner's group or to the orphans, when it is new or its owner or labels may have changed."""
         metadata = new["metadata"]
         owner = controller_of(new)
         if old_group is not None and (owner is None or owner["uid"] != old_group.owner["uid"]):
-            self._leave(key, old_group, old)
+            self._remove_pod(key, old_group, old)
         elif old_group is None and old is not None:
             if owner is None and metadata.get("labels") is old["metadata"].get("labels"):
                 return
@@ -228,7 +235,7 @@ class OwnedPods:
         group.add_pod(key, new)
         self.changed = (*self.changed, group)
 
-    def _leave(self, key: str, group: PodGroup | None, old: Object | None) -> None:
+    def _remove_pod(self, key: str, group: PodGroup | None, old: Object | None) -> None:
         """Remove a Pod from its group, or from the orphans if ``group`` is None."""
         if old is None:
             return

@@ -1,9 +1,11 @@
 """The ReplicaSet controller: keeps ``spec.replicas`` active Pods and counts them in the status.
 
-It creates Pods with slow start and deletes them by rank, at most 500 per sync. It adopts matching orphans, after an uncached GET of
-the ReplicaSet, and releases Pods that no longer match. A reconcile that adopts or releases Pods does nothing else. Counts come from
-``owned_pods.py``, so Pods are scanned only to choose which to delete. All Pods of a ReplicaSet share its template's dicts and one list of
-owner references.
+``reconcile`` reads the informer caches (``view``), and returns the API requests and Events for the controller manager to carry out. It
+creates Pods in slow-start batches and deletes the least valuable ones first, at most 500 at a time. It adopts matching orphans, after an
+uncached GET of the ReplicaSet, and releases Pods that no longer match. A reconcile that adopts or releases Pods does nothing else.
+
+Counts come from the index ``OwnedPods``, which has a ``PodGroup`` for each owner, so Pods are scanned only to choose which to delete. All
+Pods of a ReplicaSet share its template's dicts and one list of owner references.
 
 Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go).
 """
@@ -40,9 +42,9 @@ def by_controller(obj: Object) -> tuple[str, ...]:
 
 
 def pod_mapper(kind: str, resource: str, selector_of: SelectorOf) -> Mapper:
-    """Return a mapper that enqueues a changed Pod's owner of ``kind``, or the owners that may adopt a new orphan."""
+    """Return a Pod event handler that gives the keys to enqueue: the Pod's owner of ``kind``, or the owners that may adopt an orphan."""
 
-    @told_by(OWNED_PODS[kind])
+    @told_by(OWNED_PODS[kind])  # called only for the Pod events that ``OwnedPods`` has flagged as relevant to this kind of owner
     def to_owners(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         owned = view.derived(OwnedPods)
         keys = []
@@ -143,6 +145,7 @@ def _adopt_and_release(
     """Return the actions that adopt matching orphans and release the Pods that no longer match the selector."""
     orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches)
     actions = _adoptions(resource, replica_set, orphans) if orphans else []
+    # ``labels_all`` has the distinct label sets of the group's Pods. The Pods are scanned only if one of the sets does not match.
     if group is not None and not all(map(selector.matches, map(dict, group.labels_all))):
         for key, state in group.states.items():
             pod = view.get("pods", key)
@@ -167,7 +170,8 @@ def _adoptions(resource: str, replica_set: Object, orphans: list[Object]) -> lis
 def _delete_requests(replica_set: Object, group: PodGroup, view: View, count: int, now_ns: int) -> list[Request]:
     """Return delete requests for the first ``count`` Pods in deletion order."""
     active = [pod for key, state in group.states.items() if state in ACTIVE and (pod := view.get("pods", key)) is not None]
-    chosen = pods_to_delete(active, count, _related_pods_per_node(replica_set, view) if count < len(active) else {}, now_ns)
+    pods_per_node = _related_pods_per_node(replica_set, view) if count < len(active) else {}  # only needed if some Pods are to stay
+    chosen = pods_to_delete(active, count, pods_per_node, now_ns)
     return [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"]) for pod in chosen]
 
 
@@ -223,12 +227,12 @@ def _status_update(
     old = replica_set.get("status") or {}
     new = {**status, "observedGeneration": replica_set["metadata"].get("generation", 0)}
     conditions = old.get("conditions") or []
-    failure = bool(conditions) and any(condition["type"] == "ReplicaFailure" for condition in conditions)
-    if error is not None and not failure:
+    has_failure_condition = bool(conditions) and any(condition["type"] == "ReplicaFailure" for condition in conditions)
+    if error is not None and not has_failure_condition:
         reason, message = ("FailedCreate", error.message) if surplus < 0 else ("FailedDelete", f"unable to delete pods: {error.message}")
         condition = {"type": "ReplicaFailure", "status": "True", "lastTransitionTime": format_time(now_ns), "reason": reason}
         conditions = [*conditions, {**condition, "message": message}]
-    elif error is None and failure:
+    elif error is None and has_failure_condition:
         conditions = [condition for condition in conditions if condition["type"] != "ReplicaFailure"]
     if conditions:
         new["conditions"] = conditions

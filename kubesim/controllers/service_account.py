@@ -12,8 +12,8 @@ from kubesim.types import Object
 NAME = "default"
 
 
-def deleted_to_namespace(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue a namespace whose default ServiceAccount was deleted."""
+def namespace_of_deleted_account(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+    """Handle a ServiceAccount event: return its namespace as the key to enqueue if the default account was deleted."""
     if new is not None or old is None or old["metadata"]["name"] != NAME:
         return ()
     return (old["metadata"]["namespace"],)
@@ -24,7 +24,7 @@ class ServiceAccountController(ControllerBase):
 
     name = "serviceaccount-controller"
     resource = "namespaces"
-    watches: Mapping[str, Mapper] = {"namespaces": enqueue_own_key, "serviceaccounts": deleted_to_namespace}
+    watches: Mapping[str, Mapper] = {"namespaces": enqueue_own_key, "serviceaccounts": namespace_of_deleted_account}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the ServiceAccount if it is not there."""

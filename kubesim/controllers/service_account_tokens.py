@@ -45,7 +45,7 @@ class TokensController(ControllerBase):
 
     name = "serviceaccount-token-controller"
     resource = "secrets"
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until the first Secret exists
     watches: Mapping[str, Mapper] = {"secrets": enqueue_own_key, "serviceaccounts": account_to_secrets}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"secrets": {"account": account_of}}
 

@@ -1,6 +1,8 @@
-"""Helpers for running a simulation kernel: the reasons why a run stops, Ctrl-C handling, and opt-in tuning of the garbage collector."""
+"""Helpers for running a simulation's event loop (``Kernel``): the reasons why a run stops, Ctrl-C handling, and garbage collector tuning.
+"""
 
-import _signal as signal  # type: ignore[import-not-found]  # ``signal`` tries to make an enum of each handler, which costs 20 µs
+# The C module ``_signal`` is used because the ``signal`` wrapper tries to convert each handler to an enum, which costs 20 µs per call.
+import _signal as signal  # type: ignore[import-not-found]
 import gc
 import threading
 from collections.abc import Callable, Iterator
@@ -15,17 +17,17 @@ DEADLINE = "deadline"  # the requested time was reached
 PREDICATE = "predicate"  # the caller's predicate became true
 STOPPED = "stopped"  # an event handler called kernel.stop()
 
-# For a process that kubesim owns. A run creates almost no cyclic garbage, so frequent collections only rescan live objects.
+# The thresholds of ``infrequent_gc``. A run creates almost no cyclic garbage, so frequent collections only rescan live objects.
 GC_THRESHOLDS = (100_000, 50, 10)
 
 
 @contextmanager
 def session(kernel: Kernel) -> Iterator[None]:
-    """Wrap a kernel run. It postpones older garbage collections, and defers Ctrl-C until the current event has ended."""
+    """Wrap one run of the event loop: postpone garbage collection of the older generations, and defer Ctrl-C to the end of an event."""
     if kernel.is_running:  # a nested run, started from inside an event; the outer run has opened the session
         yield
         return
-    if not kernel.dispatched_count:  # a new simulation, so an earlier one may be garbage by now
+    if not kernel.dispatched_count:  # a new simulation: run the postponed collections, so that earlier ones can be freed
         POSTPONEMENT.catch_up()
     with POSTPONEMENT.during_call(), interruptible(kernel) as interrupted:
         kernel.stopped()  # clear a stop() left over from before this run

@@ -137,9 +137,10 @@ class Leases:
             heappush(self._expiry_heap, (time_ns, lease_id))
 
     def promote(self, now_ns: int, extension_ns: int) -> None:
-        """Restart all TTLs and add ``extension_ns``, since a new leader does not know when they were renewed. O(n log n).
+        """Called when this member becomes the leader, which cannot know when the leases were last renewed. O(n log n).
 
-        If more than EXPIRED_PER_SECOND_MAX would expire in one second, they are spread out to that rate.
+        Each lease gets its full TTL again, plus ``extension_ns``. If more than EXPIRED_PER_SECOND_MAX leases would then expire in one
+        second, their deadlines are spread out to that rate.
         """
         ordered = sorted(self.by_id.values(), key=lambda lease: (lease.ttl_seconds, lease.lease_id))
         window_ns = next_window_ns = 0  # the range of TTLs whose leases count as expiring together
@@ -147,8 +148,9 @@ class Leases:
         for lease in ordered:
             ttl_ns = lease.ttl_seconds * SECOND
             if not window_count or ttl_ns > next_window_ns:
-                window_ns, next_window_ns, window_count = ttl_ns, ttl_ns + SECOND, 0
+                window_ns, next_window_ns, window_count = ttl_ns, ttl_ns + SECOND, 0  # begin a new window with this lease
             window_count += 1
+            # Each lease above the limit extends the window by 1 / EXPIRED_PER_SECOND_MAX seconds, and is delayed to fit that rate.
             surplus = max(window_count - EXPIRED_PER_SECOND_MAX, 0)
             delay_ns = max(surplus * SECOND // EXPIRED_PER_SECOND_MAX - (ttl_ns - window_ns), 0)
             next_window_ns = max(next_window_ns, window_ns + delay_ns)

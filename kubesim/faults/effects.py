@@ -1,7 +1,7 @@
-"""Reference counting for the effects of faults, so that faults can overlap.
+"""Reference counting for the effects of injected faults, so that faults can overlap.
 
 An effect is a lasting change such as "this node is powered off", identified by a key. Several faults can hold a reference to the same
-effect. The first applies it, and it is undone only when the last of them has ended.
+effect. The first fault applies the effect, and it is undone only when the last fault has ended.
 """
 
 from collections.abc import Callable, Hashable, Iterable

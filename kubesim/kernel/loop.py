@@ -19,8 +19,8 @@ __all__ = ["PRIORITY_BACKGROUND", "PRIORITY_EARLY", "PRIORITY_LATE", "PRIORITY_N
 PRIORITY_EARLY = -100
 PRIORITY_NORMAL = 0
 PRIORITY_LATE = 100
-# An event with a priority of at least ``PRIORITY_BACKGROUND`` (1000) is a background event: a timer that always exists (compaction, the
-# expiry of an Event), or a timeout that is not expected to fire. A simulation in which only background events are left counts as idle.
+# An event with a priority of at least ``PRIORITY_BACKGROUND`` (1000) is a background event. Examples are housekeeping timers, such as etcd
+# compaction, and timeouts that are not expected to fire. A simulation in which only background events are left counts as idle.
 
 
 class Kernel(EventQueue):

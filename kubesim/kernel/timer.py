@@ -1,7 +1,7 @@
 """A timer that can be suspended while a simulation is idle, and later catches up on the periods that it has skipped.
 
 Periodic work such as heartbeats and Lease renewals uses it to save simulation time. By default it is a background timer, which does not
-keep a simulation from counting as idle.
+keep a simulation from counting as idle. ``Kernel`` is the simulation's event loop, and all times are virtual.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,15 @@
-"""Pod termination, a part of the Pod state machine. Regular containers stop together, and then the sidecars one by one in reverse order.
+"""Pod termination, a part of the kubelet's Pod state machine. Regular containers stop together, and then the sidecars one by one in reverse
+order.
 
 The cause may be a delete, a deadline, an eviction, or that all containers have finished. In each case the terminal phase is reported, and
-the API object deleted, only after the last container has stopped. The functions here do no I/O: they update the ``PodState`` and append the
-actions for the Pod worker to ``calls``, as tuples that ``pod_state.py`` describes.
+the API object deleted, only after the last container has stopped.
+
+The functions here do no I/O. They update the ``PodState``, and append the actions that the Pod worker must perform to ``calls``. An action
+is a tuple that begins with its kind: RECORD an Event, STOP a container, ABORT_SYNC (cancel the Pod's setup), TEARDOWN the sandbox and
+volumes, DELETE the API object, or FORGET the Pod.
+
+In a ``PodState``, ``deleted`` means that the Pod has a deletionTimestamp, ``gone`` that its API object is removed, ``done`` that
+termination has finished, and ``dirty`` that a status update is due. A container's ``attempt`` is nonzero once it has been started.
 
 Upstream: pkg/kubelet/pod_workers.go (SyncTerminatingPod, SyncTerminatedPod), kuberuntime_termination_order.go.
 """
@@ -74,6 +81,7 @@ def on_object_removed(state: PodState, now_ns: int, calls: list[Call]) -> None:
 
 
 def _terminate(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
+    """Begin termination, or bring its deadline forward if ``grace_ns`` ends earlier. Then stop the next containers."""
     deadline_ns = now_ns + grace_ns
     is_deadline_earlier = state.terminating and deadline_ns < state.kill_at_ns
     if not state.terminating:
@@ -96,6 +104,7 @@ def advance(state: PodState, now_ns: int, calls: list[Call]) -> None:
     if not running:
         _finish(state, calls)
         return
+    # All containers other than sidecars, or else the last sidecar.
     next_to_stop = [container for container in running if container.parsed.kind != SIDECAR] or running[-1:]
     for container in next_to_stop:
         if container.history is None or not container.history.stopping:
@@ -105,7 +114,7 @@ def advance(state: PodState, now_ns: int, calls: list[Call]) -> None:
 
 def _finish(state: PodState, calls: list[Call]) -> None:
     state.done = True
-    if not state.final_phase or state.reason:
+    if not state.final_phase or state.reason:  # the Pod was deleted or killed, and did not complete by itself
         _mark_waiting_as_terminated(state)
     state.phase = state.final_phase or _phase_after_delete(state)
     state.sandbox = False
@@ -121,19 +130,19 @@ def _finish(state: PodState, calls: list[Call]) -> None:
 def _mark_waiting_as_terminated(state: PodState) -> None:
     """Give the waiting containers of a killed or deleted Pod a terminated state, as upstream does.
 
-    In a deleted Pod, a container in back-off keeps its last exit. Otherwise a container that should have been running gets exit code 137
-    and ContainerStatusUnknown. That applies to regular containers once the Pod is initialized, and to the init containers up to the last
-    that has started, or to the first.
+    In a deleted Pod, a container in back-off keeps its last exit code. Otherwise a container that should have been running gets exit code
+    137 and ContainerStatusUnknown. A regular container should have been running once the Pod is initialized. An init container should have
+    been if it is the first one, or comes no later than the last one that has started.
     """
     # The kinds below APP (regular containers) are init containers and sidecars.
     last_started_init = max((each.parsed.index for each in state.containers if each.attempt and each.parsed.kind < APP), default=0)
     for container in state.containers:
         if container.status != WAITING or container.parsed.kind == EPHEMERAL:
             continue
-        was_due = state.initialized if container.parsed.kind == APP else container.parsed.index <= last_started_init
+        should_have_run = state.initialized if container.parsed.kind == APP else container.parsed.index <= last_started_init
         if container.attempt and state.deleted:
             container.status = EXITED
-        elif container.attempt or was_due:
+        elif container.attempt or should_have_run:
             history = container.ensure_history()
             history.exit_code, history.exit_reason, history.exit_message = 137, UNKNOWN_REASON, UNKNOWN_MESSAGE
             container.status = EXITED

@@ -1,4 +1,4 @@
-"""Format numbers and names for reading. A missing value is a dash."""
+"""Format numbers, durations and names for people to read in reports and messages. A missing value (None) is shown as a dash."""
 
 from math import floor, log10
 
@@ -7,13 +7,13 @@ _TIME_UNITS = (("d", 86400.0), ("h", 3600.0), ("min", 60.0))
 
 
 def time_unit(seconds: float) -> tuple[str, float]:
-    """Return the unit that suits a duration, and its length in seconds."""
+    """Return the name and the length in seconds of the unit that suits a duration. Minutes, hours and days are used from 3 of them on."""
     small = ("ms", 0.001) if 0 < abs(seconds) < 1 else ("s", 1.0)
     return next((unit for unit in _TIME_UNITS if abs(seconds) >= 3 * unit[1]), small)
 
 
 def number(value: float | None) -> str:
-    """Return three significant digits, or the whole number from 100 on."""
+    """Format a number with three significant digits, or without decimals if it is 100 or more."""
     if value is None:
         return MISSING
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"

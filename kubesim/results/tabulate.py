@@ -1,8 +1,12 @@
-"""Build ``Results`` from a cluster's recording, or from a direct replay, which runs a trace through the scheduler without an API server.
+"""Build the ``Results`` of a run: tables of its Pods, nodes and faults, a time series, and summary metrics.
 
-In the tables, times are seconds since the start, cpu is in cores, and gpu is in devices.
+The input is either a cluster's recording, or the outcome of a direct replay, which runs a trace of jobs through the scheduler without an
+API server. In the tables, times are seconds since the start, cpu is in cores, and gpu is in devices. A column that is given as a function
+is computed on first use.
 
-Dimension key: A Pod objects; J jobs; V versions of Node objects; E states of nodes over time; R resources; T distinct times.
+The suffix of an array's name gives its dimensions: A Pod objects, J jobs, V versions of Node objects, E intervals in which a node's state
+is constant, R resources, G shared GPUs of a node, T distinct times. The last resource is always "pods", the number of Pods, which ``[:-1]``
+leaves out and ``[-1]`` selects.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -86,10 +90,14 @@ def _build_results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, 
         pods = since_arrival(pods, trace)
         begin_ns = int(pods.created_ns_A.min(initial=trace.arrival_ns_J[0]))
     history = NodeHistory(states, pods, begin_ns if begin_ns < end_ns else 0, end_ns)
+    # The last Node object of each node. The final state of a removed node has none.
     objects = [each[-1].node or next(state.node for state in reversed(each) if state.node) for each in states.values()]
-    nodes, series, notes = _nodes_table(states, objects, pods, history), _series_table(pods, history), list(map(str, warnings))
-    del history
-    if 0 < (unpriced := nodes["price_per_hour"].count(None)) < len(nodes):
+    nodes = _nodes_table(states, objects, pods, history)
+    series = _series_table(pods, history)
+    notes = list(map(str, warnings))
+    del history  # free its arrays
+    unpriced = nodes["price_per_hour"].count(None)
+    if 0 < unpriced < len(nodes):
         notes.append(f"{unpriced:,} of {len(nodes):,} nodes have no price and count as free")
     if trace is None:
         table = Table(_pod_columns(pods))
@@ -133,6 +141,7 @@ def _nodes_table(states: Nodes, nodes: Sequence[Object], pods: PodColumns, histo
         "pool": lambda: list(map(pool_of, nodes)),
         "added": [each[0].time_ns / 1e9 for each in states.values()],
         "removed": [None if each[-1].node else each[-1].time_ns / 1e9 for each in states.values()],
+        # The number of Pods that each node has had. Adding 1 moves the code -1, for "no node", into a bin that is dropped.
         "pods": np.bincount(pods.node.codes + 1, minlength=len(nodes) + 1)[1 : len(nodes) + 1],
         "in_use_seconds": history.integral(history.in_use_E),
         "price_per_hour": prices,
@@ -177,7 +186,8 @@ def _cumulative_counts(events_ns: Any, time_ns_T: Any) -> Any:
 
 def _stranded(pods: PodColumns, history: NodeHistory) -> list[Any]:
     """Return the free capacity that the workload's Pods cannot use, by resource and node state."""
-    is_counted_A = ~pods.daemon_A & ~pods.reason.where((PREEMPTED, SUSPENDED).__contains__)  # replacements count instead
+    # Leave out DaemonSet Pods, and the preempted or suspended Pods, whose replacements are counted instead.
+    is_counted_A = ~pods.daemon_A & ~pods.reason.where((PREEMPTED, SUSPENDED).__contains__)
     requests_RA = [amount_A if is_counted_A.all() else amount_A[is_counted_A] for amount_A in pods.amounts.values()]
     gpu = list(pods.amounts).index("gpu") if "gpu" in pods.amounts else None
     return stranded(history.allocatable_VR, history.version_E, history.allocated_RE, history.shared_GE, requests_RA, gpu)
@@ -189,6 +199,7 @@ def _cost_columns(history: NodeHistory) -> dict[str, Any]:
         price_E = history.price_V[history.version_E]
         for name, paid_E in (("cost", price_E), ("cost_in_use", price_E * history.in_use_E)):
             columns[f"{name}_per_hour"] = rates = history.total(paid_E) / PRICE_SCALE
+            # The cumulative cost: each hourly rate times the hours until the next point in time.
             columns[name] = np.append(0.0, (rates[:-1] * np.diff(history.time_ns_T) / 3600e9).cumsum())
     return columns
 

@@ -24,7 +24,8 @@ class Lab:
     """A cluster without a default StorageClass, and shorthands for the namespace ``default``.
 
     Args:
-        mode: The Kubernetes version to imitate. In "1.36" controllers wait until their caches show their own writes; in "pre-1.36" not.
+        mode: The Kubernetes version to imitate: "1.36", in which controllers wait until their caches show their own writes, or
+            "pre-1.36", in which they do not.
         nodes: The number of nodes.
         faulty: Controllers that replace the built-in ones with the same names.
         seed: The random seed of the cluster.
@@ -48,9 +49,9 @@ class Lab:
         self.kernel, self.server, self.kubelets = self.cluster.kernel, self._control_plane.apiserver, self._control_plane.kubelets
         self.cluster.delete("StorageClass", STORAGE_CLASS)
         self.writes: list[tuple[str, str, Object]] = []  # verb, resource (with its subresource), object
-        self.server.audit.append(self._record_write)
+        self.server.audit.append(self._record_write)  # called after every write
         self.restart_controllers()
-        self.run(15)
+        self.run(15)  # seconds, to let the cluster start up
 
     def _record_write(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
         resource = f"{request.resource}/{request.subresource}" if request.subresource else request.resource

@@ -10,7 +10,7 @@ from kubesim.api.conditions import is_true, status_of
 from kubesim.api.device_limits import CLASSES, SLICES, unmodelled
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import controller_of, is_terminating, key_of, name_of, uid_of, with_annotations, with_field
-from kubesim.apiserver.lazy_leases import ANNOTATION as STANDING
+from kubesim.apiserver.lazy_leases import ANNOTATION as AUTO_RENEW_ANNOTATION
 from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE, LEASES
 from kubesim.kernel.time import parse_time
 from kubesim.scheduler.state import is_terminal
@@ -23,22 +23,25 @@ EXTERNAL_ADMISSION_RESOURCES = (
     "mutatingwebhookconfigurations", "validatingwebhookconfigurations",
     "mutatingadmissionpolicybindings", "validatingadmissionpolicybindings",
 )  # fmt: skip
-NEED_STATUS = ("pods", "namespaces", "persistentvolumes", "persistentvolumeclaims")
+RESOURCES_NEEDING_STATUS = ("pods", "namespaces", "persistentvolumes", "persistentvolumeclaims")
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 
 def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
-    """Fill in what the dump lacks, and add a warning for each assumption. Raises SnapshotError."""
+    """Fill in what the dump lacks, and add a warning for each assumption. Raises SnapshotError.
+
+    ``hold`` marks the objects as held. ``replace_pods`` lets deleted Pods be recreated even if their controller is not simulated.
+    """
     snapshot.now_ns = max(map(parse_time, sorted(set(_timestamps(snapshot)) - {""})), default=snapshot.now_ns)
     _add_missing_identity(snapshot)
-    shortened.fill_in(snapshot)
-    masks.unmask(snapshot)
+    shortened.fill_in(snapshot)  # restore fields that were stripped from the dump
+    masks.unmask(snapshot)  # replace hidden IP addresses with made-up ones
     _remove_external_calls(snapshot)
     _prepare_nodes(snapshot)
     pods = owners.pods_by_owner(snapshot)
     owners.add_owners(snapshot, pods, replace_pods)
-    templates.align(snapshot, pods, hold)
-    references.add_referenced(snapshot, pods)
+    templates.align(snapshot, pods, hold)  # adjust Pod templates, so that controllers start no spurious rollouts
+    references.add_referenced(snapshot, pods)  # add placeholders for missing objects that Pods refer to
     storage.learn_storage(snapshot)
     networks.add_service_network(snapshot)
     checking.check(snapshot)
@@ -51,6 +54,7 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
 
 
 def _check_devices(snapshot: Snapshot) -> None:
+    """Warn about the features of DeviceClasses and ResourceSlices that the simulation does not model."""
     names: dict[str, list[str]] = {}
     for resource in (CLASSES, SLICES):
         for obj in snapshot.all(resource):
@@ -61,7 +65,7 @@ def _check_devices(snapshot: Snapshot) -> None:
 
 
 def _timestamps(snapshot: Snapshot) -> Iterator[str]:
-    """Yield timestamps that precede the dump. The simulation starts at the latest one."""
+    """Yield the timestamps of things that happened before the dump was taken. The simulation starts at the latest one."""
     for obj in snapshot.all(*snapshot.objects):
         yield obj["metadata"].get("creationTimestamp", "")
     for obj in snapshot.all("nodes", "pods"):
@@ -77,8 +81,11 @@ def _add_missing_identity(snapshot: Snapshot) -> None:
         (resource, obj)
         for resource, objects in snapshot.objects.items()
         for obj in objects.values()
-        if "uid" not in obj["metadata"] or "creationTimestamp" not in obj["metadata"] or ("status" not in obj and resource in NEED_STATUS)
+        if "uid" not in obj["metadata"]
+        or "creationTimestamp" not in obj["metadata"]
+        or ("status" not in obj and resource in RESOURCES_NEEDING_STATUS)
     ]
+    # (kind, namespace, name) -> the uid by which other objects refer to that object.
     uids = {
         (owner["kind"], obj["metadata"].get("namespace"), owner["name"]): owner["uid"]
         for obj in (snapshot.all(*snapshot.objects) if incomplete else ())
@@ -89,7 +96,7 @@ def _add_missing_identity(snapshot: Snapshot) -> None:
     for resource, obj in incomplete:
         uid = uids.get((obj["kind"], obj["metadata"].get("namespace"), name_of(obj)))
         obj = snapshot.with_identity(resource, {**obj, "metadata": {"uid": uid, **obj["metadata"]}} if uid else obj)
-        is_new = "status" not in obj and resource in NEED_STATUS
+        is_new = "status" not in obj and resource in RESOURCES_NEEDING_STATUS
         snapshot.put(resource, KINDS.by_resource(resource).prepare_create(obj) if is_new else obj)
     names = (f"{obj['kind']} {key_of(obj)}" for _, obj in incomplete)
     snapshot.warn("objects without a uid, creation time or status get a new one", names, minor=True)
@@ -122,7 +129,7 @@ def _prepare_nodes(snapshot: Snapshot) -> None:
             # The dumped heartbeat may be minutes old. The annotation makes the apiserver treat the Lease as renewed every 10 seconds.
             metadata = {"ownerReferences": [_owner_reference(node)]}
             lease = snapshot.stand_in(LEASES, LEASE_NAMESPACE, name, metadata, spec={"holderIdentity": name})
-            snapshot.put(LEASES, with_annotations(lease, {STANDING: "10s"}))
+            snapshot.put(LEASES, with_annotations(lease, {AUTO_RENEW_ANNOTATION: "10s"}))
     unready = [name for name, node in nodes.items() if node["status"].get("conditions") and not is_true(node, "Ready")]
     snapshot.warn("nodes that are not Ready stay so", unready)
     untainted = (name for name in unready if all(taint.get("effect") != "NoExecute" for taint in nodes[name]["spec"].get("taints", ())))

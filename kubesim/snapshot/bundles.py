@@ -25,15 +25,15 @@ def is_must_gather_pod_file(name: str) -> bool:
 
 
 class BundleReader:
-    """Reads the files of folders and archives, and notes those that hold no objects."""
+    """Parses the files of a folder or archive one by one, and records those that it skips, for later warnings."""
 
     def __init__(self) -> None:
-        self._list_types: dict[str, Object] = {}
-        for kind in sorted(KINDS, key=lambda kind: kind.group != ""):
+        self._list_types: dict[str, Object] = {}  # plural or lower-case kind -> the apiVersion and kind of a list of such objects
+        for kind in sorted(KINDS, key=lambda kind: kind.group != ""):  # the core group comes first, and so wins a clash of names
             for name in (kind.resource.partition(".")[0], kind.kind.lower()):
                 self._list_types.setdefault(name, {"apiVersion": kind.api_version, "kind": f"{kind.kind}List"})
         self._non_object_files: list[str] = []
-        self._untyped_files: list[str] = []
+        self._untyped_files: list[str] = []  # files whose items look like objects but have no ``kind``
 
     def documents(self, content: bytes, name: str) -> Iterator[Any]:
         """Yield the objects and lists of a file. Raises SnapshotError for a damaged file of objects."""
@@ -48,6 +48,7 @@ class BundleReader:
                     skipped = self._untyped_files if looks_like_object else self._non_object_files
                     skipped.append(name)
         except SnapshotError:
+            # A parse error counts only if the file's first bytes or its name suggest that it should contain objects.
             head = content[:HEAD_BYTES].replace(b"\0", b"")
             if any(word in head for word in (b"apiVersion", b"metadata", b"items")) or self._list_type_for_file(name):
                 raise
@@ -75,16 +76,20 @@ class BundleReader:
         return f"; files that do not name the kind of their objects were skipped: {some(names)}" if names else ""
 
     def note(self, snapshot: Snapshot) -> None:
-        """Add a warning that names the skipped files."""
+        """Add warnings to ``snapshot`` that name the skipped files."""
         base_names = (re.split("[/:]", name)[-1] for name in self._non_object_files)
         snapshot.warn("files without Kubernetes objects are skipped", base_names, minor=True)
         snapshot.warn("files whose objects do not name their kind are skipped", self._untyped_files, general=True)
 
 
 def _first_item(document: Any) -> Any:
-    """Return the first item of a list, or None if it is empty. An item inherits a typed list's kind. Return any other document as is."""
+    """Return the first item of a list, or None if the list is empty. Return a document that is not a list unchanged.
+
+    An item without a kind gets the ``kind`` of a typed list such as PodList, so that it counts as an object.
+    """
     if isinstance(document, list):
         return _first_item(document[0]) if document else None
+    # A Kubernetes list has the key "items", whose value is a list or null. The default 0 makes a missing key fail the test.
     if not isinstance(document, dict) or not isinstance(document.get("items", 0), list | None):
         return document
     first = _first_item(document["items"] or [])

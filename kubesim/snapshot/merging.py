@@ -1,4 +1,7 @@
-"""A three-way merge that applies to a new Pod the differences between a template and a Pod from a cluster dump."""
+"""A three-way merge for the Pods that controllers create in a simulation of a dumped cluster.
+
+A dumped Pod can differ from its template, for example because a webhook added a sidecar. The merge repeats those differences on a new Pod.
+"""
 
 from typing import Any
 
@@ -19,14 +22,15 @@ def merged(template: Any, dumped: Any, new: Any, field: str = "") -> Any:
     if dumped == template or field in ATOMIC_FIELDS or type(dumped) is not type(new):
         return new
     if isinstance(new, dict):
-        return _merged_fields(template or {}, dumped, new, field == "volumes")
+        return _merged_fields(template or {}, dumped, new, is_atomic=field == "volumes")  # a volume must have only one source
     if not isinstance(new, list):
         return new
     template = template or []
     if field in LISTS_MERGED_BY_NAME:
-        old, theirs, ours = ({each["name"]: each for each in items} for items in (template, dumped, new))
-        items = (merged(old.get(name), theirs.get(name), ours.get(name), field) for name in {**ours, **theirs})
+        in_template, in_dumped, in_new = ({each["name"]: each for each in items} for items in (template, dumped, new))
+        items = (merged(in_template.get(name), in_dumped.get(name), in_new.get(name), field) for name in {**in_new, **in_dumped})
         return [each for each in items if each is not None]
+    # In any other list, drop the items that the dumped Pod has lost, and append those that it has gained.
     kept = [each for each in new if each in dumped or each not in template]
     return kept + [each for each in dumped if each not in template and each not in new]
 

@@ -1,8 +1,8 @@
 """Parse one JSON or YAML file of a cluster dump into documents.
 
-A dump is usually a single List that is far larger than a manifest. To bound memory, its items are split off and yielded in batches, which
-the caller interns before the next batch is parsed. The remainder is a shorter document of the same form, and goes through the general
-manifest loader.
+A dump is usually a single List that is far larger than a manifest. To bound memory, its items are split off and yielded in batches, so that
+the caller can deduplicate each batch before the next is parsed. What remains of the file is the same List with only its last items, and is
+parsed by the general manifest loader, which is slower but reports errors well.
 """
 
 import re
@@ -18,7 +18,7 @@ from kubesim.snapshot.model import SnapshotError
 
 BATCH_BYTES = 1 << 16
 HEAD_BYTES = 4096
-FAILED_SPLITS_MAX = 64
+FAILED_SPLITS_MAX = 64  # stop looking for batches after this many consecutive cuts that did not parse
 LOG_START, LOG_END = b"==== START logs for container ", b"==== END logs for container "
 _BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # rapidyaml reads these as strings
 _JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')
@@ -32,7 +32,7 @@ _YAML_VERSION = re.compile(rb"^apiVersion: (\S+)$", re.MULTILINE)
 def documents(content: bytes, source: str) -> Iterator[Any]:
     """Yield the documents of a file; a long List comes as several. Raises ValueError that names the file."""
     head = content[:HEAD_BYTES]
-    if not head.isascii() or b"\r" in head or b"\0" in head:
+    if not head.isascii() or b"\r" in head or b"\0" in head:  # possibly a byte order mark, Windows line ends or UTF-16
         content = decode(content, source).encode()
     content = _without_logs(content)
     is_json = content[:HEAD_BYTES].lstrip().startswith((b"{", b"["))
@@ -50,12 +50,13 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
             is_after_batches = problem.line > rest.count(b"\n", 0, rest.find(b"items")) + 1
             line = lines_before + problem.line + (part.count(b"\n") - rest.count(b"\n") if is_after_batches else 0)
             what = "the JSON is truncated or malformed" if is_json else problem.message
-            raise SnapshotError(f"{source}: {f'line {line}: ' if problem.line else ''}{what}") from None
+            where = f"line {line}: " if problem.line else ""
+            raise SnapshotError(f"{source}: {where}{what}") from None
         lines_before += 0 if part is content else part.count(b"\n")
 
 
 def check_nesting(document: Any, source: str, depth: int = 0) -> Any:
-    """Return ``document`` unchanged, or raise SnapshotError if its Lists nest too deeply. The interner limits the depth within objects."""
+    """Return ``document`` unchanged, or raise SnapshotError if Lists nest too deeply in it. The depth within objects is checked later."""
     if depth > DEPTH_MAX:
         raise SnapshotError(f"{source}: lists are nested too deeply; expected at most {DEPTH_MAX} levels")
     items = document.get("items") if isinstance(document, dict) else document
@@ -88,7 +89,8 @@ def _without_logs(content: bytes) -> bytes:
     kept, position = [], 0
     while (start := content.find(b"\n" + LOG_START, position)) >= 0 and (end := content.find(LOG_END, start)) >= 0:
         kept.append(content[position:start])
-        position = end if (end := content.find(b"\n", end)) >= 0 else len(content)
+        line_end = content.find(b"\n", end)
+        position = line_end if line_end >= 0 else len(content)
     return b"".join([*kept, content[position:]])
 
 
@@ -98,7 +100,7 @@ def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
     The list is split wherever the opening text of its first item recurs. A split inside an item does not parse, and is skipped.
     """
     found = _JSON_ITEMS.search(content, 0, HEAD_BYTES)
-    header = found and _json_or_none(content[: found.start(1)] + b"]}")
+    header = found and _json_or_none(content[: found.start(1)] + b"]}")  # the List's fields up to "items", parsed with no items
     if found is None or header is None:
         return content
     separator = re.compile(b", ?" + re.escape(found[1]))
@@ -110,7 +112,7 @@ def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
             search_from, failed_splits = cut.end(), failed_splits + 1
             continue
         if "kind" not in header and "kind" not in items[0]:
-            break  # a typed list that names its kind after its items
+            break  # the kind comes only after the items, so a batch would not know it
         yield {"kind": "List", **header, "items": items}
         position = cut.start() + 1
         search_from, failed_splits = position + BATCH_BYTES, 0
@@ -132,7 +134,7 @@ def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
     position = found.end()
     after = _YAML_END.search(content, position)
     end = len(content) if after is None else after.start()
-    envelope = content[:position] + content[end : end + HEAD_BYTES]
+    envelope = content[:position] + content[end : end + HEAD_BYTES]  # the List's own fields, before and after the items
     kind, version = _YAML_KIND.search(envelope), _YAML_VERSION.search(envelope)
     header = {"kind": kind[1].decode() if kind else "List", "apiVersion": version[1].decode() if version else "v1"}
     while True:

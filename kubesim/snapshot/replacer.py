@@ -31,22 +31,26 @@ def template_from(pod: Object) -> Object:
 
 
 def without_label_key_terms(value: Any) -> Any:
-    """Remove the selector terms that the apiserver derived from ``matchLabelKeys``. It rejects a new Pod with a key in both."""
+    """Return ``value`` without the selector terms that the apiserver derived from ``matchLabelKeys`` and ``mismatchLabelKeys``.
+
+    The apiserver rejects a new Pod that has the same key both in one of those lists and in the selector.
+    """
     if isinstance(value, list):
         return [without_label_key_terms(item) for item in value]
     if not isinstance(value, dict):
         return value
-    merged = [*value.get("matchLabelKeys", ()), *value.get("mismatchLabelKeys", ())]
-    if not merged or "labelSelector" not in value:
+    label_keys = [*value.get("matchLabelKeys", ()), *value.get("mismatchLabelKeys", ())]
+    if not label_keys or "labelSelector" not in value:
         return {name: without_label_key_terms(item) for name, item in value.items()}
-    kept = [each for each in value["labelSelector"].get("matchExpressions", ()) if each["key"] not in merged]
+    kept = [each for each in value["labelSelector"].get("matchExpressions", ()) if each["key"] not in label_keys]
     return {**value, "labelSelector": {**value["labelSelector"], "matchExpressions": kept}}
 
 
 class PodReplacer(ControllerBase):
-    """Replaces the Pods of ``owners`` (uids) while the owner exists. Owners in ``absent`` always count as existing.
+    """Recreates the deleted Pods of the owners whose uids are in ``owners``, for as long as the owner exists.
 
-    A Pod with a generated name is replaced when its deletion begins. Any other keeps its name, so it must be gone first.
+    ``absent`` has the uids of owners that the dump lacks, which always count as existing. A Pod with a generated name is replaced as soon
+    as its deletion begins. Any other Pod keeps its name, so the old Pod must be gone first.
     """
 
     name = "stand-in-controller"
@@ -61,6 +65,7 @@ class PodReplacer(ControllerBase):
 
     @looks_at("metadata.deletionTimestamp")
     def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        """Remember a Pod whose deletion has just begun, and return its key so that it is reconciled."""
         if old is None or (controller_of(old) or {}).get("uid") not in self._owners:
             return ()
         if not is_terminal(old) and not is_terminating(old) and (new is None or is_terminating(new)):

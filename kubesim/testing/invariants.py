@@ -1,6 +1,7 @@
-"""Invariants of a converged cluster: ``assert not invariants.broken(cluster.objects)``.
+"""Checks of what must hold once a cluster's controllers have finished their work: ``assert not invariants.broken(cluster.objects)``.
 
-Each function returns one message per violation, with the code and the name of its rule.
+Each check returns one message per violation. Calling a rule, such as ``REPLICAS(text)``, adds the rule's code and name to the text.
+``is_over(pod)`` is true for a Pod that has succeeded or failed.
 """
 
 from collections.abc import Callable, Iterable
@@ -13,7 +14,7 @@ Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all na
 
 
 def broken(objects: Lister) -> list[str]:
-    """Check all rules of this module."""
+    """Run all checks of this module, and return the messages of the violations."""
     return [*replica_sets(objects), *deployments(objects), *dangling(objects), *endpoints(objects), *overcommits(objects)]
 
 

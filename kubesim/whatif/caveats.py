@@ -1,7 +1,7 @@
-"""Choose the warnings of a what-if answer.
+"""Choose the warnings for the result (``Answer``) of a what-if analysis, such as "what if this node is drained?".
 
-Loading a cluster dump involves assumptions. Those that concern the objects in the question become warnings; the rest are listed in
-``assumptions`` and summarized in one line.
+The analysis runs on a dump of a real cluster (``Snapshot``), and loading a dump involves assumptions. Those that concern the objects in the
+analysis become warnings. The rest are listed in ``Answer.assumptions``, and summarized in one warning.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -37,21 +37,23 @@ def add_warnings(
     snapshot = cluster.config.snapshot or Snapshot("")
     kinds = [*needed_kinds, *(["CSINode"] if any(map(claims_of_pod, pods)) else [])]
     involved = {*names, *_involved_keys(cluster, pods)}
-    specific, general = [], []
+    specific, general = [], []  # the warnings about the involved objects, and those about the whole cluster
     for problem in (each for each in cluster.warnings if each.source != SUGGESTION_SOURCE):
         text = problem.message if problem.source == snapshot.source else str(problem)
         if text not in snapshot.subjects:
             general.append(text)
             continue
         assumption, subjects = snapshot.subjects[text]
-        if relevant := [each for each in subjects if each.rpartition(" ")[2] in involved]:
+        relevant = [each for each in subjects if each.rpartition(" ")[2] in involved]  # a subject is "KEY" or "KIND KEY"
+        if relevant:
             specific.append(f"{assumption}: {some(relevant)}")
         else:
             answer.assumptions.append(text)
-    if foreign := sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)}):
+    foreign = sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)})  # schedulers that are not simulated
+    if foreign:
         specific.insert(0, f"Pods of other schedulers stay pending unless the scheduler configuration has such a profile: {some(foreign)}")
     lacking = [f"the dump has no {kind}s; if the cluster has, {MISSING_KIND_EFFECTS[kind]}" for kind in kinds if snapshot.lacks(kind)]
-    partial = [text for text in general if text.startswith(PARTIAL)]
+    partial = [text for text in general if text.startswith(PARTIAL)]  # "the dump may lack namespaces", which is shown early
     answer.warnings = list(dict.fromkeys([*answer.warnings, *partial, *lacking, *specific, *general]))
     if answer.assumptions:
         others = counted(len(answer.assumptions), "other assumption")
@@ -60,10 +62,11 @@ def add_warnings(
 
 def _involved_keys(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
     """Yield the keys of the Pods, their siblings, owners and HorizontalPodAutoscalers, and their claims, volumes and StorageClasses."""
+    # One Pod for each controller, by the controller's uid. A Pod without a controller is keyed by its own uid.
     samples = {(controller_of(pod) or pod["metadata"]).get("uid"): pod for pod in pods}
-    workloads = {workload_of(cluster, pod) for pod in samples.values()}
+    workloads = {workload_of(cluster, pod) for pod in samples.values()}  # each is "namespace/Kind/name"
     yield from map(key_of, pods)
-    yield from (key(*name.split("/")[::2]) for name in workloads)
+    yield from (key(*name.split("/")[::2]) for name in workloads)  # the namespace and name, without the kind
     yield from (key(namespace_of(pod), owner["name"]) for pod in samples.values() if (owner := controller_of(pod)))
     yield from (key_of(pod) for pod in cluster.objects("pods") if (controller_of(pod) or pod["metadata"])["uid"] in samples)
     for scaler in cluster.objects(AUTOSCALERS):

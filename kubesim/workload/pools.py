@@ -60,7 +60,10 @@ class Pool:
         return selectors.parse(self.selector).matches(labels_of(node)) if self.selector else pool_of(node) == self.name
 
     def template(self, zone: str, like: Object | None = None) -> Object:
-        """Return a Node template for ``zone``, based on the template ``like``. Raises ValueError if neither has cpu and memory."""
+        """Return a Node template for ``zone``: a copy of the Node ``like``, if given, overridden by the pool's settings.
+
+        Raise ValueError if the result has no allocatable cpu and memory.
+        """
         like = like or {"metadata": {}}
         allocatable = {**like.get("status", {}).get("allocatable", {}), **{name: str(amount) for name, amount in self.allocatable.items()}}
         if not allocatable.keys() >= {"cpu", "memory"}:
@@ -73,10 +76,12 @@ class Pool:
         return {"metadata": metadata, "spec": spec, "status": {"allocatable": allocatable}}
 
     def fresh_nodes(self, members: Sequence[Object], templates: NodeTemplates) -> dict[str, NodeTemplate]:
-        """Return the template of a new node for each of the pool's zones, modelled on its existing nodes, ``members``.
+        """Return the template of a new node for each of the pool's zones, modelled on the pool's existing nodes, ``members``.
 
-        If there are no members, the new nodes get the storage drivers that are usual in the cluster.
+        ``templates`` derives templates from the cluster's Nodes. If there are no members, the new nodes get the storage drivers that are
+        usual in the cluster.
         """
+        # Without explicit zones, use the pool's zone label, or else the zones of its members, or else those of the whole cluster.
         zones = self.zones or sorted({self.labels[ZONE]} if ZONE in self.labels else set(map(zone_of, members or templates.nodes)) - {""})
         drivers = () if members else templates.typical_drivers(templates.nodes)
         fresh = {}
@@ -94,7 +99,7 @@ def pool_groups(pools: Sequence[Pool]) -> list[Object]:
     for pool in (pool for pool in pools if pool.count):
         zones = pool.zones or ("",)
         for index, zone in enumerate(zones):
-            count = len(range(index, pool.count, len(zones)))
+            count = len(range(index, pool.count, len(zones)))  # this zone's share when the nodes are dealt out round-robin
             groups.append({"count": count, "template": pool.template(zone), "prefix": name_prefix(pool.name, zone)})
     return groups
 
@@ -110,6 +115,7 @@ def describes_pools(source: Any) -> bool:
         with suppress(ValueError):
             source = files.load_document(source).value
     if isinstance(source, list) and source:
+        # Each entry must have a name and a price, and no key that a pool cannot have.
         return all(isinstance(each, Mapping) and {"name", "price"} <= each.keys() <= POOL.fields.keys() for each in source)
     return isinstance(source, Mapping) and source.keys() == {"pools"}
 
@@ -128,6 +134,7 @@ def _is_selector(value: Any) -> bool:
 
 _COUNT = whole(0, NODES_MAX)
 _PRICE = satisfying(lambda value: is_number(value) and isfinite(value) and value > 0, "a positive number")
+# The schema of one pool in a file.
 POOL = Record(
     {
         "name": satisfying(lambda name: isinstance(name, str) and name and _is_selector(f"a={name}"), "a name that can be a label value"),
@@ -157,8 +164,8 @@ def read_pools(source: PoolSource) -> list[Pool]:
 
 
 def check_pools(value: Any, name: str, document: files.Document | None) -> list[Pool]:
-    """Like ``read_pools``, for the parsed content of the source ``name``."""
-    value = Interner()(value)
+    """Validate and convert ``value``, the parsed content of the source ``name``. ``document``, if given, supplies line numbers."""
+    value = Interner()(value)  # a read-only copy, so that nothing is shared with the caller
     entries, path = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
     if not isinstance(entries, list) or not 0 < len(entries) <= POOLS_MAX:
         raise refusal(name, f'expected "pools:" with a list of 1 to {POOLS_MAX} pools, each with a name and a price')

@@ -1,3 +1,8 @@
+"""Type stubs for feed.pyx, which creates the Pods of a trace (a table of recorded jobs) at the jobs' arrival times.
+
+Jobs and Pods are identified by their index in the trace. feed.pxd describes the attributes.
+"""
+
 from collections.abc import Callable
 
 import numpy as np

@@ -1,6 +1,7 @@
 """Submit the jobs of a workload trace: create their Pods when they arrive, and recreate Pods that were preempted or evicted.
 
-A gang is a job whose Pods must all run together, so it restarts as a whole. Dimension key: J jobs, P Pods of the trace.
+A trace is a table of recorded jobs. A gang is a job whose Pods must all run together, so it restarts as a whole. Jobs and Pods are
+identified by their index. Arrays that end in ``_J`` have an entry per job, and those in ``_P`` one per Pod.
 """
 
 from libc.stdint cimport int64_t
@@ -14,7 +15,9 @@ cdef int DELETION_PRIORITY = 1           # an event priority: deletions run afte
 
 
 cdef class Feed:
-    """Submits the jobs of a trace. The subclass ``Player`` documents the attributes.
+    """Submits the jobs of a trace. ``feed.pxd`` describes the attributes.
+
+    If ``gate`` is set, an arriving job is passed to it instead, and a batch queue calls ``submit`` or ``release`` when the job may start.
 
     Args:
         kernel: The event loop; the trace's time 0 is now.
@@ -69,7 +72,7 @@ cdef class Feed:
         return 0
 
     cpdef int release(self, Py_ssize_t pod) except -1:
-        """Create one Pod of a job of independent Pods, or the whole gang of a Pod."""
+        """Create a Pod that a batch queue has held back. If it belongs to a gang, create the whole gang."""
         cdef Py_ssize_t job = self.job_P[pod]
         if self.gang_J[job]:
             return self.submit(job)
@@ -95,6 +98,7 @@ cdef class Feed:
     cpdef int handle_end(self, Py_ssize_t pod, int state) except -1:
         """Handle the end of a Pod whose object is gone. Unless it finished, recreate it or, if it is in a gang, the whole gang."""
         cdef Py_ssize_t other, job = self.job_P[pod]
+        # The end is final if the Pod has finished, or if the trace records its deletion. Such a Pod is not created again.
         cdef bint is_final = state == COMPLETED or state == TIMED_OUT or (self.has_deletion_times and self.gone_ns_P[pod] != NEVER)
         for callback in self.on_end:
             callback(pod, state)
@@ -105,13 +109,13 @@ cdef class Feed:
                 self.requeue(pod)
             return 0
         self.live_J[job] -= 1
-        if not is_final and not self.restarts_J[job]:
+        if not is_final and not self.restarts_J[job]:  # the first Pod of a gang was interrupted, so end the others too
             self.restarts_J[job] = True
             for other in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
                 self.interrupt(other, state if state == PREEMPTED or state == SUSPENDED else EVICTED)
         if self.live_J[job]:
             return 0
-        if self.restarts_J[job]:
+        if self.restarts_J[job]:  # the last Pod of an interrupted gang is gone, so the gang can start again
             if self.requeue is None:
                 return self.create_job(job)
             self.requeue(self.first_pod_J[job])

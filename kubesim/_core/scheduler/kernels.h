@@ -29,7 +29,11 @@ typedef struct {
     const double *base; /* the balance score without the Pod; INFINITY on rows with too few slots */
     double allocation_weight, balance_weight;
     int strategy, fit_count, allocation_count, balance_count;
-    int is_pair; /* each score reads two resources that all nodes have, below 2^43, and the strategy is linear */
+    /* True if each score reads exactly two resources, every node has both, their amounts are below 2^43, and the strategy is
+     * LEAST_ALLOCATED or MOST_ALLOCATED. Faster loops then apply. */
+    int is_pair;
+    /* The resources that the filter checks, that NodeResourcesFit scores, and that BalancedAllocation scores. The three counts above
+     * say how many entries of each are used. */
     Term fit[TERMS_MAX], allocation[TERMS_MAX], balance[TERMS_MAX];
     double shape[SCORE_MAX + 1]; /* CAPACITY_RATIO: the score of each utilization */
 } Query;
@@ -55,7 +59,7 @@ typedef struct {
     const float *percent[2];         /* the percentage that one unit of the resource amounts to */
     float *bounds;                   /* scratch space, one per row */
     const uint8_t *masks[MASKS_MAX]; /* rejected rows */
-    int mask_count, needs_ties;
+    int mask_count, needs_ties;      /* needs_ties: find all rows with the best total, not only the first */
 } Search;
 
 /* How a raw score is normalized: weight * floor(outer * ((offset + slope * clamp(round(raw), low, high)) / divisor)) */
@@ -78,7 +82,16 @@ typedef struct {
     ptrdiff_t (*count_equal)(const double *totals, double value, ptrdiff_t size);
 } Kernels;
 
-/* Two lanes in the vector extension of GCC and clang: SSE2 on x86-64, NEON on ARM, scalar code elsewhere. */
+/* kernels_body.h is written in terms of the macros below. `vec` is a vector of LANES doubles, and `fvec` one of twice as many floats;
+ * `mask` and `fmask` are the matching integer vectors.
+ *   NAME(name)       appends the instruction set to a name
+ *   SPLAT(x)         a vector with x in every lane
+ *   WIDEN, NARROW    load one byte per lane into a `mask` or an `fmask`
+ *   SELECT(m, a, b)  a in the lanes where m is set, and b in the others
+ *   ANY(m)           whether any lane of an `fmask` is set
+ *   LOWER, HIGHER    the minimum and maximum of each lane; FHIGHER is the maximum for floats
+ *
+ * The portable build has two lanes, in the vector extension of GCC and clang: SSE2 on x86-64, NEON on ARM, scalar code elsewhere. */
 #define NAME(name) name##_portable
 #define LABEL "portable"
 #define LANES 2

@@ -1,4 +1,5 @@
 # Cython declarations of the vectorized filter and score loops in kernels.h, which documents the types and their fields.
+# The scheduler uses these loops to evaluate all nodes for one Pod.
 from libc.stddef cimport ptrdiff_t
 from libc.stdint cimport uint8_t
 
@@ -7,12 +8,12 @@ cdef extern from "kernels.h":
     enum:
         BLOCK_ROWS, LANES_MAX, TERMS_MAX, MASKS_MAX, SCORE_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO
 
-    ctypedef struct Term:
+    ctypedef struct Term:  # one resource: the nodes' amounts, and the Pod's request
         const double *allocatable
         const double *used
         double request, weight
 
-    ctypedef struct Query:
+    ctypedef struct Query:  # the input of NodeResourcesFit and NodeResourcesBalancedAllocation for one Pod
         const double *slots
         const double *base
         double slots_min, allocation_weight, balance_weight
@@ -22,17 +23,17 @@ cdef extern from "kernels.h":
         Term *balance
         double *shape
 
-    ctypedef struct Search:
+    ctypedef struct Search:  # the input of the search that finds the best nodes without scoring all of them exactly
         const float *used[2]
         const float *percent[2]
         float *bounds
         const uint8_t **masks
         int mask_count, needs_ties
 
-    ctypedef struct Scale:
+    ctypedef struct Scale:  # the coefficients that normalize a plugin's raw score
         double weight, outer, offset, slope, divisor, low, high
 
-    ctypedef struct Kernels:
+    ctypedef struct Kernels:  # the loops, compiled for one instruction set
         const char *name
         void (*resources)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
         void (*search)(const Query *, const Search *, double *, double *, ptrdiff_t) noexcept

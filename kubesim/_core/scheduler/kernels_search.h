@@ -1,11 +1,14 @@
 /* Find the nodes with the highest resource score without scoring every node exactly. kernels_body.h includes this file.
  * Each array has one row per node, and a row's "total" is its weighted score. A cheap float32 pass computes an upper bound of every total,
- * and only the rows whose bound reaches the best total so far are scored exactly. The best rows are the same as after a full pass. */
+ * and only the rows whose bound reaches the best total so far are scored exactly. The best rows are the same as after a full pass.
+ *
+ * A block is BLOCK_ROWS consecutive rows, and a group is the rows of one float vector. The two resources are cpu and memory. The file is
+ * compiled once per instruction set, which NAME appends to each name; kernels.h describes that macro and the other vector macros. */
 
 #define fvec NAME(fvec)
 #define fmask NAME(fmask)
 #define GROUP_ROWS (2 * LANES)
-#define FAT(array, row) (*(fvec *)((array) + (row)))
+#define FLOATS_AT(array, row) (*(fvec *)((array) + (row))) /* the vector of floats that begins at a row */
 #define FABS(a) ((fvec)((fmask)(a) & INT32_MAX))
 #define FSPLAT(x) ((fvec){0} + (float)(x))
 
@@ -17,20 +20,25 @@ typedef int32_t fmask __attribute__((vector_size(8 * LANES), aligned(4)));
  * point for the floor of the balance score without the Pod, and SLACK, which is more than ten times the rounding error of float32. */
 INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *maxima, ptrdiff_t size) {
     const Search search = *given;
-    const float SLACK = 0x1p-10f, first = query->balance[0].request, second = query->balance[1].request;
+    const float SLACK = 0x1p-10f;
+    const float first = query->balance[0].request, second = query->balance[1].request; /* the Pod's requests of the two resources */
     const int is_least = query->strategy == LEAST_ALLOCATED;
+    /* bound = slope * (the sum of the two utilizations) + gain * (how much the Pod reduces the gap between them) + offset */
     const float slope = query->allocation_weight * (is_least ? -0.5 : 0.5), gain = query->balance_weight * 0.25;
     const float offset = query->allocation_weight * ((is_least ? 100.0 : 0.0) + SLACK) + query->balance_weight * (0.5 + SLACK);
     for (ptrdiff_t start = 0; start < size; start += BLOCK_ROWS) {
         fvec high = FSPLAT(-INFINITY);
         for (ptrdiff_t row = start; row < start + BLOCK_ROWS; row += GROUP_ROWS) {
-            fvec one = FAT(search.used[0], row), other = FAT(search.used[1], row), before = FABS(one - other);
-            one += FAT(search.percent[0], row) * first;
-            other += FAT(search.percent[1], row) * second;
-            fvec bound = (one + other) * slope + ((before - FABS(one - other)) * gain + offset);
+            /* The utilization of each resource in percent, first without the Pod and then with it. */
+            fvec one = FLOATS_AT(search.used[0], row), other = FLOATS_AT(search.used[1], row);
+            fvec gap_before = FABS(one - other);
+            one += FLOATS_AT(search.percent[0], row) * first;
+            other += FLOATS_AT(search.percent[1], row) * second;
+            fvec bound = (one + other) * slope + ((gap_before - FABS(one - other)) * gain + offset);
             fmask is_feasible = FHIGHER(one, other) < FSPLAT(100.0f + SLACK);
             for (int index = 0; index < search.mask_count; index++) is_feasible &= NARROW(search.masks[index] + row) == 0;
-            FAT(search.bounds, row) = bound = (fvec)((fmask)bound | ~is_feasible); /* NaN loses every comparison */
+            /* Setting all bits makes the bound of an infeasible row NaN, which loses every comparison. */
+            FLOATS_AT(search.bounds, row) = bound = (fvec)((fmask)bound | ~is_feasible);
             high = FHIGHER(bound, high);
         }
         float maximum = high[0];
@@ -42,7 +50,7 @@ INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *
 /* Score the rows of a block whose bound reaches `threshold`, and return the highest total. Groups without such a row get -INFINITY. */
 INLINE double NAME(score_block)(const Query *query, const Search *search, double *totals, ptrdiff_t start, double threshold) {
     for (ptrdiff_t row = start; row < start + BLOCK_ROWS; row += GROUP_ROWS) {
-        if (ANY(FAT(search->bounds, row) >= FSPLAT(threshold))) NAME(common_case_resources)(query, totals, row, row + GROUP_ROWS);
+        if (ANY(FLOATS_AT(search->bounds, row) >= FSPLAT(threshold))) NAME(common_case_resources)(query, totals, row, row + GROUP_ROWS);
         else AT(totals, row) = AT(totals, row + LANES) = INFEASIBLE;
     }
     for (int index = 0; index < search->mask_count; index++) NAME(reject)(totals + start, search->masks[index] + start, BLOCK_ROWS);
@@ -58,17 +66,19 @@ static TARGET void NAME(search)(const Query *query, const Search *search, double
     NAME(bound_totals)(query, search, maxima, size);
     for (ptrdiff_t block = 1; block < block_count; block++) top = maxima[block] > maxima[top] ? block : top;
     if (maxima[top] == -INFINITY) return;
-    double threshold = NAME(score_block)(query, search, totals, top * BLOCK_ROWS, maxima[top]); /* some row has this total */
+    /* Score the row with the highest bound. Its exact total is a threshold that the best row must reach. */
+    double threshold = NAME(score_block)(query, search, totals, top * BLOCK_ROWS, maxima[top]);
     for (ptrdiff_t block = 0; block < block_count; block++) {
         int is_candidate = maxima[block] >= threshold && maxima[block] > -INFINITY;
         maxima[block] = is_candidate ? NAME(score_block)(query, search, totals, block * BLOCK_ROWS, threshold) : -INFINITY;
-        if (maxima[block] >= threshold) threshold = maxima[block] + !search->needs_ties; /* totals are integers */
+        /* Unless ties are needed, a later block must be strictly better. Totals are integers, so adding 1 expresses that. */
+        if (maxima[block] >= threshold) threshold = maxima[block] + !search->needs_ties;
     }
 }
 
 #undef fvec
 #undef fmask
 #undef GROUP_ROWS
-#undef FAT
+#undef FLOATS_AT
 #undef FABS
 #undef FSPLAT

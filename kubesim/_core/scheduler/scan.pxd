@@ -1,4 +1,6 @@
 # Declarations for scan.pyx, which filters and scores all rows (nodes) of the node table for one Pod. A block is 64 consecutive rows.
+# A ``Scan`` runs the scheduling cycles, and a ``Step`` is one filter or score plugin. A ``Column`` is a float64 array, and a ``Demand`` is
+# a Pod's resource requests.
 from libc.stdint cimport int32_t, uint8_t
 
 from kubesim._core.kernel.random cimport Stream
@@ -13,7 +15,7 @@ cpdef enum:  # returned instead of a row
 
 
 cdef class Step:
-    cdef bint is_static  # placing a Pod does not change this step's result, except by making that Pod's row infeasible
+    cdef bint is_static  # true if placing a Pod leaves this step's result unchanged as long as the Pod's node stays feasible
 
     cdef int apply(self, Scan scan) except -1
     cdef const uint8_t *rejected_mask(self, Scan scan) except? NULL
@@ -27,10 +29,10 @@ cdef class Scan:
     cdef Stream stream         # the random stream that breaks ties; with None, the first row wins
     cdef Py_ssize_t size       # the number of rows in this cycle, rounded up to whole blocks
     cdef Column totals         # the sum of each row's scores; -inf on infeasible rows
-    cdef Column raw, scored    # scratch space of the steps; rows of ``scored`` from ``size`` on stay -inf
+    cdef Column raw, scored    # scratch space: a step's raw scores, and a copy of the totals that is -inf from row ``size`` on
     cdef Column maxima         # the highest total in each block
     cdef int32_t[::1] ties     # how many rows of each block have its maximum; 0: not counted yet
-    cdef list sums_pool        # reusable ``DomainCounts`` objects
+    cdef list sums_pool        # reusable ``DomainCounts`` objects, which hold Pod counts per topology domain
     cdef Py_ssize_t sums_used  # how many of them this cycle has used
 
     cpdef bint start(self, Demand demand, Demand fit_demand, bint repeats=*) except -1

@@ -3,6 +3,11 @@
 A cycle starts with the *resource pass* (``ResourceScores``), which applies NodeResourcesFit and both resource scores. Each further filter
 or score is a ``Step``. The state of a cycle is one column of *totals*: the summed score of each row (node), or -inf if it is infeasible.
 Scores that are equal on all feasible rows are left out, so totals differ from upstream's by a constant. A block is 64 consecutive rows.
+A ``Demand`` is a Pod's resource requests.
+
+``resources.current`` has the result of the resource pass. It is either ``totals`` itself, computed for this Pod alone, or a column of
+*cached totals* that is reused for Pods with the same requests, and that must be copied before a step changes it.
+
 The reference implementation is ``kubesim.scheduler.runtime.cycle``.
 """
 
@@ -105,14 +110,14 @@ cdef class Scan:
             raise TypeError("demand: expected a Demand, got None")
         if not resources.set_query(demand, demand, self.totals):
             return UNDECIDED
-        # Without cached totals, use upper bounds to score only the rows that may win.
+        # First shortcut: there are no cached totals, so use upper bounds to score only the rows that may win.
         if not later and resources.current is self.totals and resources.can_search() and self.set_masks(filters):
             self.size, resources.search.needs_ties = resources.size, self.stream is not None
             self.kernels.search(&resources.query, &resources.search, self.totals.values, self.maxima.values, self.size)
             memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
             return self.pick_best_row()
         resources.score()
-        # With cached totals, filter only the blocks that may contain the winner.
+        # Second shortcut: there are cached totals, so filter only the blocks that may contain the winner.
         if not later and resources.current is not self.totals and prepare_blocks(self, filters):
             self.search_blocks(filters)
             return self.pick_best_row()
@@ -127,6 +132,7 @@ cdef class Scan:
         cdef double *maxima = self.maxima.values
         cdef Py_ssize_t block, top = 0, block_count = self.resources.size // BLOCK_ROWS
         self.size = self.resources.size
+        # Filtering can only lower a block's maximum. The most promising block gives a first threshold that other blocks must reach.
         for block in range(block_count):
             top = block if bounds[block] > bounds[top] else top
         cdef double top_total = self.filter_block(filters, top) if block_count else -INFINITY
@@ -136,7 +142,8 @@ cdef class Scan:
             if bounds[block] >= threshold and bounds[block] > -INFINITY:
                 maxima[block] = top_total if block == top else self.filter_block(filters, block)
             if maxima[block] >= threshold:
-                threshold = maxima[block] + (self.stream is None)  # totals are integers, and without a stream a later tie loses
+                # Without random tie-breaking, a later block must be strictly better. Totals are integers, so adding 1 expresses that.
+                threshold = maxima[block] + (self.stream is None)
         return 0
 
     cdef double filter_block(self, tuple filters, Py_ssize_t block) except? -1:
@@ -172,6 +179,7 @@ cdef class Scan:
             best = max(best, maxima[block])
         if best == -INFINITY:
             return NO_ROW
+        # With random tie-breaking, count the rows that have the best total, and draw how many of them to skip.
         for block in range(block_count if self.stream is not None else 0):
             if maxima[block] == best:
                 if self.ties[block] == 0:
@@ -179,6 +187,7 @@ cdef class Scan:
                 tie_count += self.ties[block]
         if tie_count > 1:
             skipped = self.stream.draw_below(tie_count)
+        # Find the block that contains the chosen row, and then the row within it.
         for block in range(block_count):
             if maxima[block] == best:
                 if skipped == 0 or skipped < self.ties[block]:
@@ -200,6 +209,7 @@ cdef class Scan:
         cdef bint is_static = all([(<Step?> step).is_static for step in steps])
         cdef Py_ssize_t count, row = NO_ROW
         for count in range(len(pods)):
+            # If all steps are static, only the total of the previous Pod's row has changed, so a full cycle is not needed.
             if row != NO_ROW and is_static and update_row(self, row, demand, fit_demand, len(scores) > 0):
                 row = self.pick_best_row()
             elif self.start(demand, fit_demand, True):
@@ -242,7 +252,10 @@ cdef bint prepare_blocks(Scan scan, tuple filters) except -1:
 
 
 cdef bint update_row(Scan scan, Py_ssize_t row, Demand demand, Demand fit_demand, bint is_normalized) except -1:
-    """Update the total of the row that received the previous Pod. Return False if a full cycle is needed instead."""
+    """Update the total of the row that received the previous Pod. Return False if a full cycle is needed instead.
+
+    With ``is_normalized``, scores are scaled over the feasible rows, so all of them may change when this row becomes infeasible.
+    """
     cdef Py_ssize_t block = row // BLOCK_ROWS
     cdef double before = scan.resources.current.values[row]
     if not scan.resources.prepare(demand, fit_demand, None) or (is_normalized and scan.resources.current.values[row] == -INFINITY):

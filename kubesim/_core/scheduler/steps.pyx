@@ -2,7 +2,14 @@
 
 Each step makes a few vector passes over the scan's *totals*, which hold the summed score of each row (node). A filter rejects a row by
 setting its total to -inf. Steps that count Pods per topology domain (such as a zone) cost almost nothing while no Pod matches.
-The reference implementations are the numpy plugins that create these steps. Dimension key: N rows (the node table's capacity).
+The reference implementations are the numpy plugins that create these steps.
+
+``Counts`` has the number of matching Pods on each row, a ``Topology`` assigns the rows to domains, and ``DomainCounts`` has the sum per
+domain; a domain is *occupied* if its sum is not 0. Arrays that end in ``_N`` have an entry per row, and those in ``_V`` one per domain.
+
+``scan.kernels`` has the vector loops. ``keep_between`` rejects the rows whose value is outside a range. ``extremes`` stores the lowest and
+highest raw score in a ``Scale(weight, outer, offset, slope, divisor, low, high)``, and ``add_scaled`` adds the normalized score
+``weight * floor(outer * (offset + slope * raw) / divisor)`` to the totals.
 """
 
 cimport cython
@@ -118,7 +125,7 @@ cdef class AffinityFilter(Step):
             require_key(scan, scan.totals.values, <Topology?> topology)
             is_first_pod &= scan.sum_by_domain(self.counts, topology).occupied_count == 0
         if not is_first_pod:
-            scan.sums_used = first
+            scan.sums_used = first  # rewind the scan's pool, so that the sums computed above are reused
             for topology in self.topologies:
                 sums = scan.sum_by_domain(self.counts, topology)
                 scan.kernels.keep_between(scan.totals.values, sums.dense(), 1, INFINITY, scan.size)
@@ -283,7 +290,7 @@ cdef class SpreadScore(Step):
         self.weight, self.terms, self.needs_all_keys = weight, terms, needs_all_keys
 
     cdef int apply(self, Scan scan) except -1:
-        cdef double *scored = scan.totals.values
+        cdef double *scored = scan.totals.values  # the rows that take part in the score are those where this is finite
         cdef bint has_pods = False, lacks_keys = False
         cdef Scale scale = Scale(self.weight, 1, SCORE_MAX, -SCORE_MAX, 1, 0, 0)
         for counts, topology, _ in self.terms:

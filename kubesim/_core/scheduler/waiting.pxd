@@ -1,5 +1,6 @@
 # Declarations for waiting.pyx: the entries of the scheduling queue, and its list of unschedulable Pods.
-# A cohort is one entry that stands for many unschedulable Pods, each of which has a slot (a record) in the ``Backlog``.
+# A cohort is one queue entry that stands for many unschedulable Pods. Each of these has a slot (a record of its requests) in the
+# ``Backlog``, an index that finds the unschedulable Pods which may fit after the cluster has changed.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -17,14 +18,15 @@ cdef class QueuedPod:
     cdef public int64_t error_count    # consecutive errors
     cdef public tuple plugins          # the plugins that rejected it in its last attempt
     cdef public object gate            # (plugin, message) while a PreEnqueue plugin gates it; else None
-    cdef public int64_t slot           # its slot in the backlog, or EMPTY; with a slot, its cohort has its timestamp and failure count
+    # Its slot in the backlog, or EMPTY if it is in no cohort. While it is in a cohort, the cohort's timestamp and failure count apply.
+    cdef public int64_t slot
     cdef Py_ssize_t position           # its index in ``Unschedulable.entries``, while it is there
 
 
 @cython.final
 cdef class Cohort(QueuedPod):
-    cdef readonly int64_t sequence  # the backlog's handle for the slots of its Pods, in queue order
-    cdef readonly int64_t since     # the backlog's clock when all of these Pods were last known to be unschedulable
+    cdef readonly int64_t sequence  # identifies the backlog's list of the slots of these Pods, which is in queue order
+    cdef readonly int64_t since     # the backlog's count of changes when all of these Pods were last known to be unschedulable
 
 
 @cython.final
@@ -38,7 +40,7 @@ cdef class Ordering:
 
 @cython.final
 cdef class Unschedulable:
-    cdef object groups          # the ``HintGroups`` of the Pods that are in no cohort
+    cdef object groups          # a ``HintGroups``: finds which of the Pods outside cohorts an event may make schedulable
     cdef readonly Backlog backlog
     cdef Ordering ordering
     cdef readonly list entries  # Pods and cohorts, the oldest first; a removed entry leaves None, except at the end
@@ -46,7 +48,7 @@ cdef class Unschedulable:
     cdef Py_ssize_t size        # the number of entries that are not None
     cdef readonly dict cohorts  # the cohorts in ``entries``, as keys
     cdef readonly dict members  # the Pods of all cohorts, by slot
-    cdef int64_t ticket
+    cdef int64_t ticket         # the last ``QueuedPod.ticket`` given to an entry; it counts down from 0
 
     cdef QueuedPod oldest(self)
     cdef Py_ssize_t single_count(self) except -1

@@ -1,3 +1,9 @@
+"""Type stubs for the entries of the scheduling queue and its list of unschedulable Pods. waiting.pxd describes the fields.
+
+A ``Cohort`` is one entry that stands for many unschedulable Pods. The string constants are the values of ``QueuedPod.place``, which says
+in which part of the queue an entry is.
+"""
+
 from kubesim._core.scheduler.backlog import Backlog
 from kubesim._core.scheduler.pods import PodInfo
 

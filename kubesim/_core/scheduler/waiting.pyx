@@ -4,6 +4,9 @@ Upstream retries every Pod that lacks resources whenever any Pod ends. To avoid 
 cohort moves through the active and back-off queues as one entry. When it reaches the head of the queue, the ``Backlog`` selects the Pods
 that may now fit, and only those are retried. The others are treated as if they had failed at that moment, so timestamps, back-off and
 order develop as they do upstream. Pods that are in no cohort (*single* Pods) are requeued by their queueing hints.
+
+The backlog is an index of the requests of the Pods in cohorts. Each such Pod has a numbered record there, its *slot*, and each cohort has
+a *sequence*, the list of its Pods' slots. EMPTY means no slot or no sequence. A slot in RETRY_CLASS is selected by the next search.
 """
 
 cimport cython
@@ -14,13 +17,17 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 from operator import attrgetter
 
-cdef enum:  # While few Pods wait, a Pod joins no cohort for its first attempts, because tests expect upstream's Events for them.
+# While fewer than FEW_PODS wait, a Pod stays out of cohorts for its first FIRST_ATTEMPTS attempts, so that it gets the same Events as
+# upstream, which tests expect.
+cdef enum:
     FEW_PODS = 8
     FIRST_ATTEMPTS = 3
 
 cdef enum:
     GAPS_MIN = 32  # the entries are compacted when they have more gaps than this, and more gaps than entries
 
+# The values of ``QueuedPod.place``. GONE: not in the queue. WAITING: unschedulable. IN_FLIGHT: popped and being scheduled.
+# PARKED: set aside while another Pod of its gang (PodGroup) waits in the queue for all of them.
 GONE, ACTIVE, BACKOFF, ERROR_BACKOFF = "gone", "active", "backoff", "error-backoff"
 WAITING, GATED, IN_FLIGHT, PARKED = "waiting", "gated", "in-flight", "parked"
 cdef object ticket_of = attrgetter("ticket")
@@ -88,7 +95,11 @@ cdef class Unschedulable:
         return self.size - len(self.cohorts)
 
     cdef int add(self, QueuedPod queued, int64_t copies) except -1:
-        """Add a Pod that has just failed. It is worth retrying once ``copies`` such Pods fit; with 0, only its queueing hints decide."""
+        """Add a Pod that has just failed to schedule.
+
+        ``copies`` is how many Pods like it must fit before a retry is worthwhile, which is more than 1 for a gang. With 0, the Pod joins no
+        cohort, and only its queueing hints decide when it is retried.
+        """
         if self.backlog is not None and copies and (queued.attempts > FIRST_ATTEMPTS or self.size + len(self.members) >= FEW_PODS):
             queued.slot = self.backlog.admit(queued.info, queued.plugins, copies)
         if queued.slot == EMPTY:
@@ -110,7 +121,7 @@ cdef class Unschedulable:
         return self.append(cohort)
 
     cdef int append(self, QueuedPod entry) except -1:
-        self.ticket -= 1  # counts down, so that it matches no item of a heap
+        self.ticket -= 1  # negative, so that any leftover item for this entry in the active or back-off heap counts as stale
         entry.place, entry.ticket, entry.position = WAITING, self.ticket, len(self.entries)
         self.entries.append(entry)
         self.size += 1
@@ -165,7 +176,7 @@ cdef class Unschedulable:
         if self.members and self.backlog.wakes(event, old, new):
             found.extend(self.cohorts)
         if has_singles:
-            found.sort(key=ticket_of, reverse=True)
+            found.sort(key=ticket_of, reverse=True)  # tickets count down, so this puts the oldest first
         return found
 
     cdef QueuedPod take_from(self, Cohort cohort, int64_t now_ns):
@@ -177,6 +188,7 @@ cdef class Unschedulable:
         cdef QueuedPod queued
         while cohort.sequence != EMPTY:
             slot = self.backlog.split(cohort.sequence, cohort.info.facts.priority, cohort.since)
+            # ``split`` leaves the sequences of the slots before and after the selected one in two fields of the backlog.
             before, cohort.sequence = self.backlog.before, self.backlog.after
             if before != EMPTY:
                 self.add_cohort(cohort.info, now_ns, cohort.failure_count + 1, before)

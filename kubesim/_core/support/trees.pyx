@@ -52,6 +52,7 @@ cpdef object copy(object value):
 
 @cython.overflowcheck(False)
 cdef inline uint64_t mix(uint64_t state, uint64_t value) noexcept:
+    """Return the running hash ``state`` with ``value`` added to it."""
     state = (state ^ value) * 0x9E3779B97F4A7C15ULL
     return state ^ (state >> 29)
 
@@ -105,7 +106,7 @@ cdef class TreeInterner:
         return self.intern_value(value, 0, &digest, &count)
 
     cdef object intern_value(self, object value, Py_ssize_t depth, uint64_t* digest, Py_ssize_t* count):
-        """Return the interned value and mix its content into ``digest``."""
+        """Return the interned value, mix its content into the hash ``digest``, and add the number of visited values to ``count``."""
         cdef int overflow = 0
         cdef double number
         count[0] += 1

@@ -80,20 +80,23 @@ def dotted_name(node: Node) -> str:
     """Return the dotted name ``a.b.c`` if the node is a chain of identifiers, and "" otherwise."""
     if node.kind == "name":
         return str(node.parts[0])
-    if node.kind == "select" and not node.parts[2]:
-        before = dotted_name(node.parts[0])
-        return f"{before}.{node.parts[1]}" if before else ""
+    if node.kind == "select":
+        operand, field, is_optional = node.parts
+        prefix = "" if is_optional else dotted_name(operand)
+        return f"{prefix}.{field}" if prefix else ""
     return ""
 
 
 def _expand_sort_by(operand: Node, variable: str, key: Node, position: int) -> Node:
-    """``cel.bind(input, operand, input.@sortByAssociatedKeys(input.map(variable, key)))``, as cel-go expands it."""
+    """Expand ``operand.sortBy(variable, key)`` as cel-go does: ``cel.bind(x, operand, x.@sortByAssociatedKeys(x.map(variable, key)))``."""
     keys = Node("comprehend", ("map", Node("name", (SORTED,), position), (variable,), (key,)), position)
     call = Node("call", ("@sortByAssociatedKeys", Node("name", (SORTED,), position), (keys,)), position)
     return Node("bind", (SORTED, operand, call), position)
 
 
 class _Parser:
+    """A recursive descent parser. Methods such as ``_unary`` and ``_list`` consume the construct of that name and return its node."""
+
     def __init__(self, source: str) -> None:
         self._source = source
         self._tokens = tokens(source)
@@ -166,6 +169,7 @@ class _Parser:
         return self._member(self._primary())
 
     def _member(self, node: Node) -> Node:
+        """Parse any field selections, method calls, indexes and struct literals that follow ``node``."""
         while True:
             if self._next_is(".", ".?"):
                 token = self._take()
@@ -220,6 +224,7 @@ class _Parser:
         return found
 
     def _call(self, receiver: Node | None, name: Token) -> Node:
+        """Parse the arguments of a call of ``name``. Return the expansion if it is a macro, and otherwise a call node."""
         position = self._expect("(").position  # cel-go's position for a call or a macro expansion
         arguments = self._arguments(")")
         if receiver is None and name.value == "has" and len(arguments) == 1:

@@ -1,4 +1,4 @@
-"""Field ownership rules for Update and Apply, as pure functions.
+"""The rules of server-side apply for which manager owns which field (``metadata.managedFields``), as pure functions.
 
 A ``Claim`` is one manager's set of field paths at one version. An update takes the fields that it changes away from all other managers. An
 apply owns the fields in its configuration; changing another manager's field is a conflict unless forced. A field dropped from the
@@ -93,6 +93,7 @@ def _prune(merged: Object, schema: Field, claims: Claims, last_applied: Claim | 
     if last_applied is None or not last_applied.paths:
         return merged
     # Remove everything that was applied before, then add back what a manager owns now and what was never part of that apply.
+    # ``with_named_fields`` extends a set of paths with the struct fields that are their ancestors.
     applied_before = with_named_fields(last_applied.paths, schema)
     pruned = remove(merged, applied_before, schema) or {}
     owned: set[Path] = set()
@@ -101,5 +102,6 @@ def _prune(merged: Object, schema: Field, claims: Claims, last_applied: Claim | 
     merged_paths = with_named_fields(field_set(merged, schema), schema)
     kept_paths = with_named_fields(field_set(pruned, schema), schema) | with_named_fields(frozenset(owned), schema)
     pruned = remove(merged, merged_paths - kept_paths, schema) or {}
+    # Finally, of the fields that did not survive, remove only those that this manager had applied.
     kept_paths = with_named_fields(field_set(pruned, schema), schema)
     return remove(merged, (merged_paths - kept_paths) & applied_before, schema) or {}

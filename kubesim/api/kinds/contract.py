@@ -68,7 +68,7 @@ class Kind:
     validate_create: Callable[[Object], Sequence[FieldError]] | None = None  # runs on create, in addition to ``validate``
     validate_update: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
     validate_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
-    validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors  # skipped for writes of simulated components
+    validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors  # extra checks, for API clients only
     columns: tuple[Column, ...] = ()
     row_order: Callable[[Object], Any] | None = None  # sort key for table rows; default: list order
     field_annotations: tuple[str, ...] = ()  # annotations that are fields of the internal type, and so are hidden in responses
@@ -82,7 +82,7 @@ class Kind:
     verbatim_fields: tuple[str, ...] = ()  # fields that upstream stores as raw JSON bytes (see ``kubesim.api.verbatim``)
     refuses_create: str = ""  # if set, creates are rejected for this reason
     is_custom: bool = False  # defined by a CustomResourceDefinition
-    defaults_on_read: bool = False  # a stored object may lack defaults, such as those added to its CRD after it was written
+    defaults_on_read: bool = False  # apply defaults on reads too, because a CRD may gain defaults after an object was stored
     # Given another served apiVersion, returns this kind with the defaults and validation of that version.
     in_version: Callable[[str], "Kind | None"] | None = None
     # Called with (obj, now) on the first delete request. The result is stored, and the object is not removed yet.

@@ -33,6 +33,7 @@ def _validate_create(revision: Object) -> Sequence[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     after, before = new.get("data"), old.get("data")
+    # As upstream, compare the raw JSON text and not the parsed values.
     return errs if text_of(after) == text_of(before) else [*errs, field.invalid("data", after, IMMUTABLE)]
 
 

@@ -24,6 +24,7 @@ def _validate(claim: Object) -> Sequence[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
+        # Upstream's message shows the spec as its Go struct, which ``go_text`` imitates.
         errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {go_text(new.get('spec') or {}, CLAIM_SPEC_LAYOUT)}: {IMMUTABLE}"))
     return errs
 

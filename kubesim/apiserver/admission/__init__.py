@@ -77,7 +77,8 @@ def choose_plugins(profile: Sequence[str | Plugin]) -> tuple[Plugin, ...]:
     return _chosen_plugins(tuple(profile))
 
 
-@lru_cache(PROFILES_MAX)  # equal profiles get the same tuple, by whose identity ``AdmissionChain`` shares its lookup tables
+# Equal profiles must get the same tuple object, because ``AdmissionChain`` caches its lookup tables by the tuple's identity.
+@lru_cache(PROFILES_MAX)
 def _chosen_plugins(profile: tuple[str | Plugin, ...]) -> tuple[Plugin, ...]:
     found = find_plugins()
     unknown = [name for name in profile if isinstance(name, str) and name not in found]

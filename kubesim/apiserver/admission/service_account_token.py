@@ -1,4 +1,4 @@
-"""ServiceAccountToken: mounts the ServiceAccount's token into each container of a Pod.
+"""The admission plugin ServiceAccountToken, which mounts the ServiceAccount's token into each container of a Pod.
 
 Only clusters that are served over HTTP enable it, since simulated components read no token. The volume's name suffix is a hash instead of
 random, so that the Pods of a template keep sharing one ``spec`` object.

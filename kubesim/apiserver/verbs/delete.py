@@ -1,6 +1,7 @@
 """Delete one object or a collection. Preconditions are checked first; a grace period or finalizers then postpone the removal.
 
-The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response. Their argument
+``api`` gives access to the apiserver's storage, its built-in admission plugins, and its webhooks and policies (``api.dynamic``).
 
 ``kubesim.apiserver.deletion`` has the rules. Upstream: registry/generic/registry/store.go (Delete, updateForGracefulDeletionAndFinalizers,
 DeleteCollection) and pkg/registry/core/namespace/storage.
@@ -37,7 +38,7 @@ class WrittenRecord(NamedTuple):
 def delete(api: Pipeline, resource: Resource, request: Request, just_written: WrittenRecord | None = None) -> Generator[Any, Any, Object]:
     """Delete an object. Returns the object or a Status, depending on the resource. Raises ApiError 403, 404 or 409.
 
-    A caller that has just written the object passes it as ``just_written``, because a replica may not have that write yet.
+    A caller that has just written the object passes it as ``just_written``, because this apiserver's cache may lack that write.
     """
     if "warnings" in request.options:
         warn_of_delete(resource, request)
@@ -72,7 +73,7 @@ def _try_delete(
         remove_now = False
     else:
         grace = deletion.begin_graceful_deletion(resource, old, options, api.storage.kernel.now_ns)
-        if grace.pending:
+        if grace.pending:  # a graceful deletion is under way already, and this request does not shorten it
             return old
         obj, remove_now = _apply_propagation_policy(api, resource, options, grace)
     if obj is not old and not _is_unchanged(obj, old):
@@ -100,7 +101,7 @@ def _try_delete(
 def _apply_propagation_policy(
     api: Pipeline, resource: Resource, options: Mapping[str, Any], grace: deletion.GraceDecision
 ) -> tuple[Object, bool]:
-    """The object with the finalizers of its propagation policy, and whether it can be removed right away."""
+    """Return the object with the finalizers that the propagation policy calls for, and whether it can be removed right away."""
     obj = grace.obj
     new_finalizers = deletion.finalizers_for(resource, obj, options)
     has_finalizers = bool(obj["metadata"].get("finalizers") if new_finalizers is None else new_finalizers)
@@ -124,6 +125,7 @@ def _with_finalizers(obj: Object, finalizers: list[str]) -> Object:
 
 
 def _is_unchanged(obj: Object, old: Object) -> bool:
+    """Return whether the metadata, apart from the resourceVersion, and the status are equal. A delete changes nothing else."""
     new_metadata, old_metadata = obj["metadata"], old["metadata"]
     if len(new_metadata) != len(old_metadata):
         return False

@@ -1,7 +1,10 @@
 """Cluster Autoscaler's scale-up decision: find the Pods that need a new node, and estimate what each node group could do for them.
 
 Only a ``Trial`` (tentative changes to the autoscaler's copy of the cluster) is modified; ``autoscaler.py`` launches the nodes. Nodes are
-identified by their row in the scheduler's node table. Upstream: core/podlistprocessor, core/scaleup/orchestrator.
+identified by their *row* in the scheduler's node table, and arrays that end in ``_N`` have an entry per row. The ``View`` is that copy of
+the cluster, a ``Stream`` is a seeded random generator, and a group's ``offering`` is the kind of node that it launches.
+
+Upstream: core/podlistprocessor, core/scaleup/orchestrator.
 """
 
 from collections import Counter
@@ -42,20 +45,25 @@ def filter_out_schedulable(trial: Trial, make_stream: Callable[[], Stream]) -> t
         trial.remove_pods(view.at[row].movable.values(), row)
     if not pods:
         return [], {}
-    stream, rows, phase_of = make_stream(), view.rows(READY, UPCOMING), view.columns.phase_N.item
+    stream = make_stream()
+    rows = view.rows(READY, UPCOMING)
+    phase_of = view.columns.phase_N.item
+    # Order the Pods by priority, and randomly within a priority. The first sort makes the shuffle independent of the input order.
     pods.sort(key=attrgetter("order"))
     stream.shuffle(pods)
     stream.shuffle(rows)
     pods.sort(key=lambda pod: -pod.facts.priority)
-    search, placed = trial.search(rows, True), {}
+    search = trial.search(rows, wraps=True)
+    placed = {}
     refused: set[Hashable] = set()  # once a controller's Pod fits nowhere, equivalent Pods are skipped
     for pod in pods:
-        if refused and pod.owner[0] and view.filters.equivalence_key(pod) in refused:
+        owner_kind = pod.owner[0]  # "" for a Pod without a controller
+        if refused and owner_kind and view.filters.equivalence_key(pod) in refused:
             continue
         if (row := fit_anywhere(trial, pod, search, stream)) >= 0:
             placed[pod] = row
-            pod.hint = row if phase_of(row) == READY else -1
-        elif pod.owner[0]:
+            pod.hint = row if phase_of(row) == READY else -1  # the row to try first in the next loop
+        elif owner_kind:
             refused.add(view.filters.equivalence_key(pod))
     return [pod for pod in pods if pod not in placed], placed
 
@@ -106,6 +114,7 @@ class ScaleUpPlanner:
         return "max total nodes in cluster reached" if self._nodes_left <= 0 else ""
 
     def _nodes_below_pool_max(self, groups: Iterable[Group]) -> int:
+        """Return how many more nodes the pools of these groups may have in total. Each pool counts once."""
         return sum({each.offering.pool.name: each.offering.pool.max - self._sizes[each.offering.pool.name] for each in groups}.values())
 
     def options(self, trial: Trial, pods: Sequence[Pod], stream: Stream) -> list[Option]:
@@ -116,8 +125,9 @@ class ScaleUpPlanner:
         self._pod_counts = {group: sum(map(len, fitting_pod_groups)) for group, fitting_pod_groups in fits.items()}
         options = []
         for group, fitting_pod_groups in fits.items():
-            balances = fitting_pod_groups and self._options.balance_similar_node_groups
-            similar = [other for other in fits if other is not group and not self._why_not_balanced(group, other)] if balances else []
+            similar = []  # the groups that would share the new nodes with this one
+            if fitting_pod_groups and self._options.balance_similar_node_groups:
+                similar = [other for other in fits if other is not group and not self._why_not_balanced(group, other)]
             count_max = min(self._estimate_limits([group, *similar]).values())
             if fitting_pod_groups and (packing := pack(trial, fitting_pod_groups, group.offering.template, count_max, stream)).pods:
                 options.append(Option(group, *packing, similar))
@@ -155,22 +165,22 @@ class ScaleUpPlanner:
     def describe(self, best: Option, options: Sequence[Option], steps: Sequence[str]) -> str:
         """Explain why ``best`` won, and why each other group does or does not share its nodes.
 
-        ``options`` must be the latest result of the method of that name, and ``steps`` are the phrases of the expanders.
+        ``options`` must be the latest result of ``self.options()``. ``steps`` has a phrase from each expander about what it chose.
         """
         others: dict[tuple[str, str], list[str]] = {}  # group names, keyed by the text that goes before and after them
         groups_with_option = {option.group for option in options}
         for group in self._groups:
             if group not in self._fitting_samples:
-                verdict = ("", f" cannot grow: {self.obstacle(group)}")
+                affixes = ("", f" cannot grow: {self.obstacle(group)}")
             elif group not in groups_with_option:
-                verdict = ("none of the Pods fits on ", "")
+                affixes = ("none of the Pods fits on ", "")
             elif group in best.similar:
-                verdict = ("shared with ", "")
+                affixes = ("shared with ", "")
             elif group is not best.group and self._options.balance_similar_node_groups:
-                verdict = ("not shared with ", f": {self._why_not_balanced(best.group, group)}")
+                affixes = ("not shared with ", f": {self._why_not_balanced(best.group, group)}")
             else:
                 continue
-            others.setdefault(verdict, []).append(group.name)
+            others.setdefault(affixes, []).append(group.name)
         need = f"group {best.group.name} needs {counted(best.node_count, 'node')} for {counted(len(best.pods), 'Pod')}"
         return "; ".join(
             [need, *self._limiting_settings(best), *steps, *(f"{before}{some(names)}{after}" for (before, after), names in others.items())]
@@ -205,7 +215,8 @@ class ScaleUpPlanner:
         """Return, for each Pod, the reasons why each group cannot give it a node, keyed by group name. An empty list means it can."""
         found: list[dict[str, list[str]]] = [{} for _ in pods]
         for group in self._groups:
-            mark, obstacle = trial.mark(), self.obstacle(group)
+            mark = trial.mark()  # a checkpoint, so that the node added below can be removed again
+            obstacle = self.obstacle(group)
             row = trial.add_node(group.offering.template)
             for reasons, pod in zip(found, pods):
                 reasons[group.name] = list(trial.rejections(pod, [row])) or ([obstacle] if obstacle else [])

@@ -1,10 +1,16 @@
-"""Karpenter's scheduler: put each Pod of a batch on an existing node, else on a claim of this batch, else on a new claim.
+"""Karpenter's scheduler, which decides for a batch of pending Pods where they could run and which nodes to launch.
 
-A claim is a node to launch. A catalogue lists the *choices* of one NodePool: the combinations of instance type, zone and capacity type that
-it can launch. A variant is a Pod's requirements after some preferences were dropped. Nothing is launched here: only the ``Trial``
-(tentative changes to the autoscaler's copy of the cluster) is modified.
+Each Pod goes on an existing node if possible, else on a node that this batch already plans to launch, else on a newly planned node. Nothing
+is launched here: only the ``Trial`` (tentative changes to the autoscaler's copy of the cluster) is modified.
 
-Dimension key: N rows of the node table, C choices of a catalogue. Upstream: provisioning/scheduling/scheduler.go.
+- A *claim* is a planned node, as in NodeClaim.
+- A *choice* is a combination of instance type, zone and capacity type. A ``Catalogue`` lists the choices of one NodePool. A claim keeps
+  every choice that suits all of its Pods, so each added Pod narrows them.
+- A *variant* is a Pod's scheduling requirements with some preferences dropped. ``Relaxations`` lists a Pod's variants, strictest first.
+- A *row* is a node's index in the scheduler's node table. Each choice also has a row, for a placeholder node that filters can run on.
+
+Arrays that end in ``_N`` have an entry per row, and those in ``_C`` one per choice. ``Flags`` is a boolean array, and ``open_N`` is true
+for the rows that a Pod may use. Upstream: provisioning/scheduling/scheduler.go.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -62,7 +68,7 @@ class Batch:
 
     Attributes:
         claims: The nodes to launch.
-        openers: The attempt for which each claim was created.
+        first_attempts: The attempt for which each claim was created.
         placed: The row of each Pod that fits on an existing or starting node.
         failed: The Pods that fit nowhere.
         refusals: By Pod and catalogue, the last topology constraint that prevented a new claim although the Pod would have fitted.
@@ -87,7 +93,9 @@ class Batch:
         while waiting:
             self.failed = []
             for pod in waiting:
-                search, is_simple = search_of(pod), has_no_extra_rules and pod.is_simple
+                search = search_of(pod)
+                # For a simple Pod, only resources and node rules matter, so one first-fit search covers the existing nodes.
+                is_simple = has_no_extra_rules and pod.is_simple
                 if is_simple and (row := self.trial.fit(pod, search)) >= 0:
                     self.placed[pod] = row
                 elif not self._place_pod(pod, None if is_simple else search):
@@ -108,6 +116,7 @@ class Batch:
         return Attempt(pod, variant, filtered, self._filters.rule_mask(filtered), constraints)
 
     def _place_pod(self, pod: Pod, search: Search | None) -> bool:
+        """Try each variant of a Pod on the nodes of ``search``, if given, and then on claims. Return whether one was placed."""
         for variant in self._relaxations.of(pod):
             attempt = self._make_attempt(pod, variant)
             if (search is not None and self._add_to_node(attempt, search)) or self._add_to_claim(attempt):
@@ -117,14 +126,15 @@ class Batch:
     # ---- existing and upcoming nodes -----------------------------------------------------------------------------------------
 
     def _add_to_node(self, attempt: Attempt, search: Search) -> bool:
+        """Put the Pod on the first node of ``search`` that can take it, and return whether there was one."""
         pod = attempt.filtered
         mask: Mask | None = attempt.mask
         if mask is None and self._filters.amounts_must_fit and not search.has_resources_for(pod):
             return False
-        closed_rows = [row for row, taints in self.supply.soft_taints.items() if not attempt.variant.tolerates(taints)]
-        if mask is None or closed_rows or attempt.constraints:
+        untolerated_rows = [row for row, taints in self.supply.soft_taints.items() if not attempt.variant.tolerates(taints)]
+        if mask is None or untolerated_rows or attempt.constraints:
             open_N = self._allowed_N(attempt).copy()
-            open_N[closed_rows] = False
+            open_N[untolerated_rows] = False
             for group, incoming in attempt.constraints:
                 allowed_N = group.open_N(incoming)
                 open_N = open_N[: len(allowed_N)] & allowed_N
@@ -138,14 +148,17 @@ class Batch:
         return True
 
     def _allowed_N(self, attempt: Attempt) -> Flags:
+        """Return which rows allow the Pod, from the attempt's mask or else by running all of the scheduler's filters."""
         allowed_N: Flags = self.trial.feasible_N(attempt.filtered) if attempt.mask is None else attempt.mask.open_N
         return allowed_N
 
     # ---- claims --------------------------------------------------------------------------------------------------------------
 
     def _add_to_claim(self, attempt: Attempt) -> bool:
-        for claim in self.claims if attempt.mask is None else ():
-            claim.add_to_trial(self.trial, claim.choices_C)
+        """Put the Pod on the first claim that can take it, trying those with the fewest Pods first, or else on a new claim."""
+        if attempt.mask is None:  # all filters will run, and they must see the planned nodes and their Pods
+            for claim in self.claims:
+                claim.add_to_trial(self.trial, claim.choices_C)
         allowed_N = self._allowed_N(attempt)
         catalogues = (each for each in self.supply.catalogues if not each.soft_taints or attempt.variant.tolerates(each.soft_taints))
         allowed = {catalogue: allowed_N[catalogue.rows_C] for catalogue in catalogues}
@@ -185,6 +198,7 @@ class Batch:
             zones = catalogue.values(ZONE, self._allowed_N(attempt)[catalogue.rows_C])
             if len(zones) < len(catalogue.values(ZONE)):
                 requirements = requirements.plus([Requirement(ZONE, "In", tuple(zones))])
+        # The result is either the narrowed requirements, or the constraint that rejects the claim.
         narrowed = topology.narrowed(claim, requirements, attempt.constraints)
         refusal = narrowed if isinstance(narrowed, Constraint) else None
         if not isinstance(narrowed, Constraint):
@@ -192,7 +206,7 @@ class Batch:
                 key = constraint.group.rule.key
                 if narrowed.get(key) != requirements.get(key):
                     choices_C = choices_C & catalogue.among_C(key, tuple(narrowed.listed_values(key) or ()))
-                    refusal = refusal or (None if choices_C.any() else constraint)
+                    refusal = refusal or (None if choices_C.any() else constraint)  # the first constraint that leaves no choice
             if refusal is None:
                 return choices_C, narrowed
         if refusal is not None and not claim.pods:

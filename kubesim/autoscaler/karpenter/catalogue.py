@@ -2,7 +2,9 @@
 
 The simulated cloud has *offerings*: a ``Pool`` (an instance type) in one zone with one capacity type. A *choice* is an offering that
 satisfies the NodePool, with the NodePool's labels and taints. For each choice, the autoscaler's copy of the cluster (``View``) has a
-*probe*, a placeholder node on which the scheduler's filters can be run. Dimension key: C choices, cheapest first.
+*probe*, a placeholder node on which the scheduler's filters can be run. A *row* is a node's index in the scheduler's node table.
+
+Arrays that end in ``_C`` have an entry per choice, cheapest first. ``_N`` means one per row, and ``_NR`` one per row and resource.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -33,7 +35,9 @@ from kubesim.workload import instance_types
 from kubesim.workload.node_pool import POOL_LABEL
 from kubesim.workload.pools import SPOT, Pool
 
+# The prefixes of the labels that describe an instance type, under Karpenter for AWS and under EKS Auto Mode.
 AWS, AUTO_MODE = "karpenter.k8s.aws/instance-", "eks.amazonaws.com/instance-"
+# The prefixes of the labels that the cloud provider sets. A label with any other key is a "custom" label.
 PROVIDER_LABELS = (
     "karpenter.k8s.aws/",
     "karpenter.azure.com/",
@@ -45,8 +49,9 @@ PROVIDER_LABELS = (
 # Substrings of the labels that only instance types with a certain feature have.
 OPTIONAL_FEATURE_LABELS = ("instance-gpu-", "instance-accelerator-", "instance-local-nvme", "sku-gpu-", "windows-build")
 NODE_GROUP_LABELS = frozenset(("eks.amazonaws.com/nodegroup", "cloud.google.com/gke-nodepool", "kubernetes.azure.com/agentpool"))
+# The prefixes of the labels that describe the machine itself, and not the managed node group that it belongs to.
 MACHINE_LABELS = ("kubernetes.io/", "beta.kubernetes.io/", "node.kubernetes.io/", "karpenter.", "nvidia.com/", "kubesim.dev/")
-LABEL_SETS_MAX = 64
+LABEL_SETS_MAX = 64  # the limit on combinations of values for custom labels
 
 
 class Choice(NamedTuple):
@@ -95,6 +100,7 @@ class Catalogue:
         self.rows_C = np.array([probe.row for probe in self._probes], np.int64)
         self.price_C = np.array([each.offering.price for each in self.choices])
         self.is_spot_C = np.array([each.offering.capacity_type == SPOT for each in self.choices], bool)
+        # A number that identifies each choice's instance type.
         self.type_C = np.unique([each.offering.pool.name for each in self.choices], return_inverse=True)[1]
         self.available_C = np.ones(len(self.choices), bool)
         capacities = [{**capacity_of(each.template.node), NODE_COUNT: 1} for each in self.choices]
@@ -172,7 +178,10 @@ class Catalogue:
 
     @cached_property
     def padded(self) -> list[tuple[int, str, FreeResources]]:
-        """(choice, DaemonSet, true free resources) for each choice that reserves resources for a DaemonSet that would not run on it."""
+        """The choices that reserve resources for a DaemonSet which would not run on them (see ``_with_daemons_of_type``).
+
+        Each entry is (the choice's index, the key of the largest such DaemonSet, the resources that would really be free).
+        """
         daemons, found = self._view.daemons, []
         for index, (choice, template) in enumerate(zip(self.choices, self._templates)):
             real_owners = set(map(_owner_key, daemons.on(choice.template)))
@@ -219,13 +228,16 @@ def select(
     custom = [each for each in pool.requirements if each.key not in known and not each.key.startswith(PROVIDER_LABELS)]
     choices, excluded = [], {}
     lacking: dict[str, dict[str, None]] = {}  # by required provider label: the names of the pools that lack it
-    for extra, (offering, node) in product(islice(_label_sets(custom, requested_values), LABEL_SETS_MAX), zip(offerings, nodes)):
-        labels = {**extra, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
+    custom_label_sets = islice(_label_sets(custom, requested_values), LABEL_SETS_MAX)
+    for custom_labels, (offering, node) in product(custom_label_sets, zip(offerings, nodes)):
+        labels = {**custom_labels, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
+        # A requirement on a provider label that this node lacks cannot be checked, so it is set aside. All others must be met.
         missing = [each for each in pool.requirements if each.key not in labels and each.key.startswith(PROVIDER_LABELS)]
         rest = (each for each in (*pool.requirements, *of_labels(pool.labels)) if each not in missing)
         if unmet := next((each.key for each in rest if not each.matches(labels.get(each.key))), None):
             excluded[offering] = unmet
             continue
+        # Each such requirement gets a warning. If it asks for an optional feature, such as a GPU, the offering is not a choice.
         unverified_keys = [each.key for each in missing if not (_is_optional(each.key, known) and each.matches(None))]
         for key in unverified_keys:
             lacking.setdefault(key, {})[offering.pool.name] = None
@@ -269,7 +281,9 @@ def _label_sets(custom: Sequence[Requirement], requested_values: Mapping[str, Co
     values: dict[str, list[str]] = {}
     for each in custom:
         if each.operator != "DoesNotExist":
-            example = str(int(each.values[0]) + (1 if each.operator == "Gt" else -1)) if each.operator in ("Gt", "Lt") else "any"
+            example = "any"
+            if each.operator in ("Gt", "Lt"):  # the nearest integer that satisfies the bound
+                example = str(int(each.values[0]) + (1 if each.operator == "Gt" else -1))
             values.setdefault(each.key, []).extend(each.values if each.operator == "In" else (example, *requested_values.get(each.key, ())))
     return (dict(zip(values, chosen)) for chosen in product(*map(dict.fromkeys, values.values())))
 
@@ -281,6 +295,7 @@ def _base_node(offering: Offering, pools: Sequence[NodePool]) -> Object:
         node = _without_node_group_settings(node, machine_pool)
     keys = {each.key for pool in pools for each in pool.requirements}
     custom = {key for key in keys if not key.startswith((*PROVIDER_LABELS, "karpenter."))}
+    # The label keys that come from a NodePool and not from the machine.
     node_pool_keys = (
         ({key for pool in pools for key in pool.labels} | custom | {NODE_POOL_LABEL}) - machine_pool.labels.keys() - {POOL_LABEL}
     )

@@ -7,6 +7,9 @@ In proportional scaling, each ReplicaSet changes by
 where halves round away from zero. The rounding remainder goes to the largest ReplicaSet. Among equally large ones, that is the newest when
 scaling up and the oldest when scaling down.
 
+A ReplicaSet is *active* if its ``spec.replicas`` is above 0. A ``Rollout`` is a Deployment with its ReplicaSets: ``new`` has the current
+template, and ``old`` are the others. The functions return *actions*, the API requests and Events for the controller manager to carry out.
+
 Upstream: pkg/controller/deployment/sync.go (scale, scaleReplicaSet), util (GetReplicaSetProportion, getReplicaSetFraction).
 """
 

@@ -4,6 +4,9 @@ The order of writes counts each Pod exactly once, even across a controller crash
 ``status.uncountedTerminatedPods``, then their finalizers are removed, then the uids move into the counters. The interim condition
 (SuccessCriteriaMet, FailureTarget) is followed by the terminal one (Complete, Failed) only when no Pod is uncounted or terminating.
 
+A sync does no I/O: it returns *actions*, the API requests and Events that the controller manager then carries out. A ``RequestBatch`` is an
+action whose callbacks return follow-up actions. A Pod is *tracked* while it has the Job's tracking finalizer.
+
 Upstream: pkg/controller/job/job_controller.go (syncJob, manageJob, trackJobStatusAndRemoveFinalizers, enactJobFinished).
 """
 
@@ -95,9 +98,8 @@ class Sync:
         self.suspended = bool(self.spec.get("suspend"))
         uncounted = self.status.get("uncountedTerminatedPods") or {}
         self.uncounted = {field: list(uncounted.get(field) or ()) for field in ("succeeded", "failed")}
-        self.ended: list[Object] = list(
-            pod_index.ended.values()
-        )  # the terminating Pods, and the terminal ones that still have the finalizer
+        # The terminating Pods, and the terminal ones that still have the tracking finalizer.
+        self.ended: list[Object] = list(pod_index.ended.values())
         self.active_count = len(pod_index.active)
         self.ready = pod_index.ready
         self.terminating = sum(1 for pod in self.ended if is_terminating(pod))
@@ -143,7 +145,8 @@ class Sync:
         ):
             self.needs_flush = True
         self.status |= counts
-        pod_actions, self.pod_actions = self.pod_actions, []  # its callbacks refer to this sync: avoid a reference cycle
+        # The actions' callbacks refer to this object, so it must not keep the actions, which would be a reference cycle.
+        pod_actions, self.pod_actions = self.pod_actions, []
         return Result([*pod_actions, *self.pending_events, *self.track_status_and_remove_finalizers()], self.requeue_ns)
 
     def new_finished_pods(self, field: str, predicate: Callable[[Object], bool]) -> list[Object]:
@@ -180,12 +183,13 @@ class Sync:
     def check_outcome(self, failed: int) -> None:
         """Set ``interim_condition`` if the Job's outcome was decided earlier, or if the Job has failed now."""
         conditions = self.status.get("conditions")
-        met, target = find_true_condition(conditions, "SuccessCriteriaMet"), find_true_condition(conditions, "FailureTarget")
-        if met is not None:
-            self.interim_condition = met
+        success_condition = find_true_condition(conditions, "SuccessCriteriaMet")
+        failure_condition = find_true_condition(conditions, "FailureTarget")
+        if success_condition is not None:
+            self.interim_condition = success_condition
             return
-        if target is not None:
-            self.interim_condition = target
+        if failure_condition is not None:
+            self.interim_condition = failure_condition
             return
         policy = self.spec.get("podFailurePolicy")
         if policy:
@@ -255,6 +259,7 @@ class Sync:
             index = index_of(pod)
             if index in active or index in self.succeeded_indexes or index in self.failed_indexes or not is_failed(pod, self.job):
                 continue
+            # Keep the Pod with the highest failure count, and among those the one that finished last.
             existing = kept.get(index)
             if existing is None or (absolute_failure_count(existing), finished_ns(existing)) <= (
                 absolute_failure_count(pod),
@@ -341,7 +346,7 @@ class Sync:
 
     def create_pods(self, count: int) -> None:
         """Create Pods, after the back-off of the Job or of each index."""
-        chosen: Sequence[int] = [UNKNOWN] * count
+        chosen: Sequence[int] = [UNKNOWN] * count  # the completion index of each new Pod; UNKNOWN if the Job is not indexed
         if not self.has_per_index_backoff:
             wait_ns = backoff_left_ns(*self.backoff, self.now_ns)
             if wait_ns:

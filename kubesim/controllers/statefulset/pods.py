@@ -19,7 +19,7 @@ NAME_LABEL, INDEX_LABEL = "statefulset.kubernetes.io/pod-name", "apps.kubernetes
 
 
 def start_of(stateful_set: Object) -> int:
-    """The first ordinal."""
+    """Return the StatefulSet's first ordinal."""
     return int((stateful_set["spec"].get("ordinals") or {}).get("start", 0))
 
 
@@ -29,7 +29,7 @@ def replicas_of(stateful_set: Object) -> int:
 
 
 def name_of(stateful_set: Object, ordinal: int) -> str:
-    """The name of the Pod of an ordinal."""
+    """Return the name of the Pod with this ordinal."""
     return f"{stateful_set['metadata']['name']}-{ordinal}"
 
 
@@ -57,6 +57,7 @@ class PodState:
         self.is_healthy = self.is_running_and_ready and not self.is_terminating
 
 
+# ``pod_state_of(pod)`` returns ``PodState(pod)``, cached by the identity of the Pod object.
 pod_state_of: IdentityMemo[PodState] = IdentityMemo(PodState, POD_STATE_CACHE_SIZE)
 
 
@@ -72,7 +73,7 @@ def revision_of(pod: Object) -> str:
 
 
 def claim_name(stateful_set: Object, template: Object, ordinal: int) -> str:
-    """The name of the claim of an ordinal."""
+    """Return the name of the PersistentVolumeClaim that a volume claim template gives the Pod with this ordinal."""
     return f"{template['metadata']['name']}-{stateful_set['metadata']['name']}-{ordinal}"
 
 

@@ -1,5 +1,8 @@
 """The CustomResourceDefinitions of VolumeSnapshot, VolumeSnapshotClass and VolumeSnapshotContent, and a helper to read snapshots.
 
+``mapping(required, **properties)`` builds the OpenAPI schema of an object. TEXT, FLAG, WHOLE and TEXT_BY_TEXT are the schemas of a string,
+a boolean, a non-negative integer and a map of strings.
+
 Upstream: kubernetes-csi/external-snapshotter, client/config/crd.
 """
 

@@ -1,4 +1,4 @@
-"""The errors of a quorum's client, when the members do not respond."""
+"""The errors that a client of a simulated etcd cluster (``Quorum``) raises when the members do not respond."""
 
 from kubesim.errors import Error
 
@@ -11,4 +11,4 @@ class Unavailable(Error):
 
 
 class OutcomeUnknown(Unavailable):
-    """A write got no response. It may have taken effect, may still take effect later, or may never."""
+    """A write got no response. It may have taken effect, may take effect later, or may never take effect."""

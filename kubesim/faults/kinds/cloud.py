@@ -1,6 +1,7 @@
 """Faults of a node autoscaler's cloud provider: stock-outs, in which no node can be launched, and interruptions of spot nodes.
 
-Each fault function returns a function that ends the fault. Each check yields (parameter name, message) for an invalid parameter.
+``FAULTS`` registers them for use in fault scenarios. ``_stock_out`` and ``_interrupt`` begin a fault in the cluster ``target``, and return
+a function that ends it. ``stream`` is a seeded random generator.
 """
 
 from collections.abc import Iterator
@@ -11,6 +12,7 @@ from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, d
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MINUTE
 
+# An offering is a kind of node that the cloud can launch. These parameters select offerings; an empty value matches all.
 OFFERING_FIELDS = ("pool", "zone", "capacityType")
 
 
@@ -32,13 +34,14 @@ def _interrupt(target: Target, parameters: Parameters, stream: Stream) -> Undo:
         target.warn(Problem("spot-interruption", "had no effect, because no such spot node was running"))
     stream.shuffle(names)
     share = parameters["share"]  # a percentage of the nodes, rounded up
-    count = (parameters["count"] or 1) if share is None else -(-len(names) * share // 100)
+    count = (parameters["count"] or 1) if share is None else -(-len(names) * share // 100)  # ceiling division
     for name in names[:count]:
         provider.interrupt(name, parameters["notice"])
     return _no_undo
 
 
 def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+    """Validate the parameters of either fault against the cloud, and yield (parameter name, message) for an invalid one."""
     provider = target.provider()
     if provider is None:
         target.warn(Problem("faults", "stock-out and spot-interruption have no effect without an autoscaler"))

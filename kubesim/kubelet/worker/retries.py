@@ -1,8 +1,8 @@
-"""Decides whether the simulation must wait for a failing Pod's next retry before the cluster counts as converged.
+"""Decides whether the simulation must wait for a failing Pod's next retry before the cluster counts as converged (idle).
 
-A retry after the maximum back-off is normally a background timer, which convergence ignores; otherwise a cluster with a crash loop would
-never converge. That is right only if the retry is going to fail in the same way. So convergence does wait if the cause of the failure has
-changed, or if the container is scripted to succeed at a later start.
+A retry after the maximum back-off is normally not waited for; otherwise a cluster with a crash loop would never converge. That is right
+only if the retry is going to fail in the same way. So the simulation does wait if the cause of the failure has changed, or if the
+container's scripted ``behaviour`` (its crashes and exit codes) makes it succeed at a later start.
 """
 
 from kubesim.kernel.rng import Stream
@@ -21,6 +21,7 @@ def cause_changed(worker: PodContext) -> None:
         return
     state.awaits_retry = True  # an attempt in flight still fails for the old cause
     retry_times_ns = [each.history.due_ns for each in state.containers if each.history is not None and each.status != RUNNING]
+    # The latest retry of a container or of the sandbox, ignoring times that are too far ahead to be a back-off.
     due_ns = max(due for due in (*retry_times_ns, state.sandbox_due_ns) if due <= kernel.now_ns + BACKOFF_NS_MAX)
     if due_ns > kernel.now_ns:
         kernel.at(due_ns, _do_nothing)
@@ -33,9 +34,10 @@ def _do_nothing() -> None:
 def is_awaited(worker: PodContext) -> bool:
     """Whether convergence must wait for the retry that is being scheduled, because it may succeed. Clears ``awaits_retry``."""
     state = worker.state
-    has_changed, state.awaits_retry = state.awaits_retry, False
+    cause_has_changed = state.awaits_retry
+    state.awaits_retry = False
     crashing = (each for each in state.containers if each.history is not None and each.history.reason == "CrashLoopBackOff")
-    return has_changed or any(_will_recover(worker, each) for each in crashing)
+    return cause_has_changed or any(_will_recover(worker, each) for each in crashing)
 
 
 def _will_recover(worker: PodContext, container: Container) -> bool:

@@ -1,10 +1,12 @@
-"""Group unschedulable Pods into classes for the backlog screen (screen.py), which skips retries that are certain to fail.
+"""Group unschedulable Pods into classes, so that the scheduler can cheaply skip the retries that are certain to fail (see screen.py).
 
-The Pods of a class differ at most in their resource requests, so they share one mask of the nodes that could take them. A node is *open* if
-the mask includes it. A mask may include a node that the filters would reject, but never excludes one that they would accept. A node that
-becomes open is marked as changed, so that the waiting Pods are checked against it again.
+The Pods of a class differ at most in their resource requests, so they share one *mask*: a boolean per node that says whether the node could
+take them, resources aside. A node is *open* if the mask includes it. A mask may include a node that the filters would reject, but never
+excludes one that they would accept. A node that becomes open is marked as changed, so that the waiting Pods are checked against it again.
 
-A row is a node's index in the node table. Array suffixes: C classes, N rows.
+The compiled ``Backlog`` stores the waiting Pods, and compares their requests with the resources of the open nodes. This module keeps its
+masks up to date. A *row* is a node's index in the node table. Arrays that end in ``_C`` have an entry per class, and those in ``_N`` one
+per row.
 """
 
 from collections.abc import Hashable
@@ -24,7 +26,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm
 from kubesim.types import Object
 
-IDLE_CLASSES_MAX = 16
+IDLE_CLASSES_MAX = 16  # a class without Pods is kept for reuse only while there are at most this many classes
 
 
 @dataclass(slots=True, eq=False)
@@ -32,13 +34,13 @@ class PodClass:
     """The properties that the Pods of one class share."""
 
     pod: PodInfo  # any one of its Pods
-    filters: ProfileFilters
+    filters: ProfileFilters  # the filter plugins of its scheduler profile
     preempts: bool  # whether its Pods may preempt others
     local: tuple[Plugin, ...]  # filters that are not in the mask; they are called for the nodes where a Pod's requests fit
-    topology: TopologyFilter | None = None  # its constraints on other Pods, if the mask includes them
+    topology: TopologyFilter | None = None  # its topology spread and Pod affinity rules, if the mask takes them into account
     key: Hashable = None  # equal for equal classes
     number: int = RETRY  # its index in the ``_C`` arrays; RETRY is the class of the Pods that are always retried
-    computed_at: int = -1  # the clock of ``RowChanges`` when the mask was made
+    computed_at: int = -1  # the value of the node change counter, ``Backlog.changes.clock``, when the mask was computed
 
 
 class PodClasses:
@@ -50,10 +52,10 @@ class PodClasses:
         self.masks_C = backlog.masks_C
         self._by_key: dict[Hashable, PodClass] = {}
         self._free_numbers: list[int] = []
-        self._stale: dict[PodClass, None] = backlog.stale
+        self._stale: dict[PodClass, None] = backlog.stale  # the classes whose masks must be recomputed
         self._classes_by_selector: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()
         self._classes_by_anti_affinity: dict[AffinityTerm, dict[PodClass, None]] = {}
-        self._nodes_version = (-1, -1)
+        self._nodes_version = (-1, -1)  # (the end of the node table's change log, its number of rows) at the last refresh
         self._nodes: list[Object | None] = []  # the Node objects at ``_nodes_version``
 
     def join(self, proposed: PodClass) -> PodClass:
@@ -101,7 +103,7 @@ class PodClasses:
         del self._by_key[old.key]
         self._stale.pop(old, None)
         self.masks_C[old.number] = None
-        self._backlog.shortcuts.clear()
+        self._backlog.shortcuts.clear()  # the backlog's cache of which class a Pod belongs to
         if old.topology is not None:
             for index in range(len(old.topology.selectors)):
                 self._classes_by_selector.remove((old, index))
@@ -127,7 +129,10 @@ class PodClasses:
             if not self._backlog.depends_on_pods:
                 self._nodes = []
             only_stricter = self._backlog.depends_on_pods and self._nodes_only_got_stricter()
-            self._stale.update({each: None for each in self._by_key.values() if not (only_stricter and _ignores_taints(each))})
+            for each in self._by_key.values():
+                can_keep_mask = only_stricter and _ignores_taints(each)
+                if not can_keep_mask:
+                    self._stale[each] = None
         has_opened = False
         filter_cache: dict[Hashable, Bools] = {}
         while self._stale:
@@ -150,7 +155,9 @@ class PodClasses:
 
     def _recompute(self, pod_class: PodClass, filter_cache: dict[Hashable, Bools]) -> bool:
         """Recompute one mask. Return whether it gained a node, or the class was dissolved."""
-        table, before = self._table, self.masks_C[pod_class.number]
+        table = self._table
+        before = self.masks_C[pod_class.number]  # the previous mask, one byte of 0 or 1 per row
+        # Start with the nodes that pass the filters which depend only on the node, such as taints and node affinity.
         open_N = pod_class.filters.verdicts.of(pod_class.pod).open_N[: table.row_count]
         if pod_class.topology is None:
             # When an empty mask gains a node, the Pods' failure message becomes wrong. They are retried even if that node is full.
@@ -176,6 +183,7 @@ class PodClasses:
             rows = rows[open_N[rows]]
             closed = rows[~passes((plugin,), pod_class.pod, rows)]
             if may_evict and plugin.filter_scope is Scope.ROW:
+                # This filter depends on the node's own Pods, so a node stays open if it has a Pod that could be evicted.
                 closed = closed[[all(pod.facts.priority >= priority for pod in table.pods[row].values()) for row in closed.tolist()]]
             open_N[closed] = False
         return open_N.tobytes()

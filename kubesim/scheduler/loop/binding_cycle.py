@@ -3,6 +3,9 @@
 A Pod is bound immediately unless it must wait for its Permit plugins, or for the requests and conditions of a PreBind plugin.
 If any stage fails, Unreserve runs in reverse plugin order and the Pod is removed from the scheduler's cache.
 
+PreBind runs as a generator. It yields either an API ``Request``, and is resumed with the response, or an ``Until`` condition, and is
+resumed with whether that was met before its timeout. A ``row`` is a node's index in the scheduler's node table.
+
 Upstream: pkg/scheduler/schedule_one.go (schedulingCycle, bindingCycle, handleBindingCycleError).
 """
 
@@ -47,6 +50,7 @@ class Binding:
         self.node_name = info.node_name
         self.row = info.row
         self.since_ns = now_ns
+        # The running PreBind generator. It returns (plugin, rejection) if it fails.
         self.steps: Generator[Any, Any, tuple[str, Rejection] | None] | None = None
         self.blocked_on: Until | None = None  # the condition that the PreBind generator ``steps`` waits for
         self.timer = 0  # the id of the timeout of Permit or of ``blocked_on``; 0 if there is none
@@ -61,8 +65,9 @@ class BindingCycles:
         self._engine = engine
         self._on_bound = bound
         self._on_failed = failed
-        self._waiting: dict[str, Binding] = {}  # by uid: those in Permit or PreBind
-        self._blocked: dict[tuple[str, str], dict[Binding, None]] = {}  # those in a PreBind, by the objects that they wait for
+        self._waiting: dict[str, Binding] = {}  # by Pod uid: the cycles that are in Permit or PreBind
+        # The cycles whose PreBind waits for a condition, by the (resource, key) of each object that the condition depends on.
+        self._blocked: dict[tuple[str, str], dict[Binding, None]] = {}
         engine.waiting.on_decided = self._on_permit_decided
 
     def begin(self, queued: QueuedPod) -> None:
@@ -70,13 +75,13 @@ class BindingCycles:
         info = queued.info
         framework = self._engine.frameworks[info.facts.scheduler_name]
         binding = Binding(queued, framework, self._kernel.now_ns)
-        if not self._engine.assumptions.acts_after(info):
+        if not self._engine.assumptions.acts_after(info):  # no Permit or PreBind plugin applies to this Pod
             self._bind(binding)
             return
         outcome = framework.run_permit(info, binding.row, self._kernel.now_ns) if framework.permit else {}
-        if isinstance(outcome, tuple):
+        if isinstance(outcome, tuple):  # (plugin, rejection)
             self._undo(binding, "Permit", *outcome)
-        elif outcome:
+        elif outcome:  # the deadline of each plugin that makes the Pod wait
             self._wait_for_permit(binding, outcome)
         else:
             self._pre_bind(binding, has_waited=False)
@@ -87,7 +92,7 @@ class BindingCycles:
         pod = WaitingPod(binding.info, binding.row, plugins)
         self._waiting[binding.info.uid] = binding
         self._engine.waiting.add(pod)
-        # A background timer, so that a cluster becomes idle even if the Pod is never allowed.
+        # A background timer does not count as pending work, so the simulation can become idle even if the Pod is never allowed.
         binding.timer = self._kernel.at(pod.deadline_ns, self._on_permit_timeout, binding, pod, priority=PRIORITY_BACKGROUND)
         self._nominate(binding)
 
@@ -104,8 +109,8 @@ class BindingCycles:
             return
         self._stop_waiting(binding)
         if pod.refusal is not None:
-            plugin, why = pod.refusal
-            self._undo(binding, "Permit", plugin, Rejection(UNSCHEDULABLE, (why,)))
+            plugin, message = pod.refusal
+            self._undo(binding, "Permit", plugin, Rejection(UNSCHEDULABLE, (message,)))
         else:
             self._pre_bind(binding, has_waited=True)
 
@@ -136,7 +141,7 @@ class BindingCycles:
             return
         if isinstance(step, Request):
             self._client.send(step, partial(self._resume_pre_bind, binding))
-        elif step.holds():
+        elif step.holds():  # the condition is met already
             self._resume_pre_bind(binding, True)
         else:
             binding.blocked_on = step

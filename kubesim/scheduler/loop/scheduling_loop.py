@@ -1,10 +1,14 @@
 """The scheduling loop: pop a Pod from the queue, choose a node, then bind or requeue the Pod.
 
-A subclass feeds the loop with changes: ``Scheduler`` in a cluster, or a trace replay that runs without an apiserver. The compiled
-``Batches`` pops the Pods and decides the simple cases itself; for all others it calls ``_attempt``, which uses the engine. ``Outcomes``
-then assumes, reserves or rejects the Pod, and a ``Publisher`` reports the result.
+A subclass feeds the loop with changes: ``Scheduler`` in a cluster, or the replay of a job trace that runs without an apiserver. The work is
+divided among these objects:
 
-A cycle takes ``cycle_ns`` of virtual time. With 0, a whole batch of Pods is decided at one instant.
+- ``Batches`` (compiled) pops the Pods and decides the simple cases itself. For all others it calls ``_attempt``.
+- ``SchedulingEngine`` runs the plugins to choose a node.
+- ``Outcomes`` then assumes, reserves or rejects the Pod, and a ``Publisher`` reports the result.
+
+A *gang* is a PodGroup, whose Pods are scheduled all or nothing. ``info.facts`` is a Pod's parsed spec. A scheduling cycle takes
+``cycle_ns`` of virtual time. With 0, a whole batch of Pods is decided at one instant.
 
 Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 """
@@ -75,10 +79,11 @@ class SchedulingLoop:
         engine.gangs.activate = self.queue.activate
         self.bindings = BindingCycles(kernel, link, engine, self._on_bound, self._on_binding_failed)
         self.outcomes = Outcomes(kernel, self.queue, engine.assumptions, publisher, self.bindings)
+        # The compiled scheduling cycle of each profile, which can be used only if cycles take no time.
         cycles = {} if self.config.cycle_ns else {name: placer.compiled for name, placer in engine.placers.items()}
         whole_gangs = engine.gangs if has_whole_gangs else None
         self.batches = Batches(kernel, engine.table, self.outcomes, cycles, self._attempt, whole_gangs, self.config.batch_max)
-        self.wakeup = self.batches.wakeup
+        self.wakeup = self.batches.wakeup  # ``wakeup.set()`` schedules a run of the loop
         self.held: QueuedPod | None = None
         self.on_hold: Callable[[], object] = kernel.stop
 
@@ -133,7 +138,8 @@ class SchedulingLoop:
         self.engine.add_node(new)
         for event in (NODE_ADD,) if old is None else node_changes(old, new):
             self.on_cluster_event(event, old, new)
-        if old is None and self.engine.table.node_count == 1:  # without nodes, back-off used a timer that idle detection ignores
+        # This is the first node. Until now the back-off timer did not count as pending work, so set it again as one that does.
+        if old is None and self.engine.table.node_count == 1:
             self.batches.set_timer()
 
     def pending_removed(self, info: PodInfo) -> None:
@@ -155,20 +161,23 @@ class SchedulingLoop:
         if self.queue.event(event, old, new, self.kernel.now_ns):
             self.wakeup.set()
 
-    # ---- the Python cycle ----------------------------------------------------------------------------------------------------
+    # ---- the Pods that the compiled loop cannot decide -----------------------------------------------------------------------
 
     def _attempt(self, queued: QueuedPod, count_max: int) -> int:
-        """Schedule a popped Pod, together with its gang or with identical Pods that follow it. Return the number of Pods handled."""
+        """Schedule a popped Pod, together with its gang or with identical Pods that follow it. Return the number of Pods handled.
+
+        ``count_max`` limits the number of identical Pods that are scheduled together.
+        """
         if self.batches.pauses:
             self.held, self.batches.is_busy = queued, True
             self.on_hold()
-        elif missing := self._gang_size(queued.info):
+        elif missing := self._required_gang_size(queued.info):
             return self._attempt_gang(queued, missing)
         elif self.config.cycle_ns:
             self.batches.is_busy = True
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, self._decide(queued))
         elif self.queue.has_active() and (alike := self.queue.pop_alike(self.engine.alike(queued.info), count_max - 1)):
-            self._decide_run([queued, *alike])
+            self._schedule_identical_pods([queued, *alike])
             return 1 + len(alike)
         else:
             self._apply(queued, self._decide(queued))
@@ -178,7 +187,7 @@ class SchedulingLoop:
         """Return the held Pod, or all Pods of its gang that are in the queue."""
         assert self.held is not None
         info = self.held.info
-        if not self._gang_size(info):
+        if not self._required_gang_size(info):
             return [info]
         members = map(self.queue.get, self.engine.gangs.members(info.namespace, info.facts.group))
         return [queued.info for queued in members if queued is not None]
@@ -190,7 +199,7 @@ class SchedulingLoop:
         """
         queued = self.held
         assert queued is not None
-        if missing := self._gang_size(queued.info):
+        if missing := self._required_gang_size(queued.info):
             self._resume_gang(queued, missing, node_names)
             return
         self.held = None
@@ -203,19 +212,19 @@ class SchedulingLoop:
         self._apply(queued, decision)
         self.batches.run()
 
-    def _decide_run(self, run: list[QueuedPod]) -> None:
+    def _schedule_identical_pods(self, pods: list[QueuedPod]) -> None:
         """Schedule consecutive Pods that no plugin can tell apart, as a batch where the engine can."""
-        while run:
-            infos = [queued.info for queued in run]
+        while pods:
+            infos = [queued.info for queued in pods]
             count = self.engine.place_run(infos)
-            for queued in run[:count]:
+            for queued in pods[:count]:
                 self.outcomes.bind_assumed(queued)
-            if not count:
+            if not count:  # the engine could not place them in bulk, so decide the first Pod; a rejection may apply to the others too
                 decisions = self.engine.decide_first(infos, brief=True)
                 count = len(decisions)
-                for queued, decision in zip(run, decisions):
+                for queued, decision in zip(pods, decisions):
                     self._apply(queued, decision)
-            run = run[count:]
+            pods = pods[count:]
 
     def _decide(self, queued: QueuedPod) -> ScheduleResult | None:
         """The engine's decision; None for a Pod that is being deleted."""
@@ -252,7 +261,7 @@ class SchedulingLoop:
             chosen = outcome.preemption.chosen
             failure.nominated, failure.victims = chosen.node_name, tuple(chosen.victims)
         elif outcome is not None and outcome.clears_nomination:
-            failure.nominated = ""
+            failure.nominated = ""  # the empty name clears the Pod's nominated node
         return failure
 
     # ---- the ends of binding cycles ------------------------------------------------------------------------------------------
@@ -269,7 +278,7 @@ class SchedulingLoop:
 
     # ---- gangs ---------------------------------------------------------------------------------------------------------------
 
-    def _gang_size(self, info: PodInfo) -> int:
+    def _required_gang_size(self, info: PodInfo) -> int:
         """How many Pods must be placed together with this one, itself included; 0 if it is placed alone."""
         if not info.facts.group or info.is_terminating:
             return 0
@@ -304,9 +313,9 @@ class SchedulingLoop:
         return len(members)
 
     def _reject_gang(self, members: list[QueuedPod], trial: GangTrial) -> None:
-        """Requeue one member on behalf of the whole gang, and park the others until it is retried.
+        """Requeue one member on behalf of the whole gang, and set the others aside (park them) until that member is retried.
 
-        If preemption makes room for enough members, nominate them and evict the victims.
+        If preemption frees enough resources for the required members, nominate them and evict the victims.
         """
         leader, decision = trial.rejection()
         self.queue.fail(leader, decision.unschedulable_plugins, self.kernel.now_ns, trial.copies)

@@ -2,6 +2,9 @@
 
 Most define a subclass with the bug, and use it in place of the real class if ``faulty`` is true. Each runs on a ``Lab``, a small test
 cluster, and returns the violations that it observed. ``fake/...`` annotations set the timing of a simulated Pod, in seconds.
+
+``@scenario`` takes an id (usually a Kubernetes issue number), a title, the rule that is violated, and whether the cause is a "bug" or lies
+in Kubernetes' "design". ``lab.run`` takes seconds, and ``lab.hold`` stalls the controllers' watch of a resource.
 """
 
 from collections.abc import Sequence
@@ -100,7 +103,7 @@ class _OrphanIgnoringJobController(JobController):
 
 @scenario("k8s-109429", "the finalizer of a deleted Job's Pods stays, and so do the Pods", OWNERS, "bug")
 def leaked_finalizers(faulty: bool) -> list[str]:
-    """A running Job is deleted with its Pods."""
+    """Delete a running Job, and check that its Pods disappear."""
     lab = Lab(faulty=[_OrphanIgnoringJobController()] if faulty else [])
     lab.create(job("work", {"fake/run-for": "600"}, parallelism=2, completions=2))
     lab.run(5)
@@ -128,7 +131,7 @@ class _CacheTrustingCollector(GarbageCollector):
 
 @scenario("k8s-88097", "a garbage collector that trusts its cache deletes objects whose owner exists", OWNERS, "bug")
 def careless_collector(faulty: bool) -> list[str]:
-    """A ConfigMap belongs to another one that the collector's cache does not show yet."""
+    """Create a Secret whose owner is a ConfigMap that the collector's cache does not show yet."""
     lab = Lab(faulty=[_CacheTrustingCollector()] if faulty else [])
     lab.hold("configmaps")
     owner = lab.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owner"}})
@@ -255,7 +258,7 @@ class _ParallelPolicyView:
 
 @scenario("sts-order", "an ordered StatefulSet starts its Pods before the one before them is ready", ORDER, "bug")
 def out_of_order(faulty: bool) -> list[str]:
-    """Every Pod takes two seconds to become ready."""
+    """Create a StatefulSet whose Pods take two seconds to become ready, and check that each waits for its predecessor."""
     lab = Lab(faulty=[_UnorderedStatefulSetController()] if faulty else [])
     lab.create(workload("StatefulSet", "db", replicas=3, serviceName="db", template=template("db", {"fake/ready-after": "2"})))
     violations: list[str] = []
@@ -274,7 +277,7 @@ def _is_ready(pod: Object) -> bool:
 
 
 class _DoubleCreatingReplicaSetController(ReplicaSetController):
-    """Creates Pods without counting those in flight."""
+    """Creates twice as many Pods as are missing, like a controller that forgets its creations in flight."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Reconcile as usual, but send each batch of create requests twice."""
@@ -342,7 +345,7 @@ class _RecountingJobController(JobController):
 
 @scenario("k8s-81227", "the completions of a Job fall when its Pods vanish", JOBS, "bug")
 def falling_completions(faulty: bool) -> list[str]:
-    """A Pod of a Job is deleted after it was counted."""
+    """Delete the succeeded Pods of a Job after they were counted, and check that the count never falls."""
     lab = Lab(faulty=[_RecountingJobController()] if faulty else [])
     lab.create(job("work", {"fake/run-for": "2"}, completions=4, parallelism=1))
     lab.run_until(lambda: lab.get("jobs.batch", "work").get("status", {}).get("succeeded", 0) >= 2)

@@ -1,8 +1,8 @@
-"""Runs one randomized test case, a ``Schedule``, on a simulated etcd cluster with the checks of ``Quorum(debug=True)``.
+"""Runs one randomized test case, a ``Schedule``, on a simulated etcd cluster, and checks that etcd's guarantees hold.
 
-A schedule is a list of steps, each a client operation or a fault followed by a wait. It is plain data and determines the whole run, so it
-can be shrunk. Unlike the hypothesis-based ``QuorumMachine``, it sends requests without waiting for them and needs no threads, which makes
-it fast enough to find all the planted bugs in ``bugs``.
+A schedule is a list of steps, each a client operation or a fault followed by a wait. It is plain data and determines the whole run, so a
+failing schedule can be shrunk to a shorter one. Requests are sent without waiting for their responses and no threads are needed, so runs
+are fast enough to find all the bugs that the ``bugs`` module plants on purpose.
 
 After the last step all faults end. Then a leader must appear, every client must be able to write, and all members must reach the same
 state. Finally the recorded requests and watches are checked. Codes such as K9 name rules in docs/reference/rules.md.
@@ -26,9 +26,10 @@ from kubesim.quorum.checks.watches import WatchRecord
 from kubesim.selftest.etcd.actions import ACTIONS
 from kubesim.selftest.etcd.lease_rules import LeaseChecks
 
-HEALED_NS_MAX = 20 * SECOND  # after healing, until the last client has written
-EVENTS_MAX = 60_000  # in one step; duplicated messages can multiply
+HEALED_NS_MAX = 20 * SECOND  # once all faults have ended, every client must manage a write within this time
+EVENTS_MAX = 60_000  # the limit on simulation events in one step; duplicated messages can multiply without end
 CLIENT_TIMEOUT_NS = 4 * SECOND
+# The waits that can follow a step; ``Step.pace`` is an index into them.
 PACES_NS = (0, MILLISECOND, 20 * MILLISECOND, 150 * MILLISECOND, 400 * MILLISECOND, SECOND, 2500 * MILLISECOND)
 
 
@@ -46,14 +47,14 @@ class Knobs(NamedTuple):
     duplication_percent: int = 0
     reorder_percent: int = 0
     jitter_ns: int = 250 * MICROSECOND
-    in_turns: bool = False  # a member handles all input of one virtual time in a single Raft step
+    in_turns: bool = False  # if true, a member batches all input that arrives at the same instant into one Raft step
 
 
 class Step(NamedTuple):
-    """One step: perform the action ``kind``, then wait ``PACES_NS[pace]``.
+    """One step: perform the action ``ACTIONS[kind]``, then wait ``PACES_NS[pace]``.
 
-    ``target`` 0 is the current leader, and n > 0 the n-th member; for client operations it selects a client. ``key`` selects one of a few
-    keys, or how severe a fault is.
+    For a fault, ``target`` selects a member (0 is the current leader, and n > 0 the n-th member), and ``key`` sets the severity. For a
+    client operation, ``target`` selects a client, and ``key`` selects one of a few keys.
     """
 
     kind: str
@@ -87,6 +88,7 @@ class Run:
         knobs = schedule.knobs
         self.schedule = schedule
         self.kernel = Kernel(schedule.seed)
+        # Observes all members. ``checks.raft`` tracks their Raft state, and ``checks.reference`` is the model that they must agree with.
         self.checks = LeaseChecks()
         self.link = LinkProfile(
             250 * MICROSECOND, knobs.jitter_ns, knobs.loss_percent / 100, knobs.duplication_percent / 100, knobs.reorder_percent / 100
@@ -116,10 +118,10 @@ class Run:
         for number, host in enumerate(self.cluster.hosts, start=1):
             self.clients.append(self.cluster.client(f"client-{number}", [host], CLIENT_TIMEOUT_NS))
 
-    # -- the two phases
+    # -- running the steps, and the final checks
 
     def run(self) -> Outcome:
-        """Run all steps and the final checks. Raises Broken, or an AssertionError of a member, at the first violation."""
+        """Run all steps and the final checks. Raise an AssertionError at the first violation of a rule, or of a member's own assertions."""
         for step in self.schedule.steps:
             self.perform(step)
         return self.finish()
@@ -166,13 +168,14 @@ class Run:
         self._check_members_current()
 
     def _start_added_members(self) -> None:
-        """Start the members that were added although the client got no response: without them there may be no majority."""
+        """Start each member whose addition took effect although its client got no response. A majority may depend on it."""
         for member in list(self.checks.raft.members.values()):
             for info in list(member.members.by_id.values()):
                 if info.host not in self.cluster.machines and not self._is_removed_id(info.member_id):
                     self.cluster.add_member(info.member_id, info.host, list(member.members.by_id.values()))
 
     def _member_of_client(self, number: int) -> Member | None:
+        """Return the only member that client ``number`` knows, or None for a client that is not tied to one member."""
         return None if not number or number > len(self.cluster.hosts) else self.cluster.member(self.cluster.hosts[number - 1])
 
     def _has_lost_its_member(self, number: int) -> bool:
@@ -188,7 +191,8 @@ class Run:
         return any(member_id in known.members.removed for known in self.checks.raft.members.values())
 
     def _write_until_done(self, number: int, waiting: set[int]) -> None:
-        def done(answer: Any, error: Exception | None) -> None:
+        """Have client ``number`` retry a put until it succeeds, and then remove that number from ``waiting``."""
+        def done(response: Any, error: Exception | None) -> None:
             if error is None:
                 waiting.discard(number)
             else:
@@ -216,7 +220,7 @@ class Run:
         members = ((host, self.cluster.member(host)) for host in self.cluster.hosts)
         return [host for host, member in members if not member.is_removed and not self._is_removed(member)]
 
-    # -- for the actions
+    # -- helpers that the functions in ``ACTIONS`` call
 
     def host(self, target: int) -> str:
         """Return the host of the n-th member, or of the leader for target 0."""
@@ -254,5 +258,5 @@ class Run:
 
 
 def run_schedule(schedule: Schedule) -> Outcome:
-    """Run a schedule. Raises AssertionError, mostly Broken with the name of the rule, if anything is wrong."""
+    """Run a schedule. Raise an AssertionError if anything is wrong; usually it is the subclass ``Broken``, which names the rule."""
     return Run(schedule).run()

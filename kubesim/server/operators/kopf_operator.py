@@ -1,8 +1,11 @@
-"""Runs a kopf operator inside this interpreter, on the cluster's virtual clock. ``Cluster.add_operator`` uses it.
+"""Runs a kopf operator inside this interpreter, on the simulated cluster's virtual clock. ``Cluster.add_operator`` uses it.
 
-The operator and the cluster alternate. In a round, the operator's threads run until all are blocked. Requests from its event loop are
+The operator and the cluster take turns. In a *round*, the operator's threads run until all are blocked. Requests from its event loop are
 collected during the round and served afterwards in a fixed order. Requests of a blocking client are served at once, which is also
 deterministic, because nothing else runs meanwhile.
+
+The ``KopfRuntime`` is one run of the operator, from its start until it exits. The ``Gateway`` is the HTTP server through which it reaches
+the cluster's API. ``wakeup.set()`` schedules a call of ``turn``. The cluster has *converged* when nothing more is expected to change.
 """
 
 import logging
@@ -33,9 +36,9 @@ WEBHOOK_POLL_SECONDS = 0.005
 
 
 class KopfOperator(Operator):
-    """Runs a kopf operator. ``app`` is the HTTP API of a cluster that is served already."""
+    """Runs a kopf operator. If the cluster already serves an HTTP API, pass it as ``app``; otherwise one is created."""
 
-    combinations = 10  # how many combinations of faults ``explore`` tries by default
+    combinations = 10  # how many combinations of faults the fault exploration (``explore``) tries on this operator by default
     is_in_lockstep = True  # its requests are served inside ``turn``, so the cluster's clock waits for it
 
     def __init__(self, supervisor: Supervisor, name: str | None, program: Program, timeout: float, app: App | None = None) -> None:
@@ -90,7 +93,7 @@ class KopfOperator(Operator):
             self.record(text)
 
     def failure(self, what: str) -> OperatorError:
-        """Kill the operator, and return the error to raise, with all its last output."""
+        """Kill the operator, and return the error to raise. The error includes the operator's recent output."""
         self.last_error = ""
         self.record("\n".join(line for _, line in self.log))
         return super().failure(what)
@@ -101,9 +104,9 @@ class KopfOperator(Operator):
         assert runtime is not None
         if runtime.is_suspended:
             return
-        gateway.release()
+        gateway.release()  # serve the collected requests
         if gateway.is_open and not self.run_round(runtime):
-            raise self.hang(" of real time")
+            raise self.hang(" of real time")  # the text follows the timeout in the error message
         if not gateway.is_open:
             return
         if runtime.exit is not None:
@@ -111,7 +114,7 @@ class KopfOperator(Operator):
             self.on_exit("has exited" if runtime.ready.is_set() else "did not start")
         elif not runtime.ready.is_set() and self.kernel.now_ns >= self._start_ns + TIMER_NS_MAX:
             raise self.failure("did not start: its startup handlers have not succeeded in 10 minutes of the cluster's time")
-        elif gateway.waiting or gateway.is_calling_out:
+        elif gateway.waiting or gateway.is_calling_out:  # requests are still unserved, or wait for a webhook
             gateway.loop.run_until_idle(0 if gateway.waiting else WEBHOOK_POLL_SECONDS)
             self.wakeup.set()
         else:
@@ -139,7 +142,7 @@ class KopfOperator(Operator):
         if not runtime.ready.is_set():
             operator_timers.append(self._start_ns + TIMER_NS_MAX)
         self.set_timer(min((*operator_timers, *server_timers), default=None), self.wakeup.set)
-        progress = self.supervisor.progress
+        progress = self.supervisor.progress  # the number of changes in the cluster, and the time of the last one
         if self._seen_change_count != progress.count or progress.time_ns == self.kernel.now_ns:
             self._seen_change_count = progress.count
             self._last_awaited_timer_ns = max((each for each in operator_timers if each <= self.kernel.now_ns + TIMER_NS_MAX), default=0)
@@ -147,7 +150,8 @@ class KopfOperator(Operator):
     def busy_until_ns(self) -> int:
         """Return the earliest time at which the cluster can count as converged.
 
-        That is ``QUIET_NS`` after the last change or delayed watch event, or when the last awaited timer is due.
+        There must have been no change and no delayed watch event for ``QUIET_NS``. The operator's timers that were pending at the last
+        change must also have fired.
         """
         last_activity_ns = max(self.supervisor.progress.time_ns, self.supervisor.faults.held_until_ns)
         return max(last_activity_ns + QUIET_NS, self._last_awaited_timer_ns)

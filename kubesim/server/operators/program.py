@@ -15,7 +15,8 @@ class Program:
     """The code and arguments of a kopf operator. Raises FileNotFoundError for a source that is neither a file nor a module.
 
     Attributes:
-        sources: A ``Path`` is a file, a ``str`` a module, and a function declares handlers.
+        sources: The operator's code. A ``Path`` is a file to execute, a ``str`` is a module to import, and a function is called so that it
+            can register kopf handlers.
     """
 
     def __init__(self, sources: Sequence[Source], namespaces: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
@@ -40,6 +41,7 @@ def _resolve_source(source: str | Path) -> str | Path:
     """Return the absolute path of ``source`` if it is a file, or its name if it is an importable module."""
     if Path(source).is_file():
         return Path(source).resolve()
+    # A Path, or a name that ends in ".py", cannot be a module. It gets [""], which fails the identifier test.
     parts = source.split(".") if isinstance(source, str) and not source.endswith(".py") else [""]
     if all(map(str.isidentifier, parts)) and (parts[0] in sys.modules or find_spec(parts[0])):
         return source
@@ -51,5 +53,5 @@ def _run_file(name: str, path: Path) -> None:
     spec = spec_from_loader(name, loader)
     assert spec is not None
     module = sys.modules[name] = module_from_spec(spec)
-    code = loader.source_to_code(path.read_bytes(), str(path))  # a .pyc would miss a rewrite within the same second
+    code = loader.source_to_code(path.read_bytes(), str(path))  # skip the .pyc cache, which misses edits made within one second
     exec(code, vars(module))

@@ -17,7 +17,7 @@ from kubesim.studies.compare.intervals import mean_interval
 from kubesim.studies.sweep.run import load_sweep
 
 SAME_FRACTION = 0.0005  # the relative tolerance of the verdict "same"
-SAME_SECONDS = 0.0025  # the absolute tolerance for times: a Pod takes 2 ms longer to start without a batch queue
+SAME_SECONDS = 0.0025  # the absolute tolerance for times; it covers the 2 ms by which a batch queue changes a Pod's start-up time
 BySeed = dict[int, float]  # the value of one metric for each seed
 
 
@@ -36,6 +36,7 @@ class Comparison:
         self.variants: list[str] = list(dict.fromkeys(runs["variant"]))
         hidden = ("details", "warnings", "owners", DIRECTIONS)
         self.runs = Table({name: values for name, values in runs.columns.items() if name not in hidden})
+        # For each custom metric: 1 if higher is better, -1 if lower is better, and 0 if neither is.
         self._directions = {name: better for each in runs.columns.get(DIRECTIONS, ()) for name, better in (each or {}).items()}
         metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error", "mode", "mode_reason")]
         self.table = Table.from_rows(row for metric in metrics for row in self._rows(self.runs, metric))

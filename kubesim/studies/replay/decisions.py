@@ -3,7 +3,8 @@
 A ``Decision`` is the choice of a node for one Pod, and a ``JobDecision`` is the choice of the job that a batch queue starts next.
 A node is identified by its *row*: its index in the scheduler's node table, and in the arrays here.
 
-Dimension key: N rows of the node table, R resources, P Pods of the trace, Q waiting jobs.
+A ``Player`` is the running replay of a trace (a table of recorded jobs). Array shapes and name suffixes use these letters: N rows of the
+node table, R resources, J jobs and P Pods of the trace, Q waiting jobs.
 """
 
 from collections.abc import Callable
@@ -21,7 +22,7 @@ from kubesim.studies.replay.batch.jobs import JobColumns, QueuedJobs
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
 
-WAIT: Final = "wait"
+WAIT: Final = "wait"  # the answer to a ``JobDecision`` that starts no job for now
 
 
 class Decision:
@@ -150,7 +151,7 @@ class DecisionLoop:
         self, player: Player, until_ns: int | None = None, offers_nodes: bool = True, queue: tuple[JobColumns, Dispatcher] | None = None
     ) -> None:
         self._player, self._until_ns = player, until_ns
-        self._offers = player.offers
+        self._offers = player.offers  # pauses the scheduler at each Pod, and "offers" the choice of its node to this loop
         self._offers_nodes = offers_nodes
         self._job_columns = None if queue is None else queue[0]
         self._dispatcher = None if queue is None else queue[1]
@@ -194,7 +195,7 @@ class DecisionLoop:
                 raise ValueError(f"no job is still to arrive or to end after {current}; expected an index or None, since can_wait is false")
             dispatcher.skip()
         elif choice is None or _is_feasible(choice, current.feasible):
-            dispatcher.resume(-1 if choice is None else int(current.jobs.index[choice]))
+            dispatcher.resume(-1 if choice is None else int(current.jobs.index[choice]))  # -1 lets the queue choose
         else:
             raise ValueError(f'{choice!r} is no feasible job for {current}; expected an index at which feasible is true, "wait" or None')
 

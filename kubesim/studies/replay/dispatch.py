@@ -1,6 +1,7 @@
-"""The options that a trace replay adds to a cluster's configuration.
+"""The options that the replay of a trace (a table of recorded jobs) adds to a cluster's configuration.
 
-They are a batch queue and quotas, which both delay jobs before they reach the scheduler, and a policy function that chooses nodes.
+A batch queue and quotas both delay jobs before they reach the scheduler. A policy is a function that chooses nodes in the scheduler's
+place.
 """
 
 from collections.abc import Mapping
@@ -53,7 +54,7 @@ class ReplayConfig(ClusterConfig):
         if policy is not None and not callable(policy):
             raise ValueError(f"policy is {policy!r}; expected a function from a Decision to a row or None")
         if policy is not None:
-            check_plain("policy", policy)
+            check_plain("policy", policy)  # rejects async and generator functions
         values = {each.name: getattr(config, each.name) for each in fields(config)}
         queue = read_queue(options.get("queue", KUBERNETES))
         if queue is not None and "watch_latency" not in options:

@@ -24,7 +24,7 @@ else:
     Cluster = Any  # so that typing.get_type_hints resolves the arguments
 
 
-@POSTPONEMENT.during_creation()
+@POSTPONEMENT.during_creation()  # for speed, postpone the older generations of Python's garbage collector during the call
 def replay(
     trace: Trace | Source,
     nodes: Any = None,
@@ -71,7 +71,8 @@ def replay(
             ``"srtf"`` and ``"las"`` hold jobs in a batch queue; so does a function from a ``Job`` to its sort key, or a ``BatchQueue``.
         quotas: A file or dict from owner to nominal quota: ``{"team-a": {"cpu": 64, "gpu": 8}}``. ``"*"`` applies to each unlisted owner.
         borrowing: Let an owner exceed its quota by what the others leave idle.
-        policy: A function from a ``Decision`` to the row of a feasible node, or None to leave that Pod to the scheduler.
+        policy: A function that chooses the node of each Pod. It gets a ``Decision``, and returns an index at which ``Decision.feasible`` is
+            true, or None to leave that Pod to the scheduler.
         overcommit: Multiply the nodes' cpu and memory by this, or each by its own factor: ``{"cpu": 1.5}``.
         progress: Called with the cluster from time to time. This requires cluster mode.
         options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
@@ -88,5 +89,6 @@ def replay(
     trace_options["warm_start"] = warm_start
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **trace_options)
     variant_options = {"nodes": nodes, "queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy, "overcommit": overcommit}
-    run = workload.start(workload.configure({**variant_options, **options}), seed, need="progress=" if progress else "")
+    config = workload.configure({**variant_options, **options})
+    run = workload.start(config, seed, need="progress=" if progress else "")  # ``need`` names an argument that requires cluster mode
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

@@ -1,7 +1,8 @@
 """Detect the Pods of a trace replay that can never finish because a node autoscaler keeps replacing their nodes.
 
 Karpenter expires nodes after a fixed lifetime, and an evicted Pod of a trace starts again from the beginning. Without this check, a
-replay with such a Pod would not end. Pods are identified by their index in the trace.
+replay with such a Pod would not end. A trace is a table of recorded jobs, and the ``Player`` replays it. Pods and jobs are identified by
+their index in the trace. Arrays that end in ``_P`` have an entry per Pod, and those in ``_J`` one per job.
 """
 
 from collections.abc import Iterator
@@ -58,7 +59,9 @@ class StallDetector:
     def _mark_stalled(self, pod: int) -> None:
         trace, job = self._player.trace, self._player.trace.job_P[pod]
         first = int(trace.first_pod_J[job])
-        self._player.pods.endless.update(range(first, first + trace.size_J[job]) if trace.gang_J[job] else [pod])
+        # The Pods of a gang must all run together, so one stalled Pod stalls them all.
+        stalled_pods = range(first, first + trace.size_J[job]) if trace.gang_J[job] else [pod]
+        self._player.pods.endless.update(stalled_pods)
         if not self._first_stalled_job:
             self._first_stalled_job = f"{trace.location(job)}: job {trace.job_name(job)} takes {format_duration(self._run_ns(pod))}"
 
@@ -71,7 +74,7 @@ class StallDetector:
                 "raise the NodePool's expireAfter (720h by default), or set it to Never"
             )
         pending = self._autoscaler.view.pending
-        if pending and not self._autoscaler.history.diagnosis:
+        if pending and not self._autoscaler.history.diagnosis:  # a diagnosis means that the autoscaler is paused for flapping
             oldest = next(iter(pending.values()))
             if (reason := self._autoscaler.why_no_node(oldest)).startswith("no "):
                 yield f"Pod {oldest.info.key} is pending at the end ({counted(len(pending), 'such Pod')}), and {reason}"

@@ -1,6 +1,7 @@
 """Parse single cells of a trace's table: names, integers, quantities, times and labels.
 
-Each function reads the cell ``field`` of a ``Row``. For a bad cell, it raises a ValueError that names the file, line and column.
+A trace is a table of recorded jobs. Each function reads the cell ``field`` of a ``Row``, whose ``headers`` give the (header, unit) of each
+field. For a bad cell, it raises a ValueError that names the file, line and column. ``names.check_*`` return a list of errors.
 """
 
 import re
@@ -16,8 +17,10 @@ TIME_UNITS = {"ns": 1, "us": 1000, "ms": MILLISECOND, "s": SECOND, "sec": SECOND
 AMOUNT_MAX = 10**15
 BARE_BYTES_MIN = 2**20  # a smaller amount of memory without a unit is a mistake
 NOISE = 2e-7  # the relative error within which an amount is rounded to the nearest millicore or byte, instead of up
+# A unit in lower case -> its suffix in a Kubernetes quantity: "gb" -> "G"; "gi" and "gib" -> "Gi".
 BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
 _WITH_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
+# A duration such as "1:30:00", "2-01:30:00" or "2 days, 1:30:00". The groups are days, hours, minutes and seconds.
 _CLOCK = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
 
 
@@ -63,6 +66,7 @@ def amount(row: Row, field: str) -> str:
         raise row.error(field, f"a number, or a quantity such as {'4Gi' if field == 'memory' else '500m'}")
     if field == "memory" and unit in ("", "m") and 0 < quantity.value(text) < BARE_BYTES_MIN:
         raise row.error(field, "a unit, as in 512Mi or 4Gi, or the header memory_mib or memory_gib: a bare number means bytes")
+    # Remove floating-point noise, as in 0.30000000001 CPUs: snap to a whole millicore or byte if the amount is very close to one.
     nanos, format_ = quantity.parse(text)
     step = quantity.NANO // 1000 if field == "cpu" else quantity.NANO
     nearest = (nanos + step // 2) // step * step

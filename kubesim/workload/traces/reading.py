@@ -2,6 +2,8 @@
 
 ``read_trace`` loads the file, detects its format, lets that format's module parse it into a table with standard fields, and builds a
 ``Trace`` from the table. docs/reference/trace-formats.md describes the formats.
+
+A ``Trace`` stores its data in arrays. The suffix ``_J`` marks an array with one entry per job, and ``_P`` one with an entry per Pod.
 """
 
 import heapq
@@ -100,7 +102,7 @@ def read_trace(
         mapping, gang = read_mapping(columns)
         context = ReadContext(warn, mapping, read_machine(machine), target if given_nodes is None else lambda: given_nodes, needs_times)
         trace = _read(pods, trace_format, context, selection, gang)
-    if trace.job_count and trace.arrival_ns_J[-1] / load > 10 * SPAN_NS_MAX / 2:
+    if trace.job_count and trace.arrival_ns_J[-1] / load > 10 * SPAN_NS_MAX / 2:  # the last arrival, against a limit of 50 years
         raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")
     trace = trace if load == 1 else trace.scaled(load)
     return trace if given_nodes is None else trace.with_nodes(given_nodes)
@@ -112,13 +114,16 @@ def _select_jobs(trace: Trace, selection: Selection) -> Trace:
         return trace
     if selection.warm_start and trace.objects is not None:
         raise ValueError("warm_start needs a trace that was read from a table, and this one has Pod objects")
-    work = trace.work()
-    selected = select(selection, Times(*(getattr(trace, name) for name in Times._fields)), trace.size_J, work, 0, trace.source)
+    work = trace.work()  # each job's CPUs, GPUs and duration
+    times = Times(*(getattr(trace, name) for name in Times._fields))
+    selected = select(selection, times, trace.size_J, work, 0, trace.source)
+    # Keep account of how much work the file contained, and how much of it the selections have left out.
     totals = {"read": trace.read or work.totals(""), "left_out": (*trace.left_out, *selected.left_out)}
     return trace.take(selected.jobs).with_times(**selected.times._asdict(), **totals)
 
 
 def _read(source: Source, name: str | None, context: ReadContext, selection: Selection, gang: bool | None) -> Trace:
+    """Read a file, folder or table in the format ``name``. Unless ``gang`` is None, it sets whether each job's Pods must start together."""
     folder = Path(source).expanduser() if isinstance(source, str | Path) and Path(source).expanduser().is_dir() else None
     content = Content(source if folder is None else trace_folder.pod_file(folder))
     module = _format_module(content, name)
@@ -149,6 +154,7 @@ def _format_module(content: Content, name: str | None) -> Any:
 
 
 def _folder_nodes(folder: Path, module: Any, context: ReadContext) -> list[Object]:
+    """Return the Nodes that a trace's folder describes, in kubesim's own node file or else in that of the format ``module``."""
     if path := trace_folder.find(folder, plain.NODE_FILES):
         return read_node_csv(path, context.warn)
     if (path := trace_folder.find(folder, getattr(module, "NODE_FILES", ()))) is None:
@@ -170,7 +176,7 @@ def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) ->
     trace = build(frame, ReadContext(lambda _: None), Selection(), with_share_resource=False)
     order = np.argsort(created_ns, kind="stable")
     trace.arrival_ns_J, trace.gone_ns_P = created_ns[order], np.where(deleted_ns == values.MISSING, NEVER, deleted_ns)[order]
-    trace.read = None  # its jobs have no durations
+    trace.read = None  # there is no total of the work that was read, because these jobs have no durations
     return trace.with_nodes(read_node_csv(nodes))
 
 
@@ -181,6 +187,7 @@ def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
             raise ValueError(f"{source}: there is no nodes.csv in this folder; expected one, or the path of a file")
         source = found
     content = Content(source)
+    # Two public traces have node tables of their own, each of which is recognised by one of its headers.
     for module, header in ((alibaba_spot_2026, "gpu_capacity_num"), (philly, "number of GPUs")):
         if content.has_columns(header):
             return module.read_nodes(content, ReadContext(warn))
@@ -190,9 +197,10 @@ def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
 
 
 def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[TracePod]) -> None:
-    """Schedule the creation and deletion of each Pod in ``stays`` at its recorded time, counted from now.
+    """Schedule the creation and deletion of each Pod of a trace at its recorded time, counted from now.
 
-    ``send`` gets each API request. The caller must then run the event loop, ``kernel``. Only one timer is pending at a time.
+    ``stays`` lists the Pods in order of arrival, each with its creation time ``come_ns`` and its deletion time ``gone_ns``. ``send`` gets
+    each API request. The caller must then run the event loop, ``kernel``. Only one timer is pending at a time.
     """
     start_ns = kernel.now_ns
     departures: list[tuple[int, int]] = []  # a heap of (deletion time, index in ``stays``)

@@ -1,8 +1,8 @@
-"""Validation of the CEL expressions in admission policies and match conditions. They are type-checked when the policy or webhook is
-written.
+"""Validation of the CEL expressions in admission policies and match conditions.
 
-The CEL variable ``object`` has the type ``dyn`` unless the caller provides a type. The request, the namespace and the policy's variables
-are always typed.
+They are type-checked when the policy or webhook is written. The CEL variable ``object`` has the type ``dyn`` unless the caller provides a
+type. The request, the namespace and the policy's variables are always typed. ``Type("object", (), NAME)`` is the object type called NAME,
+and its attribute ``of`` is that name.
 
 Upstream: pkg/apis/admissionregistration/validation/validation.go, apiserver/pkg/admission/plugin/cel (compile.go, composition.go) and
 apiserver/pkg/cel/mutation.
@@ -54,17 +54,18 @@ REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 CONDITIONS_MAX, VALUE_SIZE_MAX = 64, 5 * 1024
 _UNSPECIFIED = "expression is not specified"
 _is_identifier = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*\Z").match
-APPLY_CONFIGURATION_TYPE, JSON_PATCH_LIST_TYPE = (
-    Type("object", (), "Object"),
-    list_of(Type("object", (), "JSONPatch")),
-)  # what mutations evaluate to
+# The result types of the two kinds of mutation.
+APPLY_CONFIGURATION_TYPE = Type("object", (), "Object")
+JSON_PATCH_LIST_TYPE = list_of(Type("object", (), "JSONPatch"))
+# The type names that a mutation can use to construct values, as in ``Object{...}``.
 CONSTRUCTIBLE_TYPES = {"Object": Type("type", (APPLY_CONFIGURATION_TYPE,)), "JSONPatch": Type("type", JSON_PATCH_LIST_TYPE.parameters)}
 
 
 class Environment:
-    """The CEL type environment of a policy. Each variable is added to ``variables`` once it is checked.
+    """The names and types that a policy's CEL expressions can use.
 
-    ``types`` are those of ``object`` and ``params``, where they are known.
+    ``names`` has the top-level names. Each of the policy's own variables is added to ``variables`` once it is checked. The argument
+    ``types`` gives the schema types of ``object`` and ``params``, where they are known.
     """
 
     def __init__(self, has_params: bool, *, has_variables: bool, types: Mapping[str, Declared] = {}) -> None:

@@ -1,6 +1,7 @@
 """Helpers of the volume plugins: a Pod's claims, whether they are bound, and which volumes and nodes can serve them.
 
-A *reach* is the set of nodes that can use a volume, as node selector terms.
+A claim is a PersistentVolumeClaim. A *reach* is the set of nodes that can use a volume, expressed as node selector terms. ``objects`` is
+the scheduler's cache of API objects, and ``pod.facts`` is a Pod's parsed spec.
 
 Upstream: component-helpers/storage/{volume,ephemeral}, pkg/scheduler/framework/plugins/volumebinding.
 """
@@ -15,7 +16,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
 Reach = tuple[Term, ...]  # the nodes that match any of these terms
-EVERYWHERE: Reach = ((),)
+EVERYWHERE: Reach = ((),)  # one term without requirements, which every node matches
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
@@ -54,12 +55,12 @@ def claim_uses(pod: PodInfo) -> list[ClaimUse]:
 
 
 def uses_claim(pod: PodInfo, old: Any, new: Object) -> bool:
-    """Queueing hint: the added or changed claim is one of the Pod's."""
+    """Queueing hint: whether the Pod uses the added or changed claim ``new``."""
     return key_of("persistentvolumeclaims", new) in claim_keys(pod)
 
 
 def names_claim(pod: PodInfo, old: Any, new: Object) -> bool:
-    """Like ``uses_claim``, without the claims of ephemeral volumes."""
+    """Queueing hint: whether the Pod's spec names the added or changed claim. The claims of ephemeral volumes do not count."""
     return new["metadata"]["name"] in pod.facts.claims and uses_claim(pod, old, new)
 
 
@@ -129,6 +130,7 @@ def reach_of(volume: Mapping[str, Any]) -> Reach:
     terms = compile_terms((volume["spec"].get("nodeAffinity") or {}).get("required"))
     if terms is None:
         return EVERYWHERE
+    # Drop the terms that are empty or whose ``matchFields`` reject the empty name. Of the others, keep the label requirements.
     possible = [term for term in terms if term and requirements_match(tuple(each for each in term if each.is_field), {}, "")]
     return tuple(tuple(each for each in term if not each.is_field) for term in possible)
 
@@ -155,7 +157,9 @@ def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
 
     They are sorted by size, then in the order in which they were added. O(free volumes of its class).
     """
-    by_key, class_name, metadata = objects.grouped("persistentvolumes", _volume_index_key), class_name_of(claim), claim["metadata"]
+    by_key = objects.grouped("persistentvolumes", _volume_index_key)
+    class_name = class_name_of(claim)
+    metadata = claim["metadata"]
     for volume in by_key.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
         if is_pre_bound_to(volume, claim) and _meets_basic_requirements(volume, claim):
             return [volume]

@@ -13,27 +13,27 @@ PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
 NOT_IN_VERSION_2 = ("allOf", "anyOf", "oneOf", "not", "nullable", "default")
 
 
-def custom_schemas(name: str, row: Object, is_version_2: bool = False) -> Object:
+def custom_schemas(name: str, entry: Object, is_version_2: bool = False) -> Object:
     """Return the definitions of a custom resource and of its list, keyed by ``name`` and ``name + "List"``.
 
-    ``row`` is the discovery entry of one served version, which includes its schema. ``is_version_2`` selects OpenAPI v2.
+    ``entry`` is the discovery entry of one served version, which includes its schema. ``is_version_2`` selects OpenAPI v2.
     """
-    source = _for_version_2(row["schema"]) if is_version_2 else row["schema"]
-    object_schema = _with_standard_fields(source, row, row["kind"], "ObjectMeta")
+    source = _for_version_2(entry["schema"]) if is_version_2 else entry["schema"]
+    object_schema = _with_standard_fields(source, entry, entry["kind"], "ObjectMeta")
     if is_version_2 and source.get(PRESERVE_UNKNOWN):  # kubectl would refuse every field that is not listed
         del object_schema["properties"]
-    list_kind = row.get("listKind", f"{row['kind']}List")
-    items = {"description": f"List of {row['plural']}.", "type": "array", "items": {"$ref": REFERENCE + name}}
-    list_schema = {"description": f"{list_kind} is a list of {row['kind']}", "required": ["items"], "properties": {"items": items}}
-    return {name: object_schema, f"{name}List": _with_standard_fields(list_schema, row, list_kind, "ListMeta")}
+    list_kind = entry.get("listKind", f"{entry['kind']}List")
+    items = {"description": f"List of {entry['plural']}.", "type": "array", "items": {"$ref": REFERENCE + name}}
+    list_schema = {"description": f"{list_kind} is a list of {entry['kind']}", "required": ["items"], "properties": {"items": items}}
+    return {name: object_schema, f"{name}List": _with_standard_fields(list_schema, entry, list_kind, "ListMeta")}
 
 
-def _with_standard_fields(source: Object, row: Object, kind: str, metadata: str) -> Object:
+def _with_standard_fields(source: Object, entry: Object, kind: str, metadata: str) -> Object:
     """Add apiVersion, kind and metadata to a schema. ``metadata`` is "ObjectMeta" or "ListMeta"."""
     common: Object = {name: {"description": schema.description(DESCRIBED, name)} for name in ("apiVersion", "kind", "metadata")}
     common["apiVersion"]["type"] = common["kind"]["type"] = "string"
     common["metadata"]["allOf"] = [{"$ref": REFERENCE + META + metadata}]
-    types = [{"group": row["group"], "version": row["version"], "kind": kind}]
+    types = [{"group": entry["group"], "version": entry["version"], "kind": kind}]
     return {**source, "type": "object", "properties": (source.get("properties") or {}) | common, "x-kubernetes-group-version-kind": types}
 
 

@@ -36,11 +36,11 @@ class UnresolvedService(ValueError):
 
 
 class HttpOutboundClient:
-    """Sends the apiserver's outbound requests. In each method, ``build_request`` is the request.
+    """Sends the apiserver's outbound requests, over HTTP or to a Python function that is registered for them.
 
     Args:
         server: The apiserver, in which Services are looked up.
-        wake: Lets the simulation catch up with its clock. It is called before a reply is delivered.
+        wake: Runs the simulation events that are due by now. It is called before a reply is delivered.
         pair: The paths of the client certificate and key for aggregated APIs.
         pods: Python functions that respond in place of simulated Pods, which cannot be dialled. None if Pods are not simulated.
     """
@@ -61,97 +61,97 @@ class HttpOutboundClient:
         """The Python functions that stand in for remote servers."""
         return self._functions
 
-    def _functions_for(self, question: OutboundRequest) -> FunctionWebhooks | None:
+    def _functions_for(self, outbound: OutboundRequest) -> FunctionWebhooks | None:
         """Return the registry whose Python function serves a request, or None if it must go over the network."""
-        if self._functions.knows(question):
+        if self._functions.knows(outbound):
             return self._functions
-        if self._pod_functions is not None and question.service is not None and self._pod_functions.knows(question):
+        if self._pod_functions is not None and outbound.service is not None and self._pod_functions.knows(outbound):
             try:
-                service_address(self._server, *question.service, simulates_pods=True)
+                service_address(self._server, *outbound.service, simulates_pods=True)
             except UnresolvedService:
                 return self._pod_functions
         return None
 
-    def knows(self, question: OutboundRequest) -> bool:
+    def knows(self, outbound: OutboundRequest) -> bool:
         """Whether a Python function serves this request, so that no connection is needed."""
-        return self._functions_for(question) is not None
+        return self._functions_for(outbound) is not None
 
-    def ask(self, question: OutboundRequest) -> Reply | None:
+    def ask(self, outbound: OutboundRequest) -> Reply | None:
         """Return the reply at once if a Python function serves the request. Otherwise return None; the caller then uses ``ask_later``."""
-        functions = self._functions_for(question)
-        return None if functions is None else functions.ask(question)
+        functions = self._functions_for(outbound)
+        return None if functions is None else functions.ask(outbound)
 
-    def ask_later(self, question: OutboundRequest, done: Done) -> None:
+    def ask_later(self, outbound: OutboundRequest, done: Done) -> None:
         """Send the request asynchronously. ``done`` gets the reply within the request's timeout."""
         loop = asyncio.get_running_loop()
-        functions = self._functions_for(question)
+        functions = self._functions_for(outbound)
         if functions is not None:
-            functions.ask_later(question, done)
+            functions.ask_later(outbound, done)
             loop.call_soon(self._wake)
             return
-        task = loop.create_task(self._post(question, done))
+        task = loop.create_task(self._post(outbound, done))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _post(self, question: OutboundRequest, done: Done) -> None:
-        reply = await post(question, lambda: self.build_http_request(question))
+    async def _post(self, outbound: OutboundRequest, done: Done) -> None:
+        reply = await post(outbound, lambda: self.build_http_request(outbound))
         self._wake()
         done(reply)
 
-    def build_http_request(self, question: OutboundRequest, headers: Headers | None = None) -> HttpRequest:
+    def build_http_request(self, outbound: OutboundRequest, headers: Headers | None = None) -> HttpRequest:
         """Resolve a request's address and build the HTTP request. Raises ValueError, UnresolvedService."""
-        if question.service is None:
-            address = address_of(question.url)
+        if outbound.service is None:
+            address = address_of(outbound.url)
         else:
-            address = service_address(self._server, *question.service, simulates_pods=self._pod_functions is not None)
-        return prepare(question, address, self.dialer, headers, None if question.user is None else self._client_certificate)
+            address = service_address(self._server, *outbound.service, simulates_pods=self._pod_functions is not None)
+        return prepare(outbound, address, self.dialer, headers, None if outbound.user is None else self._client_certificate)
 
 
-async def post(question: OutboundRequest, request: Callable[[], HttpRequest]) -> Reply:
-    """Send the HTTP request that ``request()`` builds for ``build_request``. Return the reply, or the failure, within its timeout."""
+async def post(outbound: OutboundRequest, request: Callable[[], HttpRequest]) -> Reply:
+    """Send the HTTP request that ``request()`` builds. Return the reply, or the failure, within the timeout of ``outbound``."""
     try:
-        async with asyncio.timeout(question.timeout_ns / SECOND):
+        async with asyncio.timeout(outbound.timeout_ns / SECOND):
             response = await fetch(request())
     except TimeoutError:
         return Reply(failure=DEADLINE)
     except Exception as error:  # the waiting write must always get a reply
-        return Reply(failure=go_error_message(error, question.url, server_name(question)))
+        return Reply(failure=go_error_message(error, outbound.url, server_name(outbound)))
     return Reply(response.status, response.body)
 
 
 def prepare(
-    question: OutboundRequest,
+    outbound: OutboundRequest,
     address: tuple[str, int],
     dial: Dial,
     headers: Headers | None = None,
-    pair: tuple[str, str] | None = None,
+    certificate_files: tuple[str, str] | None = None,
     checks_time: bool = True,
 ) -> HttpRequest:
-    """Build the HTTP request for the outbound request ``build_request``. Raises ValueError.
+    """Build the HTTP request for an outbound request. Raises ValueError.
 
-    A body of bytes is sent unchanged, and any other as JSON. ``headers`` replaces the default headers. ``pair`` names the client's
-    certificate and key files. Without ``checks_time``, the validity period of the server's certificate is ignored.
+    A body of bytes is sent unchanged, and any other as JSON. ``headers`` replaces the default headers. ``certificate_files`` has the paths
+    of the client's certificate and key. Without ``checks_time``, the validity period of the server's certificate is ignored.
     """
-    is_tls = urlsplit(question.url).scheme == "https"
-    context = client_tls_context(question.ca_bundle, question.is_insecure, pair, checks_time) if is_tls else None
+    is_tls = urlsplit(outbound.url).scheme == "https"
+    context = client_tls_context(outbound.ca_bundle, outbound.is_insecure, certificate_files, checks_time) if is_tls else None
     if headers is None:
         headers = [("Accept", "application/json, */*"), ("User-Agent", "kube-apiserver-admission")]
-        if question.body is not None:
-            headers.append(("Content-Type", question.content_type))
-    if question.user is not None:
-        headers = [*headers, *identity_headers(question.user)]
-    body = b"" if question.body is None else question.body
+        if outbound.body is not None:
+            headers.append(("Content-Type", outbound.content_type))
+    if outbound.user is not None:
+        headers = [*headers, *identity_headers(outbound.user)]
+    body = b"" if outbound.body is None else outbound.body
     if not isinstance(body, bytes):
         body = orjson.dumps(body, option=orjson.OPT_SORT_KEYS)
-    return HttpRequest(question.method, question.url, headers, body, address, server_name(question), context, dial)
+    return HttpRequest(outbound.method, outbound.url, headers, body, address, server_name(outbound), context, dial)
 
 
-def server_name(question: OutboundRequest) -> str:
+def server_name(outbound: OutboundRequest) -> str:
     """The name for which the server's certificate must be valid."""
-    if question.service is not None:
-        namespace, name, _ = question.service
+    if outbound.service is not None:
+        namespace, name, _ = outbound.service
         return f"{name}.{namespace}.svc"
-    return urlsplit(question.url).hostname or ""
+    return urlsplit(outbound.url).hostname or ""
 
 
 def identity_headers(user: Mapping[str, Any]) -> Headers:

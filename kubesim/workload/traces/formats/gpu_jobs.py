@@ -1,6 +1,6 @@
 """Read traces of GPU training jobs: Helios, Acme, and the reworked traces of Chronus and Tiresias.
 
-These traces give each job's total number of GPUs. A job becomes a gang with one Pod for each node that it uses.
+These traces give each job's total number of GPUs. A job becomes a gang (Pods that start together) with one Pod per node that it uses.
 
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
 have kubesim's standard field names, such as "arrival" and "cpu".
@@ -18,8 +18,9 @@ from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frame
 
 FILES, NODE_FILES = ("cluster_log",), ("cluster_gpu_number",)  # the usual file names, without suffixes
-USUAL_GPUS = 8  # the default number of GPUs per node
+DEFAULT_GPUS_PER_NODE = 8
 OUTCOMES = ("state", "queue", "gpu_time", "fail_time", "stop_time")  # columns about how a job fared in the real cluster
+# Maps each known header to its field. ``headers_for(field, *headers)`` gives the entries for one field.
 COLUMNS = {
     **PODS.columns,
     **headers_for("nodes", "node_num"),
@@ -27,10 +28,12 @@ COLUMNS = {
     **headers_for("type"),
     **ignored_headers(OUTCOMES),
 }
+# The table of jobs: its columns, its required fields, and the headers to fall back on for a field that no other column supplies.
 LAYOUT = Layout(
     COLUMNS, PODS.required, {**headers_for("owner", "vc"), **PODS.fallbacks, **headers_for("name", "job_id"), **headers_for("user")}
 )
-QUOTAS = Layout(headers_for("total"), (("total",),), can_map=False)
+# Helios's table of how many GPUs its virtual clusters have. Only the column "total" is read.
+GPU_TOTALS_LAYOUT = Layout(headers_for("total"), (("total",),), can_map=False)
 
 
 def matches(content: Content) -> bool:
@@ -55,7 +58,8 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
         _split_over_nodes(frame, context)
     if "memory_per_pod" in frame and "memory" not in frame:
         frame.set("memory", frame.numbers("memory_per_pod") * np.fmax(frame.numbers("nodes"), 1), "gb")
-    if not frame.headers["arrival"][1] and frame.row(0).number("arrival") is not None:
+    _, arrival_unit = frame.headers["arrival"]
+    if not arrival_unit and frame.row(0).number("arrival") is not None:
         context.warn(f"{frame.source}: the times have no stated unit, and are read as seconds (set another with --column)")
     if "owner" not in frame:
         frame.set("owner", frame.texts("user"))
@@ -69,7 +73,7 @@ def _split_over_nodes(frame: Frame, context: ReadContext) -> None:
     """Set each job's number of nodes to the fewest that have enough GPUs for it."""
     gpus = np.nan_to_num(frame.numbers("gpu"))
     sizes = context.sizes("gpu")
-    per_node = sizes[-1] if sizes else USUAL_GPUS
+    per_node = sizes[-1] if sizes else DEFAULT_GPUS_PER_NODE
     if "gpu" not in context.machine:
         frame.warn_about_rows(
             gpus > per_node, f"the job is split over nodes of {per_node} GPUs (set another with --machine gpu=N)", context.warn
@@ -82,7 +86,8 @@ def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     if "cpu" not in context.machine:
         context.warn(f"{content.name}: this tells the GPUs, but not the nodes' CPUs; it is used with --machine cpu=N,gpu=N")
         return []
-    gpus = np.nanmax(to_frame(content.grid(QUOTAS.headers()), QUOTAS, lambda _: None).numbers("total"), initial=0)
-    size = NodeSize(context.machine["cpu"], context.machine.get("memory", 0), context.machine.get("gpu", USUAL_GPUS))
+    gpus = np.nanmax(to_frame(content.grid(GPU_TOTALS_LAYOUT.headers()), GPU_TOTALS_LAYOUT, lambda _: None).numbers("total"), initial=0)
+    size = NodeSize(context.machine["cpu"], context.machine.get("memory", 0), context.machine.get("gpu", DEFAULT_GPUS_PER_NODE))
     context.warn(f"{content.name}: taking the largest total, {gpus:,.0f} GPUs, as nodes of {size.gpus}; the quotas are not applied")
-    return make_nodes({size: -(-int(gpus) // size.gpus)}, content.name)
+    node_count = -(-int(gpus) // size.gpus)  # rounded up
+    return make_nodes({size: node_count}, content.name)

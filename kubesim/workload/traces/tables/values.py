@@ -2,6 +2,9 @@
 
 Each function has a fast path that converts a regular column with numpy. Any other column, including one with a bad cell, is converted
 cell by cell by ``traces/cells.py``, which defines the results and the error messages.
+
+The table is a trace of recorded jobs. ``frame.headers[field]`` is the (header, unit) of a column. A text column is stored in *chunks*:
+strings of many cells that are joined by ``JOINER``, a NUL character.
 """
 
 import re
@@ -33,15 +36,16 @@ def times_ns(frame: Frame, field: str) -> Any:
         return np.full(len(frame), MISSING)
     values, unit_ns = frame.as_floats(field), trace_cells.TIME_UNITS.get(frame.headers[field][1] or "s", 0)
     if values is not None and unit_ns and not ((values < 0) | (values >= TIME_NS_MAX / unit_ns)).any():
-        return np.where(np.isnan(values), MISSING, _scaled(np.nan_to_num(values), unit_ns))
+        return np.where(np.isnan(values), MISSING, _to_nanoseconds(np.nan_to_num(values), unit_ns))
     stamps = _timestamps(frame.cells[field])
     return frame.convert([field], time_ns, np.int64) if stamps is None else stamps
 
 
-def _scaled(values: Any, unit_ns: int) -> Any:
+def _to_nanoseconds(values: Any, unit_ns: int) -> Any:
     """Convert to nanoseconds as exact decimal arithmetic would, by rounding away the digits beyond a float's precision."""
     whole = np.floor(values)
-    step = 10 ** max(len(str(int(values.max(initial=0)))) + len(str(unit_ns)) - 1 - DIGITS, 0)
+    digit_count = len(str(int(values.max(initial=0)))) + len(str(unit_ns)) - 1  # of the largest value, in nanoseconds
+    step = 10 ** max(digit_count - DIGITS, 0)  # the fractional parts are rounded to a multiple of this many nanoseconds
     return whole.astype(np.int64) * unit_ns + np.rint((values - whole) * (unit_ns / step)).astype(np.int64) * step
 
 
@@ -96,7 +100,7 @@ def integers(frame: Frame, field: str, low: int, high: int, default: int = 0) ->
 
 
 def is_empty(frame: Frame, field: str) -> Any:
-    """Return whether each cell is empty."""
+    """Return a boolean array that is true for each empty cell."""
     return frame.texts(field) == "" if (values := frame.as_floats(field)) is None else np.isnan(values)
 
 
@@ -106,7 +110,7 @@ def names(frame: Frame, field: str) -> list[str]:
     for chunk in frame.cells[field].joined():
         # Surround each name with dashes. An empty name, or a leading, trailing or double dash, then shows up as "--".
         text = f"\0{chunk}\0".lower().replace("_", "-").replace(JOINER, "-\0-")
-        cells = text[3:-3].split("-\0-")
+        cells = text[3:-3].split("-\0-")  # without the two outer separators
         is_valid = text.isascii() and not text.encode().translate(None, _NAME_BYTES) and "--" not in text and max(map(len, cells)) <= 63
         if not is_valid:
             rows = enumerate(chunk.split(JOINER), len(found))
