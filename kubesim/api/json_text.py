@@ -1,6 +1,7 @@
-"""JSON decoding with the behaviour and error messages of Go's encoding/json.
+"""JSON decoding with the behaviour and error messages of Go's encoding/json, so that the apiserver rejects bad input as upstream does.
 
-``loads`` wraps orjson. ``pairs`` keeps all members of each object, so that strict decoding can report duplicate keys.
+``loads`` tries the fast orjson first. If that fails, a scanner modelled on Go's finds the error, and the standard ``json`` module decodes
+the input that Go would accept. ``pairs`` keeps all members of each object, so that strict decoding can report duplicate keys.
 """
 
 import json
@@ -12,7 +13,7 @@ import orjson
 
 from kubesim.api.field import quote
 
-DEPTH_MAX = 400  # for input that orjson rejects: the fallback parser recurses
+DEPTH_MAX = 400  # the nesting limit for input that orjson rejects, which the recursive ``json`` module then decodes
 INTEGER_DIGITS_MAX = 20
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _SPACE = re.compile(r"[ \t\r\n]*")
@@ -73,10 +74,12 @@ def pairs(raw: bytes) -> Any:
 def member_text(raw: bytes, name: str) -> str:
     """The raw JSON of the last member called ``name`` in a valid JSON object; empty if there is none."""
     text, decoder = raw.decode("utf-8", "replace"), json.JSONDecoder()
-    position, found = _skip_space(text, 0) + 1, ""
+    position = _skip_space(text, 0) + 1  # after the opening brace
+    found = ""
     while text[position := _skip_space(text, position)] != "}":
         key, position = decoder.raw_decode(text, position)
-        start = _skip_space(text, _skip_space(text, position) + 1)
+        colon = _skip_space(text, position)
+        start = _skip_space(text, colon + 1)
         _, position = decoder.raw_decode(text, start)
         if key == name:
             found = text[start:position]
@@ -123,7 +126,8 @@ def _check_syntax(text: str) -> None:
                 closing = "}" if character == "{" else "]"
                 if text[position : position + 1] == closing:
                     stack.pop()
-                    position, expects = position + 1, "end"
+                    position += 1
+                    expects = "end"
                 else:
                     expects = "key" if character == "{" else "value"
                 continue
@@ -140,7 +144,8 @@ def _check_syntax(text: str) -> None:
                 raise _syntax_error(text, position, "after top-level value")
             return
         elif text[position : position + 1] == ",":
-            position, expects = position + 1, "key" if stack[-1] == "{" else "value"
+            position += 1
+            expects = "key" if stack[-1] == "{" else "value"
         elif text[position : position + 1] == ("}" if stack[-1] == "{" else "]"):
             stack.pop()
             position += 1

@@ -1,8 +1,10 @@
-"""Protobuf encoding of API objects (JSON dicts), built from a table of field numbers.
+"""Protobuf encoding of API objects (JSON dicts), as the apiserver serves it to Go clients.
 
-A message decodes to a dict of the fields that are set. The codec converts the types whose JSON and protobuf forms differ: times,
-quantities, int-or-string, embedded objects, wrapped lists and inlined structs. Go writes all non-pointer scalars, so a zero on the wire
-means unset, except in pointer fields (``pointers.py``).
+There is no generated code. For each message type, this module builds a ``Layout`` (a compiled encoder and decoder) from a bundled table of
+field numbers. A message decodes to a dict of the fields that are set. Some types have different JSON and protobuf ("wire") forms and are
+converted: times, quantities, int-or-string, embedded objects, wrapped lists and inlined structs.
+
+Go writes all non-pointer scalars, so a zero on the wire means unset, except in the fields that are pointers in Go (``pointers.py``).
 
 Upstream: apimachinery/pkg/runtime/serializer/protobuf, the generated.proto files, and the custom Marshal methods of types such as Time.
 """
@@ -56,6 +58,7 @@ def _time_from_wire(time: Object, render: Callable[[int], str]) -> str | None:
 
 
 def _embedded_json(field: str) -> Conversion:
+    """Return the conversion for a message that contains arbitrary JSON as bytes in ``field``."""
     def from_wire(value: Object) -> Any:
         try:
             return loads(value.get(field) or b"null")
@@ -66,6 +69,7 @@ def _embedded_json(field: str) -> Conversion:
 
 
 def _schema_or_list(field: str) -> Conversion:
+    """Return the conversion for a value that is either one schema, or a list that the message stores in ``field``."""
     return lambda value: {field if isinstance(value, list) else "schema": value}, lambda wire: wire.get("schema", wire.get(field, []))
 
 
@@ -97,7 +101,7 @@ _UNCONVERTED_MESSAGES = frozenset((*_CONVERSIONS, "Unknown", "WatchEvent"))
 
 
 @cache
-def _table() -> dict[str, list[list[Any]]]:
+def _message_table() -> dict[str, list[list[Any]]]:
     """Load the message definitions: message name -> one [number, name, type, label] row per field."""
     table: dict[str, list[list[Any]]] = orjson.loads(gzip.decompress(get_data("kubesim.api.data", DATA) or b""))
     return table
@@ -105,7 +109,7 @@ def _table() -> dict[str, list[list[Any]]]:
 
 def declared_fields(name: str) -> list[tuple[str, str]]:
     """The fields of a message in declaration order, each with the name of its nested message (or "")."""
-    return [(row[1], row[2] if row[2] in _table() else "") for row in _table().get(name, ())]
+    return [(field, type_ if type_ in _message_table() else "") for _, field, type_, _ in _message_table().get(name, ())]
 
 
 def schema_name(name: str) -> str:
@@ -134,7 +138,7 @@ def message_name(schema: str) -> str:
 
 def has_message(name: str) -> bool:
     """Whether the table has a message."""
-    return name in _table()
+    return name in _message_table()
 
 
 def message(name: str) -> Layout:
@@ -147,7 +151,7 @@ def message(name: str) -> Layout:
 
 
 def _json_name(owner: str, name: str, type_: str) -> tuple[str, bool]:
-    """A field's JSON name, and whether JSON inlines its contents."""
+    """Return the JSON name of the field ``name`` of the message ``owner``, and whether JSON inlines the field's contents."""
     struct = definition(schema_name(owner))
     if struct is None or not struct.fields or name in struct.fields:
         return name, False
@@ -162,10 +166,10 @@ def _build(owner: str, built: dict[str, Layout]) -> Layout:
     if owner in built:
         return built[owner]
     layout = built[owner] = Layout(is_proto2=True)
-    short = owner.rpartition(".")[2]
-    for number, declared, type_, label in sorted(_table()[owner]):
-        name, is_inline = _json_name(owner, declared, type_)
-        if short in _UNCONVERTED_MESSAGES:
+    short_name = owner.rpartition(".")[2]
+    for number, proto_name, type_, label in sorted(_message_table()[owner]):
+        name, is_inline = _json_name(owner, proto_name, type_)
+        if short_name in _UNCONVERTED_MESSAGES:
             options = _type_options(type_, built) | {"keeps_zero": True, "convert": (None, None)}
         elif label == "map":
             options = _map_options(type_[4:-1].partition(",")[2], built)  # the V of "map<K,V>"
@@ -184,11 +188,13 @@ def _keeps_zero(owner: str, name: str, type_: str) -> bool:
 
 
 def _type_options(type_: str, built: dict[str, Layout]) -> dict[str, Any]:
+    """Return the arguments of ``Layout.add`` for a field of this type. Only the name of a message type contains a dot."""
     convert = _CONVERSIONS.get(type_.rpartition(".")[2], (None, None))
     return {"kind": "message", "message": _build(type_, built), "convert": convert} if "." in type_ else {"kind": type_, "convert": convert}
 
 
 def _map_options(value_type: str, built: dict[str, Layout]) -> dict[str, Any]:
+    """Return the arguments of ``Layout.add`` for a map, which protobuf encodes as repeated (key, value) messages."""
     entry = Layout(is_proto2=True)
     entry.add("key", 1, "string")
     entry.add("value", 2, keeps_zero=True, **_type_options(value_type, built))

@@ -40,7 +40,9 @@ Audit = Callable[[int, Request, Object, int], object]  # (time_ns, request, obj,
 
 
 class ApiServer(Driver):
-    """One apiserver. ``etcd`` is an etcd in the same process, or the ``Replica`` of a remote one.
+    """One apiserver. ``etcd`` is an etcd in the same process, or a ``Replica``, which is the local copy of a remote etcd.
+
+    The base class ``Driver`` provides ``call`` and ``submit``, which run a request's handler against etcd.
 
     ``profile`` lists the enabled admission plugins, and ``track_fields`` turns on ``managedFields`` for all objects.
     """
@@ -68,15 +70,21 @@ class ApiServer(Driver):
         self.compactor = Compactor(kernel, etcd, compaction_ns)
         log = CommitLog(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
         storage = self.storage = Storage(kernel, name, self.registry, self.store, log, debug)
-        self.peek, self.peek_all, self.now_text, self.uid_stream = storage.peek, storage.peek_all, storage.now_text, storage.uid_stream
+        self.peek, self.peek_all = storage.peek, storage.peek_all  # read stored objects directly, without a request
+        self.now_text = storage.now_text  # returns the current time as an API timestamp
+        self.uid_stream = storage.uid_stream  # the random stream from which uids are drawn
         self.watch_cache = WatchCache(kernel, self.store, self.registry, self._policy_changed, watch_history_events_max)
         self.custom_resources = CustomResources(self)
         self.api_services = ApiServices(self)
         self._service_cidr = service_cidr
         api = self.pipeline = Pipeline(storage, choose_plugins(profile), self.custom_resources.versions_of, service_cidr, track_fields)
-        self.admission, self.dynamic, self.fields, self.event_leases = api.admission, api.dynamic, api.fields, api.event_leases
+        self.admission = api.admission  # the built-in admission plugins
+        self.dynamic = api.dynamic  # dynamic admission: webhooks and admission policies
+        self.fields = api.fields  # the management of ``managedFields``
+        self.event_leases = api.event_leases  # the etcd leases with which Events expire
+        # ``self.outside`` is the client that calls webhooks.
         api.dynamic.skips = lambda webhook_call: is_skipped(self.outside, storage, webhook_call)
-        # The sink is the fast path that stores Events without the write pipeline.
+        # The Event sink is a fast path that stores Event objects without running the write pipeline.
         prefix = self.registry.resource(EVENTS).prefix
         leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
         self._sink = ServerSink(prefix, log, self.store, self.uid_stream, api.event_leases, leases, api.admit_events_like)
@@ -102,14 +110,14 @@ class ApiServer(Driver):
         """Return the handler of a request: a generator that yields etcd requests, and returns the response or raises ApiError."""
         resource = self.registry.by_name.get(request.resource)
         subresource = request.subresource
-        verb = self._handlers.get((request.verb, subresource))
+        handler = self._handlers.get((request.verb, subresource))
         if resource is None:
             return aggregated(self.api_services, request)
         if subresource and subresource not in resource.kind.subresources:
             return _failing_handler(no_such_resource())
-        if verb is None:
+        if handler is None:
             return _failing_handler(no_such_method())
-        return verb(self.pipeline, resource, request)
+        return handler(self.pipeline, resource, request)
 
     def get(self, resource: str, namespace: str, name: str) -> Object:
         """Read one object. Raises ApiError 404."""
@@ -134,16 +142,16 @@ class ApiServer(Driver):
         """
         if revision is not None and revision > self.store.revision:
             raise too_large(revision, self.store.revision)
-        found = self.registry.resource(resource)
-        return self.watch_cache.watch(found, namespace, label_selector, field_selector, revision, on_ready)
+        registered = self.registry.resource(resource)
+        return self.watch_cache.watch(registered, namespace, label_selector, field_selector, revision, on_ready)
 
     def watch_list(
         self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "", on_ready: OnReady
     ) -> tuple[list[Object], int, Watch]:
         """List a selection. Returns the objects, their revision, and a watch from that revision."""
-        found = self.registry.by_name.get(resource)
-        if found is not None and not (namespace or label_selector or field_selector or resource in LAZILY_RENEWED):
-            return self.peek_all(resource), self.store.revision, self.watch_cache.watch(found, "", "", "", None, on_ready)
+        registered = self.registry.by_name.get(resource)
+        if registered is not None and not (namespace or label_selector or field_selector or resource in LAZILY_RENEWED):
+            return self.peek_all(resource), self.store.revision, self.watch_cache.watch(registered, "", "", "", None, on_ready)
         options = {"labelSelector": label_selector, "fieldSelector": field_selector}
         response = self.call(Request("list", resource, namespace, options={key: text for key, text in options.items() if text}))
         watch = self.watch(resource, namespace=namespace, label_selector=label_selector, field_selector=field_selector, on_ready=on_ready)
@@ -168,6 +176,7 @@ class ApiServer(Driver):
         self.compactor.on_write()
 
     def _policy_changed(self, resource: Resource, revision: int) -> None:
+        """Invalidate cached admission results after a change of an object that affects admission."""
         self._sink.invalidate()
         self.pipeline.policy_changed(resource, revision)
 

@@ -1,7 +1,8 @@
-"""The life cycle of machines: launch them, drain and terminate them, and record each step. Both autoscalers act through ``Fleet``.
+"""The life cycle of an autoscaler's machines: launch them, drain and terminate them, and record each step in a history.
 
-A pool is a configured type of machine, and an offering is a pool in one zone with one capacity type. ``view`` is the autoscaler's copy of
-the cluster, and ``view.columns`` has arrays with one row per node.
+Cluster Autoscaler and Karpenter both act through ``Fleet``. A *pool* is a configured type of machine, and an *offering* is a pool in one
+zone with one capacity type (on-demand or spot). ``view`` is the autoscaler's copy of the cluster; the arrays in ``view.columns`` have one
+row per node (suffix ``_N``). ``environment`` applies changes to the simulated cluster.
 """
 
 from collections import Counter
@@ -35,7 +36,7 @@ class Cause(NamedTuple):
 
 
 class Fleet:
-    """Tracks which machine of the cloud each node is, and launches and removes machines.
+    """Launches and removes machines, and tracks the offering, price and lifetime of each node.
 
     Attributes:
         types: The index of each pool, by name.
@@ -69,10 +70,14 @@ class Fleet:
         for listener in self.on_change:
             listener(node, True)
         self.sizes[offering.pool.name if offering else ""] += 1
-        self.view.columns.price_N[node.row] = offering.price if offering and (price is None or not self.cloud.has_prices) else price or 0
+        if offering and (price is None or not self.cloud.has_prices):
+            self.view.columns.price_N[node.row] = offering.price
+        else:
+            self.view.columns.price_N[node.row] = price or 0
         self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
         self.view.columns.type_N[node.row] = self.types[offering.pool.name] if offering else -1
-        self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns  # also for a node loaded from a cluster dump, timers start now
+        # The autoscaler's timers for the node start now, even if the node was loaded from a cluster dump.
+        self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns
         self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
 
     def forget(self, node: Node) -> None:
@@ -105,9 +110,10 @@ class Fleet:
         self._lifetimes[node.name].starting = node.obj
         columns = self.view.columns
         change = self._make_change(LAUNCHED, node.name, offering, cause.reason, cause.pod_count)._replace(choice=cause.choice)
-        self.history.launched(change, len(self.view.pending), float(columns.price_N[columns.phase_N != DELETING].sum()))
+        total_price = float(columns.price_N[columns.phase_N != DELETING].sum())
+        self.history.launched(change, len(self.view.pending), total_price)
         if offering.provision_time_ns > timeout_ns:
-            self.kernel.at(whole_tick(now_ns + timeout_ns), self._give_up, node, timed_out)
+            self.kernel.at(whole_tick(now_ns + timeout_ns), self._abandon_launch, node, timed_out)
         else:
             self.kernel.at(whole_tick(now_ns + max(offering.provision_time_ns - JOIN_NS, 0)), self._register, node, template)
         return node
@@ -123,11 +129,11 @@ class Fleet:
             if name not in self._lifetimes:
                 return name
 
-    def _give_up(self, node: Node, timed_out: Callable[[], object]) -> None:
+    def _abandon_launch(self, node: Node, on_timeout: Callable[[], object]) -> None:
         assert node.offering is not None
         self.failed(node.offering, f"{node.name} was not ready in time")
         self.forget(node)
-        timed_out()
+        on_timeout()
 
     def _register(self, node: Node, template: NodeTemplate) -> None:
         if node.name not in self.starting:
@@ -155,7 +161,7 @@ class Fleet:
     # ---- removing ------------------------------------------------------------------------------------------------------------
 
     def close(self, node: Node, taint: Object, cordons: bool | None = None) -> None:
-        """Mark a node for removal: taint it, and cordon it with ``cordons``."""
+        """Mark a node for removal by adding ``taint``. Also cordon it if ``cordons`` is true."""
         self.version += 1
         self.view.columns.phase_N[node.row] = DELETING
         self.environment.update_node(node, add=[taint], cordoned=cordons)
@@ -184,18 +190,23 @@ class Fleet:
             failed()
 
     def _record_lost_pods(self, pods: dict[str, Pod]) -> None:
+        """Record which of these Pods have no controller, since nothing will recreate them."""
         if not self.view.replaces_bare_pods:
             self.history.lost_pods += (pod.info.key for pod in pods.values() if not pod.owner[0])
 
     def terminate(self, node: Node, reason: str, is_chosen: bool) -> None:
-        """Stop a machine now, even if Pods run on it. ``is_chosen`` is False for an expiry or a spot interruption."""
+        """Stop a machine now, even if Pods run on it.
+
+        ``is_chosen`` is True if the autoscaler decided to remove the node, and False for an expiry or a spot interruption.
+        """
         drain = self.drains.pop(node.name, None)
         evicted = drain.evicted if drain else {}
         if drain:
             drain.cancel()
         self.history.eviction_count += len(evicted)
-        self._record_lost_pods(evicted | node.movable)
-        self.history.removed(self._make_change(REMOVED, node.name, node.offering, reason, len(evicted | node.movable)), is_chosen)
+        displaced = evicted | node.movable  # ``movable`` has the Pods still on the node that would need another one
+        self._record_lost_pods(displaced)
+        self.history.removed(self._make_change(REMOVED, node.name, node.offering, reason, len(displaced)), is_chosen)
         self._lifetimes[node.name].end_ns = self.kernel.now_ns
         self.view.columns.phase_N[node.row] = DELETING
         self.version += 1

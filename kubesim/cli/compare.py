@@ -136,7 +136,10 @@ def _node_choices(counts: Sequence[int], files: Sequence[str]) -> Choices:
 
 
 def _with_autoscalers(node_sets: Choices, names: Sequence[str], flags: dict[str, str]) -> Choices:
-    """Return the fixed node sets, then each autoscaler with each pools file. Without pools, autoscalers start from the first set."""
+    """Return the choices of the nodes axis: first the fixed sets of nodes, then each autoscaler in ``names`` with each file of node pools.
+
+    If there is no file of pools, the autoscalers start from the first fixed set.
+    """
     from kubesim.autoscaler.options import split_flags
     from kubesim.workload.pools import describes_pools, read_pools
 
@@ -144,16 +147,22 @@ def _with_autoscalers(node_sets: Choices, names: Sequence[str], flags: dict[str,
         raise ValueError("--autoscaler-option has no effect without --autoscaler")
     if not names:
         return node_sets
-    pools = [(name, {"pools": each["nodes"]}) for name, each in node_sets if describes_pools(each["nodes"])]
-    pools_with_counts = [(name, {"nodes": each["pools"]}) for name, each in pools if any(pool.count for pool in read_pools(each["pools"]))]
-    node_lists = [(name, each) for name, each in node_sets if not describes_pools(each["nodes"])]
+    pools = [(name, {"pools": arguments["nodes"]}) for name, arguments in node_sets if describes_pools(arguments["nodes"])]
+    # A file of pools can also serve as a fixed set, if it gives initial node counts.
+    pools_with_counts = [
+        (name, {"nodes": arguments["pools"]}) for name, arguments in pools if any(pool.count for pool in read_pools(arguments["pools"]))
+    ]
+    node_lists = [(name, arguments) for name, arguments in node_sets if not describes_pools(arguments["nodes"])]
     fixed = node_lists or pools_with_counts or [("", {})]  # the last choice leaves the nodes to the workload
-    scaled = [
+    autoscaled = [
         (f"{name} with {source}" if len(pools) > 1 else name, {**given, "autoscaler": name, "autoscaler_options": options})
         for name, options in split_flags(flags, names).items()
         for source, given in pools or fixed[:1]
     ]
-    return [*(fixed if len(fixed) > 1 else [("fixed nodes", fixed[0][1])]), *scaled]
+    if len(fixed) == 1:
+        _, only_arguments = fixed[0]
+        fixed = [("fixed nodes", only_arguments)]
+    return [*fixed, *autoscaled]
 
 
 def _queue_choices(specs: Sequence[str]) -> Choices:

@@ -17,7 +17,7 @@ from kubesim.client.informer import Informer
 from kubesim.kernel.time import MINUTE
 
 EXPECTATIONS_TIMEOUT_NS = 5 * MINUTE
-SWEEP_SIZE_MIN = 64  # met expectations are first swept when this many keys have some
+SWEEP_SIZE_MIN = 64  # ``_sweep`` first runs when this many keys have expectations
 
 
 class _KeyExpectations:
@@ -74,7 +74,7 @@ class Expectations:
                     return resource
         if is_recent:
             for (resource, object_key), uid in expected.deletions.items():
-                if self._is_alive(resource, object_key, uid):
+                if self._cache_shows_undeleted(resource, object_key, uid):
                     return resource
         del self._expected[key]
         return None
@@ -103,7 +103,7 @@ class Expectations:
         informer = self._informer_of(resource)
         return informer.revision if informer is not None else 0
 
-    def _is_alive(self, resource: str, object_key: str, uid: str) -> bool:
+    def _cache_shows_undeleted(self, resource: str, object_key: str, uid: str) -> bool:
         informer = self._informer_of(resource)
         obj = informer.objects.get(object_key) if informer is not None else None
         return obj is not None and obj["metadata"].get("uid") == uid and not obj["metadata"].get("deletionTimestamp")

@@ -28,7 +28,7 @@ from kubesim.types import Object
 Handler = Callable[[Object | None, Object | None], Any]
 KeyedHandler = Callable[[str, Object | None, Object | None], Any]
 IndexFunction = Callable[[Object], Iterable[str]]
-SetUp = Callable[["Informer"], object]
+SetUp = Callable[["Informer"], object]  # adds handlers or indexes to an informer; see ``InformerFactory.when_needed``
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 # The bits of ``Informer.changed``, the mask that describes the change being delivered. They must match ``_core/support/delivery.pyx``.
@@ -49,8 +49,8 @@ def looks_at(*paths: str) -> Callable[[Function], Function]:
 
     It is then called for each add and delete, but for an update only if one of the fields is no longer the identical Python object.
 
-    Two forms narrow this further. "status.phase=Succeeded|Failed" means that only membership in these values matters, and
-    "status.conditions.Ready=True" that only whether the condition has this status matters.
+    Two forms narrow this further. With "status.phase=Succeeded|Failed", an update counts only if the phase enters or leaves these values.
+    With "status.conditions.Ready=True", it counts only if that condition gains or loses this status.
     """
 
     def decorate(function: Function) -> Function:
@@ -150,7 +150,7 @@ class Informer(Cache):
             self._link.subscribe(self.resource, self, **self._selection)
 
     def field_bit(self, name: str) -> int:
-        """The bit of ``changed`` that is set when a field, such as "spec" or "metadata.labels", has changed."""
+        """Return the bit of ``changed`` that is set when a field, such as "spec" or "metadata.labels", has changed."""
         return self.tracked_fields.bit(name)
 
     def add_index(self, name: str, values_of: IndexFunction) -> None:

@@ -1,4 +1,8 @@
-"""The methods of ``Cluster`` that add, drain and remove nodes, register timed actions and watches, and read Events and logs."""
+"""The methods of ``Cluster`` that add, drain and remove nodes, register timed actions and watches, and read Events and logs.
+
+``@recorded`` marks a method that changes the simulation, so that the cluster's journal can record the call and repeat it. A cluster has
+*converged* when it has no more work to do.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -29,12 +33,13 @@ from kubesim.workload.nodes import HOSTNAME
 class OperationsMixin:
     """Adds the node operations, callbacks, ``events`` and ``logs`` to ``Cluster``."""
 
-    parts: ControlPlane
+    # ``Cluster`` provides these attributes.
+    parts: ControlPlane  # the components: apiserver, kubelets and so on
     callbacks: Callbacks
     warnings: list[Problem]
     apply: Callable[..., list[Object]]
     run_for: Callable[..., Any]
-    _call: Callable[..., Any]
+    _call: Callable[..., Any]  # sends an API request: (verb, resource, namespace, name)
 
     def add_nodes(self, nodes: Nodes = 1) -> list[str]:
         """Add nodes with kubelets, and return their names. They take Pods once the cluster runs.
@@ -125,7 +130,7 @@ class OperationsMixin:
             due_ns = now_ns + duration_ns("when", when)
         if due_ns < now_ns:
             raise ValueError(f"when is {format_time(due_ns)}, which has passed; the time is {format_time(now_ns)}")
-        return self._handle(self.callbacks.add_timer(due_ns, 0, action))
+        return self._cancellation_handle(self.callbacks.add_timer(due_ns, 0, action))
 
     @recorded
     def every(self, period: Duration, action: Callable[[Self], object]) -> Handle:
@@ -133,7 +138,7 @@ class OperationsMixin:
         period_ns = duration_ns("period", period)
         if not period_ns:
             raise ValueError(f'period is {period!r}; expected a positive duration such as "30s"')
-        return self._handle(self.callbacks.add_timer(self.parts.kernel.now_ns + period_ns, period_ns, action))
+        return self._cancellation_handle(self.callbacks.add_timer(self.parts.kernel.now_ns + period_ns, period_ns, action))
 
     @recorded
     def watch(self, kind: str, callback: Callable[[Change[Self]], object], namespace: str = "", label_selector: str = "") -> Handle:
@@ -146,9 +151,9 @@ class OperationsMixin:
         resource = resource_of(apiserver, kind)
         fields = f"metadata.namespace={namespace}" if namespace and resource.namespaced else ""
         matches = compile_selection(resource, "", label_selector, fields) or (lambda obj: True)
-        return self._handle(self.callbacks.add_watch(resource.name, matches, apiserver.peek_all(resource.name), callback))
+        return self._cancellation_handle(self.callbacks.add_watch(resource.name, matches, apiserver.peek_all(resource.name), callback))
 
-    def _handle(self, number: int) -> Handle:
+    def _cancellation_handle(self, number: int) -> Handle:
         return Handle(partial(self._cancel, number))
 
     @recorded
@@ -184,10 +189,11 @@ class OperationsMixin:
 
 def _renumbered(nodes: list[Object], taken: Iterable[str]) -> list[Object]:
     """Rename a group of numbered nodes so that their numbers continue after the highest in ``taken`` with the same prefix."""
-    prefix = name_of(nodes[0])[: -len(str(len(nodes)))]
-    used = [found[1] for name in taken if (found := re.fullmatch(f"{re.escape(prefix)}([0-9]+)", name))]
-    if not used:
+    digit_count = len(str(len(nodes)))  # the numbers in the new names are padded to this width
+    prefix = name_of(nodes[0])[:-digit_count]
+    used_numbers = [found[1] for name in taken if (found := re.fullmatch(f"{re.escape(prefix)}([0-9]+)", name))]
+    if not used_numbers:
         return nodes
-    last = max(used, key=int)
-    names = (f"{prefix}{number:0{len(last)}}" for number in count(int(last) + 1))
+    highest = max(used_numbers, key=int)
+    names = (f"{prefix}{number:0{len(highest)}}" for number in count(int(highest) + 1))
     return [with_labels(with_metadata(node, name=name), {HOSTNAME: name}) for node, name in zip(nodes, names)]

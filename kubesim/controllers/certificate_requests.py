@@ -47,7 +47,7 @@ class Authority(Protocol):
 class CertificateController(ControllerBase):
     """Reconciles CertificateSigningRequests by name."""
 
-    is_for_clients = True
+    is_for_clients = True  # only external clients use certificates, so these controllers run only when the API is served
     resource = REQUESTS
     watches: Mapping[str, Mapper] = {REQUESTS: enqueue_own_key}
     authority: Authority | None = None
@@ -82,5 +82,6 @@ def kubelet_problem(subject: CsrSubject, usages: Collection[str], purpose: str) 
     if not subject.common_name.startswith("system:node:"):
         return "subject common name does not begin with system:node:"
     if {*usages} - {"key encipherment"} != {"digital signature", purpose}:
-        return f"usages did not match {' '.join(sorted(('digital signature', 'key encipherment', purpose))).join('[]')}"
+        expected = " ".join(sorted(("digital signature", "key encipherment", purpose)))
+        return f"usages did not match [{expected}]"
     return ""

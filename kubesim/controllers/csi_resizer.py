@@ -21,8 +21,8 @@ from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedSto
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
-RESIZING, PENDING = "Resizing", "FileSystemResizePending"
-PENDING_TEXT = "Waiting for user to (re-)start a pod to finish file system resize of volume on node."
+RESIZING, FS_RESIZE_PENDING = "Resizing", "FileSystemResizePending"
+RESIZE_PENDING_MESSAGE = "Waiting for user to (re-)start a pod to finish file system resize of volume on node."
 NODE_RESIZE_STATUSES = ("NodeResizePending", "NodeResizeInProgress")
 
 
@@ -50,10 +50,10 @@ class CsiResizer(ControllerBase):
     watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: enqueue_nothing, DRIVERS: driver_to_claims}
 
     def __init__(self) -> None:
-        self._operations = PendingOperations()
+        self._operations = PendingOperations()  # a timer for each resize that a driver is working on, by PVC key
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Take the next step of an expansion."""
+        """Take the next step of an expansion: mark the PVC as resizing, wait for the driver's resize time, then grow the volume or fail."""
         claim = view.get(CLAIMS, key)
         volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
         csi_source = None if volume is None else csi_volume(volume["spec"])
@@ -67,7 +67,7 @@ class CsiResizer(ControllerBase):
             self._operations.drop(key)
             return DONE
         if ((claim["status"].get("allocatedResourceStatuses") or {}).get("storage")) in NODE_RESIZE_STATUSES:
-            return DONE
+            return DONE  # the rest is the kubelet's job
         driver = storage_driver(view.get(DRIVERS, csi_source.driver))
         requested_size = claim["spec"]["resources"]["requests"]["storage"]
         if not self._operations.has(key):
@@ -78,9 +78,9 @@ class CsiResizer(ControllerBase):
             self._operations.left_ns(key, now_ns, driver.times_ns["resize"])  # the first call starts the operation's timer
             writes = [] if resizing_claim["status"] == claim["status"] else [update(CLAIMS, resizing_claim, "status")]
             return Result([*writes, RecordEvent(claim, "Normal", RESIZING, text)], requeue_after_ns=driver.times_ns["resize"])
-        left_ns = self._operations.left_ns(key, now_ns, driver.times_ns["resize"])
-        if left_ns:
-            return Result(requeue_after_ns=left_ns)
+        remaining_ns = self._operations.left_ns(key, now_ns, driver.times_ns["resize"])
+        if remaining_ns:
+            return Result(requeue_after_ns=remaining_ns)
         error_message = _resize_error(claim, volume, driver, csi_source.driver, view)
         if error_message:
             text = f'resize volume "{volume["metadata"]["name"]}" by resizer "{csi_source.driver}" failed: {error_message}'
@@ -104,12 +104,12 @@ def _expand_volume(claim: Object, volume: Object, requested_size: str, now_ns: i
     def update_claim_status(_: Object) -> Sequence[Action]:
         if volume["spec"].get("volumeMode") == "Block":
             status = {key: value for key, value in claim["status"].items() if key not in ("allocatedResourceStatuses", "conditions")}
-            others = [each for each in claim["status"].get("conditions") or () if each["type"] not in (RESIZING, PENDING)]
+            others = [each for each in claim["status"].get("conditions") or () if each["type"] not in (RESIZING, FS_RESIZE_PENDING)]
             status |= {"capacity": {**status["capacity"], "storage": requested_size}, **({"conditions": others} if others else {})}
             success_event = RecordEvent(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
             return [update(CLAIMS, {**claim, "status": status}, "status"), success_event]
         pending = _with_resize_status(
-            claim, "NodeResizePending", PENDING, PENDING_TEXT, now_ns, allocatedResources={"storage": requested_size}
+            claim, "NodeResizePending", FS_RESIZE_PENDING, RESIZE_PENDING_MESSAGE, now_ns, allocatedResources={"storage": requested_size}
         )
         text = "Require file system resize of volume on node"
         return [update(CLAIMS, pending, "status"), RecordEvent(claim, "Normal", "FileSystemResizeRequired", text)]
@@ -128,7 +128,7 @@ def _with_resize_status(claim: Object, resize_status: str, condition: str, messa
     if message:
         new["message"] = message
     conditions = [
-        *(each for type_, each in conditions_by_type.items() if type_ not in (RESIZING, PENDING)),
+        *(each for type_, each in conditions_by_type.items() if type_ not in (RESIZING, FS_RESIZE_PENDING)),
         conditions_by_type.get(condition, new),
     ]
     return {**claim, "status": {**status, **fields, "allocatedResourceStatuses": {"storage": resize_status}, "conditions": conditions}}

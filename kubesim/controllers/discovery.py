@@ -46,7 +46,12 @@ def _built_in(api_version: str, kind: str) -> ServedKind | None:
 
 
 class Discovery:
-    """The served kinds. ``custom`` maps resource to custom kind in arrival order; ``on_new`` callbacks run once per new resource."""
+    """Looks up the kinds that the apiserver serves. ``caches`` provides the informer of CRDs.
+
+    Attributes:
+        custom: The kinds of established CRDs by resource name, in order of arrival.
+        on_new: Callbacks that are called once with the name of each new custom resource.
+    """
 
     __slots__ = ("_announced", "_by_type", "custom", "on_new")
 

@@ -36,6 +36,7 @@ RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY, HEADLESS_LABEL))
 @told_by(SERVICE_ENDPOINTS)
 def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
+    # The index has already processed the event. Through ``told_by``, this function is called only if the index signals a change.
     return view.derived(ServiceEndpoints).touched
 
 
@@ -62,6 +63,7 @@ class EndpointSliceController(ControllerBase):
         requests: list[Request] = []
         for family in state.families.values():
             requests += _family_requests(service, family, trigger_time)
+        # ``unsupported`` has the keys of the slices whose address type is not one of the Service's IP families.
         requests += [delete(SLICES, service["metadata"]["namespace"], name.partition("/")[2]) for name in state.unsupported]
         if service["metadata"].get("deletionTimestamp"):
             requests = [request for request in requests if request.verb != "create"]
@@ -157,7 +159,7 @@ class TriggerTimes:
         self._services[key] = created
         seen = self._pods.setdefault(key, {})
         for family in state.families.values():
-            for pod_key in family.out_of_sync:
+            for pod_key in family.out_of_sync:  # the Pods whose published endpoint is out of date
                 pod = view.get("pods", pod_key)
                 if pod is None:
                     seen.pop(pod_key, None)

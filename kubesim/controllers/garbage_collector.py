@@ -1,8 +1,10 @@
 """The garbage collector: deletes objects whose owners are gone, and completes foreground and orphan deletions.
 
-An object with no remaining owner is deleted, with the propagation policy that its finalizers imply. One with a live owner only loses its
-dangling references. A dependent of an owner in foreground deletion is deleted first, in the foreground if it has dependents too. The
-informer cache may be stale, so an owner's absence is confirmed with an uncached GET, and the result is then cached by uid.
+- An object with no remaining owner is deleted, with the propagation policy that its finalizers imply.
+- An object that still has a live owner only loses its references to the other owners.
+- The dependents of an owner in foreground deletion are deleted before it, in the foreground if they have dependents too.
+
+The informer cache may be stale, so an owner's absence is confirmed with an uncached GET, and the result is then cached by uid.
 
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
@@ -32,7 +34,7 @@ ABSENT_CACHE_SIZE = 500
 
 @told_by(OWNER_GRAPH)
 def enqueue_graph_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue the keys that the owner graph produced for this event."""
+    """Return the work queue keys that ``OwnerGraph``, the index of owners and dependents, found this event to affect."""
     return view.derived(OwnerGraph).touched
 
 
@@ -45,8 +47,8 @@ class GarbageCollector(ControllerBase):
     derived_views: Sequence[Callable[[Any], Any]] = (OwnerGraph,)
 
     def __init__(self, presumed: Container[str] = ()) -> None:
-        self._presumed = presumed  # uids of owners that are presumed to exist although a cluster dump left them out
-        self._absent: dict[str, None] = {}  # uids of owners that an uncached GET showed to be gone
+        self._presumed_owner_uids = presumed  # owners that are presumed to exist although a cluster dump left them out
+        self._absent_owner_uids: dict[str, None] = {}  # owners that an uncached GET showed to be gone
 
     def custom_resource_mapper(self, resource: str) -> Mapper:
         """Watch every custom resource, since any can be an owner or a dependent."""
@@ -85,9 +87,9 @@ class GarbageCollector(ControllerBase):
                     waiting.append(reference)
                 else:
                     live.append(reference)
-            elif reference["uid"] in self._presumed:
+            elif reference["uid"] in self._presumed_owner_uids:
                 live.append(reference)
-            elif reference["uid"] in self._absent:
+            elif reference["uid"] in self._absent_owner_uids:
                 dangling.append(reference)
             else:
                 unknown.append((reference, get(owner_resource, namespace if "/" in owner_key else "", reference["name"])))
@@ -112,8 +114,8 @@ class GarbageCollector(ControllerBase):
         return RequestBatch([request], on_found, on_not_found, expected=("NotFound",))
 
     def _mark_absent(self, uid: str) -> None:
-        make_room(self._absent, ABSENT_CACHE_SIZE)
-        self._absent[uid] = None
+        make_room(self._absent_owner_uids, ABSENT_CACHE_SIZE)  # evicts the oldest entries of a full cache
+        self._absent_owner_uids[uid] = None
 
 
 def _collection_requests(
@@ -129,8 +131,10 @@ def _collection_requests(
 
     ``live`` refer to existing owners, ``waiting`` to owners in foreground deletion, and ``dangling`` to owners that no longer exist.
     """
-    if live or not (waiting or dangling):
-        return [_without_owners(resource, obj, [*dangling, *waiting])] if waiting or dangling else ()
+    if not waiting and not dangling:
+        return ()
+    if live:
+        return [_remove_owners_patch(resource, obj, [*dangling, *waiting])]
     dependents = graph.dependents.get(obj["metadata"]["uid"], {})
     if waiting and dependents:
         may_be_cycle = any(_is_waiting(view, *dependent) for dependent in dependents)
@@ -158,7 +162,7 @@ def _metadata_patch(resource: str, obj: Object, **changes: Any) -> Request:
     return patch(resource, metadata.get("namespace", ""), metadata["name"], body)
 
 
-def _without_owners(resource: str, obj: Object, references: Sequence[Object]) -> Request:
+def _remove_owners_patch(resource: str, obj: Object, references: Sequence[Object]) -> Request:
     uids = {reference["uid"] for reference in references}
     kept = [reference for reference in obj["metadata"]["ownerReferences"] if reference["uid"] not in uids]
     return _metadata_patch(resource, obj, ownerReferences=kept)
@@ -170,7 +174,7 @@ def _unblock_owners(resource: str, obj: Object) -> Request:
     return _metadata_patch(resource, obj, ownerReferences=references)
 
 
-def _without_finalizer(resource: str, obj: Object, finalizer: str) -> Request:
+def _remove_finalizer_patch(resource: str, obj: Object, finalizer: str) -> Request:
     kept = [name for name in obj["metadata"]["finalizers"] if name != finalizer]
     return _metadata_patch(resource, obj, finalizers=kept)
 
@@ -179,7 +183,7 @@ def _wait_for_dependents(resource: str, obj: Object, graph: OwnerGraph, view: Vi
     """Remove the foregroundDeletion finalizer once no dependent blocks it. The dependents were enqueued when the deletion began."""
     if graph.blocking(obj["metadata"]["uid"]):
         return DONE
-    return Result([_without_finalizer(resource, obj, FOREGROUND)])
+    return Result([_remove_finalizer_patch(resource, obj, FOREGROUND)])
 
 
 def _orphan(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
@@ -190,7 +194,7 @@ def _orphan(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result
     requests = [release_request(obj, kind, dependent) for kind, dependent in dependents if dependent is not None]
 
     def after(error: ApiError | None) -> Sequence[Action]:
-        return () if error is not None else [_without_finalizer(resource, obj, ORPHAN)]
+        return () if error is not None else [_remove_finalizer_patch(resource, obj, ORPHAN)]
 
     return Result([RequestBatch(requests, after=after)])
 

@@ -1,4 +1,6 @@
-"""A simulated etcd cluster: its members and clients as hosts of the kernel's network, and the faults that can be injected into them.
+"""A simulated etcd cluster: its members and clients as hosts of a simulated network, and the faults that can be injected into them.
+
+The ``Kernel`` is the simulation's event loop and virtual clock. A ``Machine`` is one host with its member and disk.
 
 >>> from kubesim.kernel import Kernel, Network
 >>> kernel = Kernel(seed=1)
@@ -28,7 +30,7 @@ from kubesim.kernel.network import LinkProfile, Network, Receive
 from kubesim.kernel.time import MICROSECOND, SECOND
 from kubesim.kernel.wake import Wakeup
 
-WATCH_SILENCE_NS = 30 * SECOND
+WATCH_SILENCE_NS = 30 * SECOND  # a client treats a watch as broken after at most this long without a message
 LINK = LinkProfile(latency_ns=250 * MICROSECOND, jitter_ns=250 * MICROSECOND)
 
 
@@ -124,7 +126,8 @@ class EtcdCluster:
             self._connect(host, endpoint)
 
     def _connect(self, client: str, host: str) -> None:
-        # Like a TCP connection, the link never loses, duplicates or reorders. With standing=False, idle detection waits for its messages.
+        # Like a TCP connection, the link never loses, duplicates or reorders messages.
+        # With is_background=False, the simulation does not count as idle while one of them is in flight.
         self.network.set_link(client, host, replace(self.link, loss=0.0, duplication=0.0, reorder=0.0, is_background=False))
 
     def set_links(self, link: LinkProfile) -> None:

@@ -9,6 +9,9 @@
 
 ``kind`` is a synonym of ``fault``. A document may also be a single fault, a list of faults, or ``{random: {rate: 0.1}}``. A time
 without a unit is in seconds.
+
+An *API fault*, such as ``conflict``, disturbs matching API requests or watch events. ``target`` is the cluster that the faults are meant
+for, against which names such as ``node-1`` are checked.
 """
 
 from collections.abc import Callable, Mapping
@@ -84,22 +87,23 @@ class _Reader(Checker):
 
     def _read_random(self, at: str, options: Mapping[str, Any]) -> None:
         """Expand a ``random`` entry into one API fault of each kind, all with the same options."""
-        rest = {"lag": api.RANDOM_LAG, **options}
-        rate = self.value(join(at, "rate"), rest.pop("rate", 0.1), api.PROBABILITY)
-        for kind in self.value(join(at, "kinds"), rest.pop("kinds", api.RANDOM_KINDS), list) or ():
+        fault_options = {"lag": api.RANDOM_LAG, **options}
+        rate = self.value(join(at, "rate"), fault_options.pop("rate", 0.1), api.PROBABILITY)
+        for kind in self.value(join(at, "kinds"), fault_options.pop("kinds", api.RANDOM_KINDS), list) or ():
             if not self.problems:
-                self.read_fault(at, {**rest, "kind": kind, "probability": rate}, 0)
+                self.read_fault(at, {**fault_options, "kind": kind, "probability": rate}, 0)
 
     def read_fault(self, at: str, value: Mapping[str, Any], seed: int) -> None:
         """Read one fault."""
-        key = "kind" if "kind" in value and "fault" not in value else "fault"
-        kind = self._kinds.get(str(value.get(key)))
+        kind_field = "kind" if "kind" in value and "fault" not in value else "fault"
+        kind = self._kinds.get(str(value.get(kind_field)))
         if kind is None:
-            self.invalid(join(at, key), value.get(key), f"there is no such fault; expected {choices(value.get(key), list(self._kinds))}")
+            expected = choices(value.get(kind_field), list(self._kinds))
+            self.invalid(join(at, kind_field), value.get(kind_field), f"there is no such fault; expected {expected}")
             return
-        # The short form of an API fault, ``{kind: ...}`` without times. For this form, a failed ``kind.check`` is only a warning.
-        is_rule = key == "kind" and kind.name in api.KINDS and value.keys().isdisjoint(("at", "duration"))
-        entry = self.record(at, self._with_legacy_delay(at, value) if is_rule else value, self._schema(key, kind))
+        # A "rule" is the short form of an API fault: ``{kind: ...}`` without times. For a rule, a failed ``kind.check`` is only a warning.
+        is_rule = kind_field == "kind" and kind.name in api.KINDS and value.keys().isdisjoint(("at", "duration"))
+        entry = self.record(at, self._with_legacy_delay(at, value) if is_rule else value, self._schema(kind_field, kind))
         if self.document:  # in a file, an empty value is a mistake: the fault would begin at once, or never end
             for field in ("at", "duration"):
                 if value.get(field, 0) is None:
@@ -114,6 +118,7 @@ class _Reader(Checker):
         self._faults.append(Fault(kind, parameters, entry.get("at", 0), entry.get("duration"), entry.get("seed", seed), name, is_rule))
 
     def _schema(self, key: str, kind: Kind) -> Record:
+        """Return the fields that a fault of this kind may have. ``key`` is the field that names the kind, "fault" or "kind"."""
         common = {key: str, "name": partial(text, target=self._target), "at": read_duration, "duration": read_duration, "seed": SEED}
         specific = {each.name: lambda value, read=each.read: read(value, self._target) for each in kind.parameters}
         required = [each.name for each in kind.parameters if each.required]
@@ -171,6 +176,7 @@ def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fa
     reader = _Reader(target)
     reader.read_fault("", {"fault": kind, **fields, **{name: format_duration(value) for name, value in in_ns.items()}}, seed)
     [fault] = reader.result()
+    # Warn about integers whose unit is easy to mistake: NANOSECOND_ARGUMENTS are read as nanoseconds, and all other durations as seconds.
     for name, value in in_ns.items():
         if is_bare_integer(fields[name]):
             warn_of_unit(name, value)

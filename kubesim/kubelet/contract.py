@@ -42,8 +42,8 @@ class Node(Protocol):
     alive: bool  # it is powered on
     connected: bool  # it can reach the apiserver
     registered_ns: int
-    kernel: Kernel
-    kubelets: SharedState
+    kernel: Kernel  # the simulation's event loop and clock
+    kubelets: SharedState  # the state that all kubelets of the cluster share
     images: SimulatedImages
     recorder: EventRecorder
 

@@ -113,12 +113,12 @@ def allocatable_changes(old: Object, new: Object) -> Object:
     return {name: after.get(name) for name in changed if old_allocatable.get(name) == new_allocatable.get(name)}
 
 
-def merge_registration(existing: Object, wanted: Object) -> Object:
+def merge_registration(existing: Object, registering_node: Object) -> Object:
     """An existing Node after a kubelet has taken it over: the kubelet's labels are set again, and a missing podCIDR is added."""
-    labels = {**(existing["metadata"].get("labels") or {}), **wanted["metadata"]["labels"]}
+    labels = {**(existing["metadata"].get("labels") or {}), **registering_node["metadata"]["labels"]}
     spec: dict[str, Any] = {**(existing.get("spec") or {})}
-    if "podCIDR" in wanted["spec"]:  # a restored node may have none
-        spec.setdefault("podCIDR", wanted["spec"]["podCIDR"])
+    if "podCIDR" in registering_node["spec"]:  # a restored node may have none
+        spec.setdefault("podCIDR", registering_node["spec"]["podCIDR"])
         spec.setdefault("podCIDRs", [spec["podCIDR"]])
     return {**existing, "metadata": {**existing["metadata"], "labels": labels}, "spec": spec}
 
@@ -135,7 +135,7 @@ def lease_of(node: Object, duration_seconds: int, now_ns: int) -> Object:
 
 
 def reported_images(images: ImageService, now_ns: int, count_max: int) -> list[Object]:
-    """``status.images``: the largest first, each by digest and by tag."""
+    """Return the Node's ``status.images``: the ``count_max`` largest images, each named by digest and by tag."""
     return [_image_status(name, images.image_ref(name), size) for name, size in images.list_images(now_ns)[:count_max]]
 
 

@@ -64,7 +64,8 @@ def check(
         verdict = _check_direction(policies, namespaces, EGRESS, source, destination, destination, port, protocol)
         if not verdict.allowed:
             return verdict
-    if destination.pod is not None and not (source.pod is None and source.node and source.node == destination.node):
+    is_from_own_node = source.pod is None and source.node and source.node == destination.node
+    if destination.pod is not None and not is_from_own_node:
         return _check_direction(policies, namespaces, INGRESS, destination, source, destination, port, protocol)
     return ALLOWED
 

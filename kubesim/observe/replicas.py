@@ -71,15 +71,15 @@ class Group:
         return self._log[-4] if self._log else 0
 
     def rows(self, since_ns: int = 0) -> list[Row]:
-        """The logged counts, starting with those in force at ``since_ns``."""
+        """Return the history, starting with the row that was current at ``since_ns``."""
         start = len(self._log) - 4 if since_ns else 0
         while start > 0 and self._log[start] > since_ns:
             start -= 4
         return [Row(*self._log[index : index + 4]) for index in range(max(start, 0), len(self._log), 4)]
 
 
-class _Member:
-    """A Pod that has a node and has not ended."""
+class _TrackedPod:
+    """A Pod that has a node and has not ended, with the groups that it is a member of."""
 
     __slots__ = ("groups", "is_ready", "pod", "serves")
 
@@ -100,17 +100,20 @@ def workload_of(pod: Object) -> Key | None:
 
 
 class Replicas(WriteObserver):
-    """An audit function that keeps a ``Group`` for each workload and each Service with a selector."""
+    """Observes the apiserver's writes, and keeps a ``Group`` for each workload and each Service with a selector.
+
+    ``objects(resource)`` returns the objects that exist at the start, and ``unreachable`` names the nodes that are down or cut off then.
+    """
 
     def __init__(self, now_ns: int, objects: Callable[[str], Iterable[Object]], unreachable: Iterable[str]) -> None:
         self.groups: dict[Key, Group] = {}
         self._selectors: SelectorIndex[Key] = SelectorIndex()
-        self._members: dict[str, _Member] = {}  # by uid
+        self._members: dict[str, _TrackedPod] = {}  # by uid
         self._unreachable = set(unreachable)
-        self._indexes: tuple[dict[object, dict[str, _Member]], ...] = ()  # by node and by label; built on first use
+        self._indexes: tuple[dict[object, dict[str, _TrackedPod]], ...] = ()  # by node and by label; built on first use
         for resource in (*WORKLOADS, "services", "pods"):
             for obj in objects(resource):
-                self._observe(now_ns, resource, obj, False)
+                self._observe_object(now_ns, resource, obj, False)
 
     def group(self, key: Key) -> Group:
         """Return the group with this key, creating an empty one if necessary."""
@@ -136,9 +139,9 @@ class Replicas(WriteObserver):
         if resource == "pods":
             self._observe_pod(time_ns, obj, is_removal(request, obj, revision))
         elif resource in WORKLOADS or resource == "services":
-            self._observe(time_ns, resource, obj, is_removal(request, obj, revision))
+            self._observe_object(time_ns, resource, obj, is_removal(request, obj, revision))
 
-    def _observe(self, time_ns: int, resource: str, obj: Object, is_removed: bool) -> None:
+    def _observe_object(self, time_ns: int, resource: str, obj: Object, is_removed: bool) -> None:
         metadata, spec = obj["metadata"], obj.get("spec") or {}
         if resource == "pods":
             self._observe_pod(time_ns, obj, is_removed)
@@ -157,30 +160,30 @@ class Replicas(WriteObserver):
         if "nodeName" not in pod["spec"]:
             return
         metadata, phase = pod["metadata"], (pod.get("status") or {}).get("phase")
-        is_member = not is_removed and phase not in FINISHED
+        is_tracked = not is_removed and phase not in FINISHED
         is_ready = phase == "Running" and "deletionTimestamp" not in metadata and condition_is_true(pod, "Ready")
         member = self._members.get(metadata["uid"])
         if member is not None:
             before = member.pod["metadata"]
-            if is_member and before.get("labels") == metadata.get("labels") and controller_of(member.pod) == controller_of(pod):
+            if is_tracked and before.get("labels") == metadata.get("labels") and controller_of(member.pod) == controller_of(pod):
                 member.pod, member.is_ready = pod, is_ready
                 self._update_serving(member, time_ns)
                 return
             self._remove_pod(member, time_ns)
-        if is_member:
+        if is_tracked:
             self._add_pod(pod, is_ready, time_ns)
 
     def _add_pod(self, pod: Object, is_ready: bool, time_ns: int) -> None:
         workload = workload_of(pod)
         keys = self.selecting(pod) if workload is None else (workload, *self.selecting(pod))
-        member = self._members[pod["metadata"]["uid"]] = _Member(pod, is_ready, tuple(map(self.group, keys)))
+        member = self._members[pod["metadata"]["uid"]] = _TrackedPod(pod, is_ready, tuple(map(self.group, keys)))
         self._index(member)
         for group in member.groups:
             group.replicas += 1
             group.note(time_ns)
         self._update_serving(member, time_ns)
 
-    def _remove_pod(self, member: _Member, time_ns: int) -> None:
+    def _remove_pod(self, member: _TrackedPod, time_ns: int) -> None:
         member.is_ready = False
         self._update_serving(member, time_ns)
         for group in member.groups:
@@ -193,7 +196,7 @@ class Replicas(WriteObserver):
             if not index[value]:
                 del index[value]
 
-    def _update_serving(self, member: _Member, time_ns: int) -> None:
+    def _update_serving(self, member: _TrackedPod, time_ns: int) -> None:
         serves = member.is_ready and member.pod["spec"]["nodeName"] not in self._unreachable
         if serves != member.serves:
             member.serves = serves
@@ -204,8 +207,9 @@ class Replicas(WriteObserver):
                     listener(member.pod, serves)
 
     def set_reachable(self, node: str, is_reachable: bool, time_ns: int) -> None:
-        """Note that a node has stopped or is cut off, or that it is back."""
-        if is_reachable == (node in self._unreachable):
+        """Record that a node has stopped or is cut off, or that it is back, and update the counts of its Pods."""
+        was_reachable = node not in self._unreachable
+        if is_reachable != was_reachable:
             if is_reachable:
                 self._unreachable.discard(node)
             else:
@@ -215,14 +219,14 @@ class Replicas(WriteObserver):
                 self._update_serving(member, time_ns)
 
     def select(self, key: Key, selector: selectors.Selector | None, time_ns: int) -> None:
-        """Count the Pods that a selector matches in the key's namespace, from now on; with None, stop counting them."""
-        old = self._selectors.selectors.get(key)
-        if selector == old:
+        """Make the group ``key`` count the Pods that ``selector`` matches in its namespace. If that is None, the group is emptied."""
+        old_selector = self._selectors.selectors.get(key)
+        if selector == old_selector:
             return
-        before = () if old is None else self._matching(key[0], old)
+        old_members = () if old_selector is None else self._matching(key[0], old_selector)
         self._selectors.remove(key)
         group = self.group(key)
-        for member in before:
+        for member in old_members:
             member.groups = tuple(each for each in member.groups if each is not group)
         group.desired = group.replicas = group.ready = 0
         if selector is not None:
@@ -234,15 +238,16 @@ class Replicas(WriteObserver):
                 group.ready += member.serves
         group.note(time_ns)
 
-    def _matching(self, namespace: str, selector: selectors.Selector) -> list[_Member]:
+    def _matching(self, namespace: str, selector: selectors.Selector) -> list[_TrackedPod]:
         if not self._members:
             return []
         _, by_label = self.indexed()
+        # Only the Pods with the selector's rarest required label can match.
         candidates = min((by_label.get(pair, {}) for pair in selector.pairs), key=len, default=self._members)
         pods = ((member, member.pod["metadata"]) for member in candidates.values())
         return [member for member, metadata in pods if metadata["namespace"] == namespace and selector.matches(labels_of(member.pod))]
 
-    def indexed(self) -> tuple[dict[object, dict[str, _Member]], ...]:
+    def indexed(self) -> tuple[dict[object, dict[str, _TrackedPod]], ...]:
         """Return the Pod indexes (by node name, by label pair). They are built on first use, since most runs never need them."""
         if not self._indexes:
             self._indexes = {}, {}
@@ -250,11 +255,11 @@ class Replicas(WriteObserver):
                 self._index(member)
         return self._indexes
 
-    def _index(self, member: _Member) -> None:
+    def _index(self, member: _TrackedPod) -> None:
         for index, value in self._index_entries(member) if self._indexes else ():
             index.setdefault(value, {})[member.pod["metadata"]["uid"]] = member
 
-    def _index_entries(self, member: _Member) -> Iterator[tuple[dict[object, dict[str, _Member]], object]]:
+    def _index_entries(self, member: _TrackedPod) -> Iterator[tuple[dict[object, dict[str, _TrackedPod]], object]]:
         """Yield each (index, key) under which a Pod is listed, or nothing if the indexes have not been built."""
         if self._indexes:
             by_node, by_label = self._indexes

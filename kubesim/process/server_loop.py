@@ -18,13 +18,16 @@ from kubesim.process.process_loop import LOOPBACK
 
 
 class ServerLoop(SteppedLoop):
-    """An event loop that kernel events run until it is idle. It calls ``wake_clients`` when it may have written to its sockets."""
+    """An event loop that the simulation runs whenever it has work, each time until it is idle.
+
+    It calls ``wake_clients`` when it may have written to its sockets.
+    """
 
     def __init__(self, kernel: Kernel, wake_clients: Callable[[], object]) -> None:
         self._kernel = kernel
         self._wake_clients = wake_clients
         self._wakeup = Wakeup(kernel, self._on_wakeup, 0, PRIORITY_LATE)
-        self._timer = 0
+        self._timer = 0  # the handle of the kernel timer for the loop's next timer, or 0
         self._timer_ns: int | None = None
         self._servers: list[asyncio.Server] = []
         super().__init__(lambda: (kernel.now_ns - kernel.start_ns) / SECOND, self._wakeup.set)
@@ -41,7 +44,7 @@ class ServerLoop(SteppedLoop):
         return task.result()
 
     def flush(self) -> None:
-        """Schedule a run of the loop, so that clients see what a kernel callback has written to a transport, or its closing."""
+        """Schedule a run of the loop. Call this after a simulation event has written to a transport or closed it."""
         self._wakeup.set()
 
     def _on_wakeup(self) -> None:
@@ -49,8 +52,8 @@ class ServerLoop(SteppedLoop):
         self._wake_clients()
 
     def run_until_idle(self, *arguments: Any, **options: Any) -> None:
-        """Run until the loop is idle, and then schedule a background kernel timer for the loop's next timer."""
-        with outside_process():
+        """Run until the loop is idle, and then set a kernel timer for the loop's next timer. Idle detection ignores that kernel timer."""
+        with outside_process():  # use real locks and sockets, even if the caller is a simulated process
             super().run_until_idle(*arguments, **options)
         when = min(self.timers(), default=None)
         due_ns = None if when is None else self._kernel.start_ns + whole_microseconds_ns(when)

@@ -1,7 +1,8 @@
 """Simulates kube-proxy on all nodes with one set of informers.
 
-A node's table is compiled on demand and cached until an informer event, so Service changes cost nothing while no table is read. After
-``stop``, a node keeps its last table, as rules remain in the Linux kernel when kube-proxy exits.
+A node's *table* has its forwarding rules, from Service addresses to endpoints. It is compiled on demand and cached until the next informer
+event, so Service changes cost nothing while no table is read. After ``stop``, a node keeps its last table, as rules remain in the Linux
+kernel when kube-proxy exits.
 
 Upstream: cmd/kube-proxy, pkg/proxy/config (handlers), which run as one process per node.
 """
@@ -40,7 +41,7 @@ class Proxies:
         self._ports: list[ServicePort] = []
         self._endpoints: dict[Key, tuple[Endpoint, ...]] = {}
         self._tables: dict[str, tuple[int, Table | None]] = {}  # node -> (version, its rules at that version)
-        self._balancers: dict[str, Balancer] = {}
+        self._balancers: dict[str, Balancer] = {}  # by node: its load-balancing state and session affinities
         self._stopped: dict[str, Table] = {}  # the last rules of the nodes whose kube-proxy is stopped
 
     def _watch(self, resource: str) -> Informer:
@@ -87,7 +88,7 @@ class Proxies:
         return route(self.table(node), flow, balancer, self.kernel.now_ns, self.kernel.rng(f"kube-proxy/{node}").below)
 
     def rules(self, node: str) -> str:
-        """The rules of a node as its mode's tool shows them. Raises ValueError for an unknown node."""
+        """Return a node's rules as a tool such as ``ipvsadm`` prints them. Raises ValueError for an unknown node."""
         return self.mode.dump(self.table(node))
 
     def stop(self, node: str) -> None:

@@ -1,4 +1,7 @@
-"""Builds the network, the etcd members and the fault injector for a ``Quorum`` that is not part of a Kubernetes ``Cluster``."""
+"""Build the network, the etcd members and the fault injector for a ``Quorum``, which is kubesim's simulated multi-member etcd cluster.
+
+This is used when the ``Quorum`` stands alone, and is not the etcd of a Kubernetes ``Cluster``.
+"""
 
 import warnings
 from collections.abc import Sequence
@@ -35,7 +38,7 @@ class Timing:
 
 
 def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count: int, checks: Checks | None) -> Environment:
-    """Start members on hosts of their own, and run until they have a leader. Raises ValueError if they cannot elect one."""
+    """Start each member on a separate host, and run until they have a leader. Raises ValueError if they cannot elect one."""
     link = LinkProfile(timing.latency_ns, timing.latency_ns)
     network = Network(kernel, link)
     names = [f"etcd-{number}" for number in range(1, member_count + 1)]

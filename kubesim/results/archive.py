@@ -14,7 +14,10 @@ import orjson
 from kubesim.results.columns import Coded, Column
 from kubesim.results.table import Table
 
-# By table and column: {"list": values}, {"array": member name}, or {"array": member name, "values": values} for a ``Coded`` column.
+# The index maps each table and column name to one of three entries:
+#   {"list": values} for a Python list;
+#   {"array": member name} for a numpy array;
+#   {"array": member name, "values": values} for a ``Coded`` (categorical) column, whose array has indexes into ``values``.
 INDEX = "index.json"
 
 
@@ -25,18 +28,18 @@ def write(path: Path, tables: Mapping[str, Table]) -> None:
             name: {key: _write_column(archive, f"{name}/{number}.npy", table.stored(key)) for number, key in enumerate(table.names)}
             for name, table in tables.items()
         }
-        with _member(archive, INDEX) as file:
+        with _open_member(archive, INDEX) as file:
             file.write(orjson.dumps(index))
 
 
-def _member(archive: zipfile.ZipFile, name: str) -> IO[bytes]:
+def _open_member(archive: zipfile.ZipFile, name: str) -> IO[bytes]:
     return archive.open(name, "w", force_zip64=True)  # unlike writestr, this uses a fixed date, so the bytes are reproducible
 
 
 def _write_column(archive: zipfile.ZipFile, member: str, column: Column) -> dict[str, Any]:
     if isinstance(column, list):
         return {"list": column}
-    with _member(archive, member) as file:
+    with _open_member(archive, member) as file:
         np.save(file, np.ascontiguousarray(column.codes if isinstance(column, Coded) else column), allow_pickle=False)
     return {"array": member, "values": list(column.values)} if isinstance(column, Coded) else {"array": member}
 

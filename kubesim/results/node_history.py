@@ -1,9 +1,21 @@
 """Reconstruct the state of each node over time from the records of nodes and Pods, as numpy arrays.
 
-``tabulate.py`` reduces these arrays to the time series and the per-node columns of a run's results.
+``tabulate.py`` reduces these arrays to the time series and the per-node columns of a run's results. The method has three steps:
 
-Dimension key: N nodes; A Pod objects; V versions of Node objects; X changes in any order; E instants at which a node changed, sorted by
-node and then by time; R resources; G shared GPUs of a node; T distinct times.
+1. Collect every *change* of a node: a new version of its Node object, or a Pod that is bound, ends or is resized there.
+2. Sort the changes by node and time. All changes of one node at one time are merged into one *state*, which lasts until the next.
+3. Take the running sum of the changes, restarting at each node. That gives, for example, the allocated CPU in each state.
+
+The suffix of an array's name says what it is indexed by:
+
+- N: nodes
+- A: Pods (each attempt to run one is a separate Pod object)
+- V: versions of Node objects
+- X: changes, or resizes
+- E: states, sorted by node and then by time
+- R: resources
+- G: the GPUs of a node that Pods share
+- T: the distinct times of all changes, in ascending order
 """
 
 from collections.abc import Mapping, Sequence
@@ -42,8 +54,9 @@ class NodeHistory:
         self._present_E = self.present_V.astype(bool)[self.version_E]  # Pods outlive a removed node until garbage collection
         extras = [None] * len(pods.amounts) if pods.resizes is None else pods.resizes.extra_XR.T
         self.allocated_RE = [self._sum_on_nodes(amount_A, extra_X) for amount_A, extra_X in zip(pods.amounts.values(), extras)]
-        devices = np.flatnonzero(np.bincount(pods.shared_gpu_A + 1)[1:])
+        devices = np.flatnonzero(np.bincount(pods.shared_gpu_A + 1)[1:])  # the distinct GPU indexes, without -1 (no shared GPU)
         self.shared_GE = [self._sum_on_nodes(pods.amounts["gpu"] * (pods.shared_gpu_A == device)) for device in devices]
+        # A node is in use while it has a Pod that is not a DaemonSet's. The last resource is the number of Pods.
         self.in_use_E = (self._sum_on_nodes(~pods.daemon_A) if pods.daemon_A.any() else self.allocated_RE[-1]) > 0
         del self._sorted_X, self._is_last_X, self._is_bound_A, self._has_left_A
 
@@ -72,58 +85,67 @@ class NodeHistory:
         times.clear()
         order = np.argsort(np.maximum(time_ns, begin_ns, out=time_ns))
         time_ns = time_ns[order]
-        is_new, is_change = _differs_from_previous(time_ns), order < len(node_X)
-        self.time_ns_T, rank_X, order = time_ns[is_new], is_new.cumsum(dtype=np.int32)[is_change] - 1, order[is_change]
+        is_new = _differs_from_previous(time_ns)
+        is_change = order < len(node_X)  # the other times belong to no node
+        self.time_ns_T = time_ns[is_new]
+        time_index_X = is_new.cumsum(dtype=np.int32)[is_change] - 1  # each change's index into ``time_ns_T``
+        order = order[is_change]
+        # A stable sort by node keeps each node's changes in order of time.
         by_node = np.argsort(node_X[order], kind="stable")
-        self._sorted_X, rank_X = order[by_node], rank_X[by_node]
+        self._sorted_X, time_index_X = order[by_node], time_index_X[by_node]
         node_X = node_X[self._sorted_X]
-        self._is_last_X = np.roll(_differs_from_previous(node_X) | _differs_from_previous(rank_X), -1)  # the last change of each instant
-        self._rank_E, node_E = rank_X[self._is_last_X], node_X[self._is_last_X]
-        self._first_N = np.flatnonzero(_differs_from_previous(node_E))
+        # The last change of a node at each time defines a state.
+        self._is_last_X = np.roll(_differs_from_previous(node_X) | _differs_from_previous(time_index_X), -1)
+        self._time_index_E, node_E = time_index_X[self._is_last_X], node_X[self._is_last_X]
+        self._first_state_N = np.flatnonzero(_differs_from_previous(node_E))
+        # Node versions are the first changes in the unsorted order, so a running maximum gives the latest version in each state.
         version_E = np.maximum.accumulate(np.where(self._sorted_X < len(self._node_V), self._sorted_X, -1))[self._is_last_X]
         self.version_E = np.where(np.append(self._node_V, -1)[version_E] == node_E, version_E, -1)  # -1: the node did not exist yet
 
     def _durations_seconds(self, end_ns: int) -> Any:
-        time_ns_E = self.time_ns_T[self._rank_E]
+        """Return how long each state lasts. The last state of each node lasts until ``end_ns``."""
+        time_ns_E = self.time_ns_T[self._time_index_E]
         until_ns_E = np.roll(time_ns_E, -1)
-        until_ns_E[self._first_N - 1] = end_ns
+        until_ns_E[self._first_state_N - 1] = end_ns
         return (until_ns_E - time_ns_E) / 1e9
 
     def _sum_on_nodes(self, amount_A: Any, extra_X: Any = None) -> Any:
-        """Return the sum of an amount over a node's Pods, in each state. ``extra_X`` is what resized Pods had in addition earlier."""
+        """Return the sum of an amount over a node's Pods, in each state. ``extra_X`` is how much more a Pod had before each resize."""
         amount_A = amount_A.astype(np.int64, copy=False)
         extra_X = np.zeros(self._resized.sum(), np.int64) if extra_X is None else extra_X[self._resized]
+        # What each change adds, in the order of ``_collect_changes``.
         steps_X = np.concatenate(
             [np.zeros(len(self._node_V), np.int64), amount_A[self._is_bound_A], -amount_A[self._has_left_A], extra_X, -extra_X]
         )
         sums_E = steps_X[self._sorted_X].cumsum()[self._is_last_X]
-        before_N = np.where(self._first_N > 0, sums_E[self._first_N - 1], 0)
-        sums_E -= np.repeat(before_N, np.diff(self._first_N, append=len(sums_E)))
+        # Restart the running sum at each node, by subtracting what the earlier nodes contributed.
+        before_N = np.where(self._first_state_N > 0, sums_E[self._first_state_N - 1], 0)
+        sums_E -= np.repeat(before_N, np.diff(self._first_state_N, append=len(sums_E)))
         sums_E *= self._present_E
         return sums_E
 
     def total(self, values_E: Any) -> Any:
-        """Return the sum of an integer over all nodes, at each time."""
+        """Given an integer for each state, return its sum over all nodes at each time."""
         steps_E = np.diff(values_E.astype(np.int64, copy=False), prepend=0)
-        steps_E[self._first_N] = values_E[self._first_N]
+        steps_E[self._first_state_N] = values_E[self._first_state_N]
         steps_T = np.zeros(len(self.time_ns_T), np.int64)
-        np.add.at(steps_T, self._rank_E, steps_E)
+        np.add.at(steps_T, self._time_index_E, steps_E)
         return steps_T.cumsum(out=steps_T)
 
     def total_of_nodes(self, values_V: Any) -> Any:
-        """Return the sum of a property of the Node objects, at each time."""
-        first_N = self._first_N
-        if len(self._node_V) == len(first_N) and not self._rank_E[first_N].any() and (self.version_E[first_N] >= 0).all():
+        """Given an integer for each version of a Node object, return its sum over all nodes at each time."""
+        first_N = self._first_state_N
+        if len(self._node_V) == len(first_N) and not self._time_index_E[first_N].any() and (self.version_E[first_N] >= 0).all():
             return np.broadcast_to(values_V.sum(), len(self.time_ns_T))  # no node ever changed
         return self.total(values_V[self.version_E])
 
     def integral(self, values_E: Any) -> Any:
         """Return each node's integral of a value over time, in value-seconds."""
-        return np.add.reduceat(values_E * self._seconds_E, self._first_N)
+        return np.add.reduceat(values_E * self._seconds_E, self._first_state_N)
 
     def peak(self, values_E: Any) -> Any:
         """Return each node's largest value."""
-        return np.maximum.reduceat(values_E, self._first_N)
+        return np.maximum.reduceat(values_E, self._first_state_N)
 
 
 def _differs_from_previous(values: Any) -> Any:
@@ -134,8 +156,9 @@ def _differs_from_previous(values: Any) -> Any:
 
 
 def _allocatable(versions: Sequence[NodeState], resources: Sequence[str]) -> Any:
+    """Return a matrix of each version's allocatable amount of each resource. Each distinct ``allocatable`` is parsed only once."""
     sizes = [((state.node or {}).get("status") or {}).get("allocatable") or {} for state in versions]
-    numbers: dict[tuple[Any, ...], int] = {}
-    number_of = IdentityMemo(lambda size: numbers.setdefault(tuple(size.items()), len(numbers)))
-    number_V = list(map(number_of, sizes))
-    return matrix([amounts(amounts_of(dict(size))) for size in numbers], resources)[number_V]
+    index_by_size: dict[tuple[Any, ...], int] = {}
+    index_of = IdentityMemo(lambda size: index_by_size.setdefault(tuple(size.items()), len(index_by_size)))
+    index_V = list(map(index_of, sizes))
+    return matrix([amounts(amounts_of(dict(size))) for size in index_by_size], resources)[index_V]

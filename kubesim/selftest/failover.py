@@ -24,7 +24,7 @@ class Prober:
         assert isinstance(cluster.parts, HAControlPlane), "expected a multi-host control plane"
         self.cluster = cluster
         self.name = name
-        self.link = cluster.parts.link(name)
+        self.link = cluster.parts.link(name)  # an API client; ``parts`` is the control plane
         self.tried_count = self.acknowledged_count = self.failed_count = 0
         self.acknowledged: dict[str, int] = {}  # the time of the response, by name
         self.sent_ns: list[int] = []
@@ -70,7 +70,7 @@ class Prober:
         return sorted(self.acknowledged.keys() - existing)
 
 
-class KillRow(NamedTuple):
+class FaultOutcome(NamedTuple):
     """The outcome of one fault on one host: counts of writes, and how long it took until writes succeeded again."""
 
     fault: str
@@ -82,13 +82,14 @@ class KillRow(NamedTuple):
     retried: int
     lost: int
     recovery_ns: int  # measured from the start of the fault
-    return_ns: int  # measured from the end of the fault
+    return_ns: int  # the same, but measured from the end of the fault, when the host returns
 
 
-def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0, requests: int = 600) -> KillRow:
+def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0, requests: int = 600) -> FaultOutcome:
     """Write steadily while ``fault`` (kill, pause or isolate) is injected into a host and ended, and count the outcomes."""
     prober = Prober(cluster)
     interval_ns = int(down_seconds * 1.5 * SECOND) // requests
+    # One sixth of the writes come before the fault, four sixths during it, and the rest after it.
     prober.run(requests // 6, interval_ns)
     fault_start_ns = cluster.kernel.now_ns
     getattr(cluster.hosts[host], fault)()
@@ -98,7 +99,7 @@ def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0
     prober.run(requests - prober.tried_count, interval_ns)
     end_ns = cluster.kernel.now_ns
     cluster.run_for("20s")
-    return KillRow(
+    return FaultOutcome(
         fault,
         host,
         down_seconds,
@@ -117,6 +118,7 @@ def print_table(seed: int = 0) -> int:
     hosts = ("master-1", "master-2", "master-3", "lb-1", "lb-2")
     rows = [kill_row(Cluster(nodes=2, control_planes=3, seed=seed), fault, host) for fault in RECOVERY_METHODS for host in hosts]
     columns = ("fault", "host", "down s", "tried", "acked", "failed", "retried", "lost", "recovered", "after return")
+    # The last two fields of a row are times.
     cells = [(*row[:8], *(f"{time_ns / SECOND:.3f} s" for time_ns in row[8:])) for row in rows]
     lost = sum(row.lost for row in rows)
     print(Report("failover", f"{lost} acknowledged writes were lost.", sections=[Section("", columns, cells)]))

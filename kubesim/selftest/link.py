@@ -15,7 +15,7 @@ from kubesim.cluster.custom.cache import Cache
 from kubesim.faults.interceptor import Faults, RequestInfo
 from kubesim.kernel.time import DAY
 
-UNTIL_RELEASED_NS = 365 * DAY
+UNTIL_RELEASED_NS = 365 * DAY  # a watch stall so long that in practice only ``release`` ends it
 
 
 class InterceptedLink:
@@ -44,19 +44,20 @@ class InterceptedLink:
             self._inner.send(request, done)
             return
         self.requests.append(request)
-        hit = self._faults.hit(RequestInfo(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource))
+        info = RequestInfo(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource)
+        effects = self._faults.hit(info)  # what the matching faults do to this request
         # The connection may break before the apiserver gets the request, or after it has executed the request.
-        if hit.error is None and not hit.breaks_before:
-            self._inner.send(request, None if hit.breaks_after else done)
-        if done is not None and (hit.error is not None or hit.breaks_before or hit.breaks_after):
-            done(hit.error or self.on_timeout(request))
+        if effects.error is None and not effects.breaks_before:
+            self._inner.send(request, None if effects.breaks_after else done)
+        if done is not None and (effects.error is not None or effects.breaks_before or effects.breaks_after):
+            done(effects.error or self.on_timeout(request))
 
     def on_timeout(self, request: Request) -> Any:
         """Return the outcome to report for a request that gets no response."""
         return ApiError(504, "Timeout", "request did not complete within the allotted time")
 
     def subscribe(self, resource: str, subscriber: Subscriber, **selection: str) -> None:
-        """List and watch."""
+        """List a resource and watch it for ``subscriber``, subject to the faults."""
         watch = _Watch(self._inner, self._faults, resource, subscriber)
         self._watches.append(watch)
         revision = self._faults.hit(RequestInfo("list", resource, "", "", self.user)).read_at
@@ -74,20 +75,20 @@ class InterceptedLink:
 
 
 class _Watch(Cache):
-    """Passes watch events to the component's informer: in whole batches while there is no fault, otherwise through ``Cache``'s delays."""
+    """Passes watch events to the component's informer. While faults are installed, the base class ``Cache`` applies them to each event."""
 
     def __init__(self, link: DirectLink, faults: Faults, resource: str, subscriber: Any) -> None:
         super().__init__(link.kernel, resource, faults.on_watch(RequestInfo("watch", resource, "", "", link.user)), lambda time_ns: None)
         self.informer, self._interceptor = subscriber, faults
 
     def on_events(self, events: Sequence[WatchEvent]) -> None:
-        """Receive changes."""
+        """Pass a batch of events to the informer, directly if no fault can affect them."""
         if self._timer is None and not self._interceptor.faults:  # not stalled, and no fault is installed
             self.informer.on_events(events)
         else:
             super().on_events(events)
 
     def release(self) -> None:
-        """End the stall."""
+        """End the stall, and deliver the delayed events."""
         self.close()
         self._release(0)

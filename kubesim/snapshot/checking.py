@@ -1,6 +1,8 @@
-"""Check that the simulation can reproduce the Pods in a dump of a real cluster, and add a warning where it cannot.
+"""Check that the simulation can reproduce the Pods in a snapshot (a dump of a real cluster), and add a warning where it cannot.
 
-The replacement of each running Pod should have the same scheduling constraints as that Pod, and should be allowed on its node.
+When a dumped Pod is deleted in the simulation, its controller creates a *replacement* from the workload's template. The real cluster's
+admission webhooks are not available, so kubesim infers their *mutations* from how the dumped Pods differ from the template, and applies
+those to the replacement. It should then have the same scheduling constraints as the original Pod, and be allowed on the same node.
 """
 
 from collections import defaultdict
@@ -26,13 +28,13 @@ MISMATCH_WARNING = "Pods differ from their replacements in {}"
 
 
 def check(snapshot: Snapshot) -> None:
-    """Warn about learned admission mutations, and about each Pod that the simulation does not reproduce."""
-    found: defaultdict[str, list[str]] = defaultdict(list)
+    """Warn about inferred mutations that affect scheduling, and about each Pod that the simulation does not reproduce."""
+    names_by_warning: defaultdict[str, list[str]] = defaultdict(list)
     for owner in owners_of(snapshot).values():
-        for assumption, name in _findings(owner):
-            found[assumption].append(name)
-    for assumption, names in sorted(found.items()):
-        snapshot.warn(assumption, names)
+        for warning, name in _findings(owner):
+            names_by_warning[warning].append(name)
+    for warning, names in sorted(names_by_warning.items()):
+        snapshot.warn(warning, names)
     snapshot.warn("Pods run on a node that their selector, affinity or tolerations would not get them today", _misplaced_pods(snapshot))
 
 
@@ -43,17 +45,18 @@ def _findings(owner: DumpedWorkload) -> Iterator[tuple[str, str]]:
     template = owner.object["spec"]["template"]
     if "readinessGates" in owner.newest["spec"]:
         yield "replacements have no readiness gates, because no controller would set them", key_of(owner.object)
+    # ``owner.changes(pod)`` returns the mutations for the replacement of ``pod``. NO_TEMPLATE means that the dump lacks the Pod's template.
     current_template = owner.changes(owner.newest).template
-    new = {"metadata": {}, "spec": template["spec"] if current_template is NO_TEMPLATE else current_template["spec"]}
-    default_constraints = _scheduling_constraints(owner.changes(owner.newest).apply_to(new)["spec"])
-    if fields := _differences(_scheduling_constraints(new["spec"]), default_constraints):
+    from_template = {"metadata": {}, "spec": template["spec"] if current_template is NO_TEMPLATE else current_template["spec"]}
+    default_constraints = _scheduling_constraints(owner.changes(owner.newest).apply_to(from_template)["spec"])
+    if fields := _differences(_scheduling_constraints(from_template["spec"]), default_constraints):
         yield MUTATED_WARNING.format(fields), key_of(owner.object)
         yield "admission changed the Pods of a namespace, and a new workload there gets only what all got", namespace_of(owner.object)
     for pod in owner.pods:
         if _has_same_constraints(pod, owner.newest) and current_template is not NO_TEMPLATE:
             continue
         if owner.object["kind"] == "StatefulSet":  # each of its Pods has separate mutations
-            replacement = _scheduling_constraints(owner.changes(pod).apply_to(new)["spec"])
+            replacement = _scheduling_constraints(owner.changes(pod).apply_to(from_template)["spec"])
         else:
             replacement = default_constraints
         if fields := _differences(_scheduling_constraints(pod["spec"]), replacement):
@@ -78,6 +81,7 @@ def _scheduling_constraints(spec: Object) -> Object:
 
 
 def _differences(left: Object, right: Object) -> str:
+    """Return the names of the fields that differ, joined by commas."""
     return ", ".join(field for field in sorted({*left, *right}) if left.get(field) != right.get(field))
 
 

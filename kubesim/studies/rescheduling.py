@@ -24,20 +24,23 @@ def unbound(snapshot: Snapshot, kept_nodes: Collection[str]) -> Snapshot:
     Finished, DaemonSet and static Pods are kept unchanged if their node is kept, and dropped otherwise. Other terminating Pods are dropped.
     """
     pods = {}
-    moved = set()  # the uids of the Pods that become pending
+    pending_uids = set()  # the uids of the Pods that become pending
     for key, pod in snapshot.objects.get("pods", {}).items():
-        is_fixed = is_terminal(pod) or (controller_of(pod) or {}).get("kind") in ("DaemonSet", "Node")
-        if is_fixed and pod["spec"].get("nodeName") in kept_nodes:
+        is_immovable = is_terminal(pod) or (controller_of(pod) or {}).get("kind") in ("DaemonSet", "Node")
+        if is_immovable and pod["spec"].get("nodeName") in kept_nodes:
             pods[key] = pod
-        elif not (is_fixed or is_terminating(pod)):
+        elif not (is_immovable or is_terminating(pod)):
             pods[key] = _pending(pod)
-            moved.add(uid_of(pod))
+            pending_uids.add(uid_of(pod))
     nodes = {name: _without_volumes(node) for name, node in snapshot.objects["nodes"].items() if name in kept_nodes}
     objects = {**snapshot.objects, "pods": pods, "nodes": nodes, "volumeattachments.storage.k8s.io": {}}
-    return replace(snapshot, objects=objects, held=snapshot.held - moved, down_nodes=snapshot.down_nodes & nodes.keys(), revision=0)
+    # ``held`` has the uids of the objects that controllers and kubelets leave as dumped. The pending Pods must no longer be among them.
+    held = snapshot.held - pending_uids
+    return replace(snapshot, objects=objects, held=held, down_nodes=snapshot.down_nodes & nodes.keys(), revision=0)
 
 
 def _pending(pod: Object) -> Object:
+    """Return the Pod without its node and its status, and with the scheduling gate ``GATE``."""
     spec = {name: value for name, value in pod["spec"].items() if name not in ("nodeName", "readinessGates")}
     spec["schedulingGates"] = [*spec.get("schedulingGates", ()), GATE]
     status = {"phase": "Pending", **{name: value for name, value in pod["status"].items() if name == "qosClass"}}

@@ -1,6 +1,7 @@
-"""Measure how long Services and PodDisruptionBudgets have too few serving Pods during a what-if experiment.
+"""Measure how long Services and PodDisruptionBudgets have too few serving Pods during a what-if experiment, such as the loss of a node.
 
-The counts come from ``observe/replicas.py``, where a *group* is the Pods that one object selects, keyed by (namespace, kind, name).
+A Pod *serves* while it is Ready, is not terminating, and its node is reachable. The counts come from ``observe/replicas.py``, where a
+*group* is the Pods that one object selects, keyed by (namespace, kind, name), and ``group.ready`` is how many of them serve.
 """
 
 from itertools import pairwise
@@ -34,25 +35,28 @@ class Availability:
 
     def shortages(self) -> dict[str, float | None]:
         """Return each group's total shortage in seconds, the longest first; None if the shortage has not ended."""
-        ongoing, ended_ns = [], {}
+        ongoing, shortage_ns = [], {}
         for key, needed in self._needed.items():
             group = self._replicas.groups[key]
             if group.ready < needed:
                 ongoing.append(_name(key))
             elif group.changed_ns >= self._start_ns:
+                # Each row of the group's history, with how long it was current since the start.
                 spans = ((row, after.time_ns - max(row.time_ns, self._start_ns)) for row, after in pairwise(group.rows(self._start_ns)))
-                ended_ns[_name(key)] = sum(span_ns for row, span_ns in spans if row.ready < needed)
-        longest_first = sorted(ended_ns.items(), key=lambda item: -item[1])
+                shortage_ns[_name(key)] = sum(span_ns for row, span_ns in spans if row.ready < needed)
+        longest_first = sorted(shortage_ns.items(), key=lambda item: -item[1])
         return dict.fromkeys(sorted(ongoing)) | {name: round(short_ns / SECOND, 3) for name, short_ns in longest_first if short_ns}
 
 
 def _name(key: Key) -> str:
-    return f"{key[0]}/{key[2]}"
+    namespace, _, name = key
+    return f"{namespace}/{name}"
 
 
 def of_services(cluster: Cluster) -> Availability:
     """Track Services, each of which needs one serving Pod."""
     replicas = cluster._replicas
+    # ``desired`` is 0 for a Service that is deleted or has no selector.
     needs = {key: 1 for key, group in replicas.groups.items() if key[1] == SERVICE and group.desired}
     return Availability(replicas, needs, cluster.kernel.now_ns)
 

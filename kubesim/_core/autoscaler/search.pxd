@@ -10,13 +10,13 @@ from kubesim._core.scheduler.verdicts cimport Mask
 
 @cython.final
 cdef class Search:
-    cdef Rows rows
+    cdef Rows rows                    # the node table's arrays of allocatable and used resources
     cdef int64_t *order_K             # the rows to search, in order; shares one allocation with ``open_N``
     cdef uint8_t *open_N              # whether a row is currently included in the search
     cdef Py_ssize_t count, row_count  # K and N
     cdef bint wraps                   # a search starts at ``cursor`` and wraps around, instead of starting at the first row
     cdef public Py_ssize_t cursor     # the index in ``order_K`` after the previous match
-    cdef public GpuFitChecker gpu_checker      # None unless the scheduler assigns each GPU share to one particular GPU
+    cdef public GpuFitChecker gpu_checker  # checks fractional GPU requests against individual GPUs; None if the scheduler does not
 
     cdef int allocate(self, Rows rows, Py_ssize_t count_max) except -1
     cdef int append(self, Py_ssize_t row) except -1
@@ -25,7 +25,10 @@ cdef class Search:
     cdef Py_ssize_t first(self, PodBase pod, Mask mask, Demand demand) except -2
 
     cdef inline bint fits(self, Py_ssize_t row, Mask mask, Demand demand) noexcept:
-        """Return whether a row is included, has the resources for ``demand`` and is allowed by ``mask``. None skips either check."""
+        """Return whether a row is included, has the resources for ``demand`` (a Pod's requests) and is allowed by ``mask``.
+
+        ``mask`` has the rows that pass the Pod's other filters. If ``demand`` or ``mask`` is None, that check is skipped.
+        """
         cdef Py_ssize_t index, column
         if not self.open_N[row]:
             return False
@@ -39,4 +42,5 @@ cdef class Search:
         return mask is None or mask.allows(row)
 
     cdef inline bint has_gpus(self, Py_ssize_t row, PodBase pod, list tentative_pods) except -1:
+        """Return whether the node's individual GPUs can take the Pod, in addition to ``tentative_pods``."""
         return self.gpu_checker is None or self.gpu_checker.fits(row, pod, tentative_pods)

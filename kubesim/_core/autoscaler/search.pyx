@@ -1,6 +1,10 @@
 """The node autoscalers' first-fit search: find the first of some rows (nodes) that a Pod is allowed on and that has enough free resources.
 
-The reference implementation is in tests/autoscaler/test_search.py. Dimension key: N rows of the node table, K rows to search.
+The node table (``Rows``) has arrays with one row per node. A ``Demand`` is a Pod's resource requests, and a ``Mask`` has the rows that pass
+the Pod's other filters. A row is *open* while it is included in the search.
+
+Array suffixes give the dimensions: N rows of the node table, K rows to search, R resources.
+The reference implementation is in tests/autoscaler/test_search.py.
 """
 
 cimport cython
@@ -82,6 +86,7 @@ cdef class Search:
         return False
 
     cdef Py_ssize_t first(self, PodBase pod, Mask mask, Demand demand) except -2:
+        """Return the first row on which the Pod fits, or -1. If ``demand`` is None, resources and GPUs are not checked."""
         cdef Py_ssize_t step, row, count = self.count
         cdef Py_ssize_t index = self.cursor if self.wraps and 0 <= self.cursor < count else 0
         if self.wraps and 0 <= pod.hint < self.row_count and self.fits(pod.hint, mask, demand):
@@ -93,7 +98,7 @@ cdef class Search:
         for step in range(count):
             row = self.order_K[index]
             index = index + 1 if index + 1 < count else 0
-            # Checking cpu first through raw pointers rejects most rows cheaply.
+            # Checking cpu (column 0 of the row) first through raw pointers rejects most rows cheaply.
             if (not cpu or cpu <= allocatable[row * width] - used[row * width]) and self.fits(row, mask, demand):
                 if demand is not None and not self.has_gpus(row, pod, None):
                     continue
@@ -106,7 +111,7 @@ cdef class Search:
 def search_in(Rows rows not None, ColumnsBase columns not None, tuple phases not None, bint wraps=False, const int64_t[::1] order_K=None):
     """Return a search over the rows whose node is in one of ``phases`` (such as READY), one phase after the other.
 
-    Within a phase, the rows are in ascending order, or in the order of ``order_K`` if that is given.
+    ``columns.phase`` has each node's phase. Within a phase, the rows are in ascending order, or in the order of ``order_K`` if given.
     """
     cdef Search search = Search.__new__(Search)
     cdef Py_ssize_t index, row, size = columns.phase.shape[0] if order_K is None else order_K.shape[0]

@@ -1,5 +1,6 @@
-# Declarations for jobs.pyx, the state of the jobs in a batch queue. A unit is what starts at once: a gang, or one Pod of a job of
-# independent Pods. It is identified by the index of its first Pod. Dimension key: J jobs, P Pods.
+# Declarations for jobs.pyx, the state of the jobs in a batch queue during the replay of a workload trace.
+# A unit is a set of Pods that must start together: all Pods of a gang job, or a single Pod of any other job. It is identified by the index
+# of its first Pod. An array with the suffix _J has one item per job, and one with _P has one per Pod.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -19,11 +20,11 @@ cdef enum:  # the state of a unit
 
 @cython.final
 cdef class Jobs:
-    cdef const int64_t[::1] first_pod_J, size_J, job_P, priority_J
+    cdef const int64_t[::1] first_pod_J, size_J, job_P, priority_J  # a job is ``size`` consecutive Pods, from ``first_pod`` on
     cdef const int64_t[::1] done_ns_J      # how long the job had already run when the replay began
     cdef const int64_t[::1] work_ns_J      # how long the job runs, up to its time limit
     cdef const int64_t[::1] estimate_ns_J  # how long backfilling expects it to run; at least 1
-    cdef const uint8_t[::1] gang_J
+    cdef const uint8_t[::1] gang_J         # whether its Pods must start together
     cdef const uint8_t[::1] ends_J         # whether it will end once it runs
     cdef uint8_t[::1] state_P              # this and the next four arrays describe a unit, at the index of its first Pod
     cdef int32_t[::1] bound_P              # how many of its Pods have a node
@@ -32,7 +33,7 @@ cdef class Jobs:
     cdef int64_t[::1] saved_ns_P           # its progress at its last suspension
     cdef int32_t[::1] queued_J             # the number of the job's units that are WAITING or SUBMITTED
     cdef int32_t[::1] active_J             # the number of the job's units that are SUBMITTED or RUNNING
-    cdef int64_t[::1] cursor_J             # no earlier unit of the job is queued
+    cdef int64_t[::1] cursor_J             # where the search for the job's queued units starts; none before it is queued
     cdef Py_ssize_t queued_count           # the number of queued units of all jobs
     cdef readonly Py_ssize_t ending_count  # the number of running units that will end
 

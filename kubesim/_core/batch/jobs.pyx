@@ -1,9 +1,10 @@
-"""The state and the progress of each job in a batch queue.
+"""The state and the progress of each job in a batch queue, which decides when the jobs of a replayed trace reach the scheduler.
 
-A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. It is identified by the index of its first Pod.
-jobs.pxd describes the states of a unit and the arrays.
+A *unit* is a set of Pods that must start together: all Pods of a gang job, or a single Pod of any other job. It is identified by the index
+of its first Pod. A unit is WAITING in the queue, then SUBMITTED to the scheduler, and then RUNNING. The queue may suspend a running unit,
+which keeps its progress but needs extra time to resume. jobs.pxd describes each array.
 
-Dimension key: J jobs, P Pods, Q selected jobs.
+The suffix of an array's name gives its length: J jobs, P Pods, Q the jobs that a caller selects.
 """
 
 cimport cython
@@ -59,9 +60,10 @@ cdef class Jobs:
         return -1
 
     cdef void set_state(self, Py_ssize_t unit, int state) noexcept:
+        """Change the state of a unit, and update the counters that depend on it."""
         cdef Py_ssize_t job = self.job_P[unit]
         cdef int before = self.state_P[unit]
-        cdef int queued = <int> is_queued(state) - <int> is_queued(before)
+        cdef int queued = <int> is_queued(state) - <int> is_queued(before)  # the change in queued units: -1, 0 or 1
         self.state_P[unit] = state
         self.queued_J[job] += queued
         self.queued_count += queued

@@ -1,5 +1,7 @@
-# Declarations for the batch queue's model of the free resources on each node. A unit is what starts at once: a gang, or one Pod.
-# Dimension key: N nodes (rows), R resources, C columns (resources, then individual GPUs), P Pods, J jobs, M node masks, S job shapes.
+# Declarations for node_resources.pyx, with which a batch queue checks whether a job fits without calling the scheduler.
+# A unit is a set of Pods that must start together (a gang), or a single Pod. A mask is a set of nodes that a job may use, and a shape is a
+# class of jobs with equal requests. Array suffixes give the dimensions: N nodes (rows), R resources, C columns (the resources, then
+# individual GPUs), P Pods, J jobs, M masks, S shapes.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -22,7 +24,7 @@ cdef struct UnitRequest:  # what a unit requests, treating all its Pods as ident
 @cython.final
 cdef class NodeResources:
     cdef Jobs jobs
-    cdef Py_ssize_t row_count, resource_count, width
+    cdef Py_ssize_t row_count, resource_count, width  # N, R and C
     cdef int64_t[:, ::1] size_NC, free_NC  # each node's capacity, and what is free of it
     cdef int64_t[:, ::1] scratch_NC
     cdef readonly object limit_N          # with WITHIN_LIMITS: how many Pods of the unit each node may take
@@ -32,7 +34,7 @@ cdef class NodeResources:
     cdef const uint8_t[:, ::1] allowed_MN
     cdef const int64_t[::1] mask_J        # each job's index into ``allowed_MN``
     cdef const int64_t[::1] shape_J       # an id that is equal for jobs with equal requests
-    cdef int64_t[:, ::1] refused_S2       # per shape: the ``generation`` in which a job did not fit, and the shortest run time that did not
+    cdef int64_t[:, ::1] refused_S2       # per shape, the last job that did not fit: (its ``generation``, its estimated run time)
     cdef int64_t generation               # incremented for each pass over the queue, which invalidates all cached refusals
     cdef int32_t[::1] row_P               # the row of each Pod's node, or -1
     cdef dict devices                     # by Pod: the GPUs that it uses
@@ -55,6 +57,7 @@ cdef class NodeResources:
 
 
 cdef inline void add(int64_t *free_C, const int64_t *vector, int64_t sign, Py_ssize_t width) noexcept:
+    """Add ``vector`` to a node's free resources, or subtract it if ``sign`` is -1."""
     cdef Py_ssize_t column
     for column in range(width):
         free_C[column] += sign * vector[column]

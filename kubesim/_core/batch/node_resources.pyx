@@ -1,9 +1,10 @@
 """The batch queue's model of the free resources on each node, which lets it check whether a job fits without calling the scheduler.
 
 Each node is one row, with a column for each resource. If Pods share GPUs, there is also a column for each individual GPU, in thousandths.
-A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. It is identified by the index of its first Pod.
+A *unit* is a set of Pods that must start together (a gang), or a single Pod. It is identified by the index of its first Pod. A *mask* is
+the set of nodes that a job's selectors and tolerations allow, and a *shape* is a class of jobs with equal requests.
 
-Dimension key: N nodes, R resources, C columns, P Pods, J jobs, M node masks, S shapes (classes of jobs with equal requests).
+Array suffixes give the dimensions: N nodes, R resources, C columns, P Pods, J jobs, M masks, S shapes.
 """
 
 cimport cython
@@ -82,6 +83,7 @@ cdef class NodeResources:
                 found = min(found, free_C[column] // amount)
         if not request.gpu_milli:
             return found
+        # A Pod needs ``amount`` on each of ``gpu_milli // amount`` GPUs: either a share of one GPU, or some whole GPUs.
         amount = min(request.gpu_milli, <int64_t> WHOLE_GPU)
         for column in range(self.resource_count, self.width):
             gpu_fit_count += max(free_C[column], 0) // amount
@@ -111,9 +113,9 @@ cdef class NodeResources:
     cdef void take(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint is_later) noexcept:
         """Subtract one requested Pod from the free resources ``free_C`` of a node. ``free_now_C`` is what is free on that node now.
 
-        A Pod that starts now gets the GPUs that the scheduler would choose: the fullest in ``free_now_C`` on which it fits, and the first
-        on a tie. A Pod that starts later (``is_later``) gets, of the GPUs on which it fits in ``free_C``, the fullest in ``free_now_C``,
-        and the last on a tie.
+        Of the GPUs on which the Pod fits, it gets those that are fullest now. For a Pod that starts now, the fit is tested against
+        ``free_now_C`` and the first GPU wins a tie, as in the scheduler. For a Pod that starts later (``is_later``), the fit is tested
+        against ``free_C`` and the last GPU wins a tie.
         """
         cdef int64_t gpu_free, amount = min(request.gpu_milli, <int64_t> WHOLE_GPU)
         cdef Py_ssize_t column, best, after = self.resource_count
@@ -122,6 +124,7 @@ cdef class NodeResources:
             best = -1
             for column in range(after, self.width):
                 gpu_free = free_C[column] if is_later else free_now_C[column]
+                # Adding ``is_later`` (0 or 1) turns < into <=, so that the last GPU wins a tie.
                 if gpu_free >= amount and (best < 0 or free_now_C[column] < free_now_C[best] + is_later):
                     best = column
             if best >= 0:
@@ -154,6 +157,7 @@ cdef class NodeResources:
     cdef int remove_pod(self, Py_ssize_t pod) except -1:
         add(&self.free_NC[self.row_P[pod], 0], self.footprint(pod), 1, self.width)
         self.placed_count -= 1
+        # Fill the gap in ``placed`` with its last Pod.
         cdef Py_ssize_t last = self.placed[self.placed_count]
         self.placed[self.position_P[pod]] = last
         self.position_P[last] = self.position_P[pod]

@@ -1,1 +1,1 @@
-"""The simulation kernel: event queue, random streams, calendar and digest."""
+"""The compiled parts of the discrete-event simulation: the event queue, seeded random streams, date conversions and the hash of a run."""

@@ -14,15 +14,15 @@ from kubesim._core.scheduler.queue cimport Queue
 @cython.final
 cdef class SchedulerWatcher:
     cdef object loop                                    # the ``DirectScheduler``
-    cdef EventQueue kernel
-    cdef PodInfoFactory infos                                    # creates Pod records; None if the Pods were given as API objects
-    cdef Queue queue
-    cdef Wakeup wakeup
-    cdef Outcomes outcomes
-    cdef Cache cache
+    cdef EventQueue kernel                              # the simulation's event queue and clock
+    cdef PodInfoFactory infos                           # creates Pod records; None if the Pods were given as API objects
+    cdef Queue queue                                    # the scheduling queue
+    cdef Wakeup wakeup                                  # schedules the next run of the scheduler
+    cdef Outcomes outcomes                              # handles the results of scheduling cycles, including nominations
+    cdef Cache cache                                    # the bound and assumed Pods
     cdef ChangeLog start_log                            # the rows of the node table on which a Pod's start time changed
-    cdef object gangs
-    cdef dict gangs_by_name
+    cdef object gangs                                   # the ``Gangs``, which track the members of each PodGroup
+    cdef dict gangs_by_name                             # ``gangs.by_name``: (namespace, name) -> ``Gang``
     cdef object pod_add, assigned_add, assigned_delete  # the ``ClusterEvent`` constants
     cdef bint plugins_read_objects                      # whether a plugin may read the API objects of bound Pods and of events
 

@@ -1,6 +1,8 @@
 """The scheduler's handlers for Pod changes in a *direct replay*, which runs a workload trace without an API server.
 
-``DirectPods`` calls them when a write is delivered. In a cluster, ``Scheduler._on_pod`` does this job.
+``DirectPods``, which stands in for the API server, calls them at the moment when a watch would report the change. In a full cluster,
+``Scheduler._on_pod`` does this job. A ``PodInfo`` is the scheduler's record of a Pod, and ``info.facts.group`` names the Pod's gang (its
+PodGroup), if any. ``info._obj`` is None until the Pod's API object is first needed.
 """
 
 cimport cython
@@ -51,18 +53,21 @@ cdef class SchedulerWatcher:
         return info
 
     cdef int on_bound(self, PodInfo info) except -1:
+        """Confirm the binding of an assumed Pod."""
         self.cache.assumed.pop(info.uid, None)
         if self.plugins_read_objects and info._obj is not None:
             self.loop.show_bound(info)
         return self.notify_queue(self.assigned_add, None, info)
 
     cdef int started(self, PodInfo info, int64_t seconds) except -1:
+        """Record a Pod's start time, in seconds since 1970, and clear its nominated node."""
         info.started, info.nominated = seconds, None
         if self.plugins_read_objects and info._obj is not None:
             self.loop.show_started(info)
         return self.start_log.append(info.row)
 
     cdef int on_ended(self, PodInfo info, bint is_bound) except -1:
+        """Remove a Pod that has finished or was deleted."""
         if not is_bound:
             self.loop.pending_removed(info)
             return 0

@@ -7,16 +7,16 @@ from kubesim._core.scheduler.residents cimport Residents
 
 @cython.final
 cdef class Cache:
-    cdef readonly object table
+    cdef readonly object table  # the ``NodeTable``: arrays with one row per node, which the scheduler's plugins read
     cdef readonly dict pods     # bound and assumed, by uid
-    cdef readonly dict assumed  # as keys: the uids of the Pods whose binding the watch has not reported yet
+    cdef readonly dict assumed  # an ordered set of the uids of the Pods whose binding the watch has not reported yet
     cdef dict row_of            # node name -> row of the node table
     cdef Residents residents    # the fast path for adding a Pod to a row and removing it
 
     cpdef int assume(self, PodInfo info, node_name) except -1
     cpdef int forget(self, PodInfo info) except -1
     cpdef PodInfo remove(self, uid)
-    cdef int enter(self, PodInfo info) except -1
-    cdef int leave(self, PodInfo info) except -1
+    cdef int enter(self, PodInfo info) except -1  # store a Pod and count it on its node
+    cdef int leave(self, PodInfo info) except -1  # stop counting a Pod on its node
     cdef int set_object(self, PodInfo cached, obj) except -1
     cdef int replace(self, PodInfo cached, PodInfo new) except -1

@@ -1,7 +1,12 @@
 """The scheduler cache: the Pods that the watch has reported on a node, and those that are assumed while their binding is under way.
 
 Call ``assume`` before the binding, ``forget`` if the binding fails, and ``add`` or ``confirm`` when the watch reports the Pod on a node.
-Assumptions do not expire, as in upstream since 1.23. Upstream: pkg/scheduler/backend/cache (interface.go, cache.go).
+Assumptions do not expire, as in upstream since 1.23.
+
+The cache keeps the *node table* up to date, which has arrays with one row per node. A ``PodInfo`` is the scheduler's record of a Pod, and
+its ``facts`` are the parsed spec, which equal Pods share.
+
+Upstream: pkg/scheduler/backend/cache (interface.go, cache.go).
 """
 
 cimport cython
@@ -88,6 +93,7 @@ cdef class Cache:
         return cached
 
     cdef int enter(self, PodInfo info) except -1:
+        """Store a Pod and count it on its node. ``residents`` is the fast path for a Pod that only requests resources of a known node."""
         self.pods[info.uid] = info
         row = self.row_of.get(info.node_name)
         if row is None or info.facts.demand is None or has_ports_or_volumes(info):
@@ -96,6 +102,7 @@ cdef class Cache:
         return self.residents.enter(info, row)
 
     cdef int leave(self, PodInfo info) except -1:
+        """Stop counting a Pod on its node."""
         if info.row < 0 or has_ports_or_volumes(info) or not self.residents.rows.alive_N[info.row]:  # a deleted node may free its row
             self.table.remove_pod(info)
             return 0

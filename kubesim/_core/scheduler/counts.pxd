@@ -1,5 +1,6 @@
 # Declarations for counts.pyx, which counts Pods per node and per topology domain (such as a zone).
-# Dimension key: N rows of the node table (one per node), V values of a topology key (one per domain).
+# A row is a node's index in the scheduler's node table, and a ``Column`` is an array with one double per row.
+# An array with the suffix _N has one item per row, and one with _V has one per value of a topology key, that is, per domain.
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
 from kubesim._core.scheduler.resources cimport Column
@@ -10,11 +11,11 @@ cdef struct Entry:
     int32_t count
 
 
-cdef class Counts:
+cdef class Counts:  # a sparse count of Pods per row
     cdef Entry *entries  # ascending by row; no count is zero
-    cdef readonly Py_ssize_t size
+    cdef readonly Py_ssize_t size  # the number of entries in use
     cdef Py_ssize_t capacity
-    cdef readonly int64_t version
+    cdef readonly int64_t version  # increases with every change
     cdef Entry last      # the most recent change
 
     cdef Py_ssize_t find(self, Py_ssize_t row) noexcept
@@ -22,11 +23,11 @@ cdef class Counts:
     cdef int check_row_count(self, Py_ssize_t capacity) except -1
 
 
-cdef class PodGroup(Counts):
+cdef class PodGroup(Counts):  # counts the Pods that look the same to every selector; unrelated to the PodGroup API kind
     cdef public tuple counters  # the ``Counter`` of each query that matches this group
 
 
-cdef class Topology:
+cdef class Topology:  # which rows belong to which domain of one topology key
     cdef const int32_t[::1] ids_N      # the domain of each row
     cdef const uint8_t[::1] counted_N  # whether the Pods on a row count
     cdef int32_t[::1] starts_V         # the rows of domain v are members_N[starts_V[v]:starts_V[v + 1]]
@@ -40,10 +41,10 @@ cdef class Topology:
     cdef Py_ssize_t domains_among(self, const double *totals) noexcept
 
 
-cdef class DomainCounts:
+cdef class DomainCounts:  # the sums of ``counts`` over the domains of ``topology``
     cdef Counts counts
     cdef Topology topology
-    cdef int64_t version        # of ``counts``, when it was loaded
+    cdef int64_t version        # ``counts.version`` at the last ``load``
     cdef Column column          # per row, the count of its domain
     cdef bint is_dense          # ``column`` is up to date
     cdef int32_t[::1] count_V

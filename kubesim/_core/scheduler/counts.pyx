@@ -4,7 +4,8 @@
 A ``Topology`` maps nodes to domains, and is shared by all Pods with the same topology key and node selector.
 A ``DomainCounts`` is scratch space in which one scheduling cycle sums a ``Counts`` over a ``Topology``.
 
-Dimension key: N rows of the node table (one per node, up to its capacity), V values of a topology key.
+A *row* is a node's index in the scheduler's node table. An array with the suffix _N has one item per row (up to the table's capacity), and
+one with _V has one per value of a topology key, that is, per domain.
 """
 
 cimport cython
@@ -88,7 +89,7 @@ cdef class Counts:
 # The next three classes cannot be part of a reference cycle, so the garbage collector need not track them.
 @cython.no_gc
 cdef class Counter(Counts):
-    """The number of Pods per row that match one ``PodQuery``."""
+    """The number of Pods per row that match ``question``, a ``PodQuery`` of namespaces and label selectors."""
 
     cdef readonly object question
 
@@ -108,7 +109,10 @@ cdef class TermCounts(Counts):
 
 @cython.no_gc
 cdef class PodGroup(Counts):
-    """The number of Pods per row that look the same to every selector. ``counters`` has the queries that match them."""
+    """The number of Pods per row that look the same to every selector. This is unrelated to the PodGroup API kind.
+
+    ``counters`` has the ``Counter`` of each query that matches these Pods.
+    """
 
     def __cinit__(self):
         self.counters = ()
@@ -161,7 +165,8 @@ cdef int sort_members(Topology topology) except -1:
     cdef int32_t[::1] starts_V = np.zeros(value_count + 1, np.int32), members_N = np.empty(row_count, np.int32)
     for row in range(row_count):
         starts_V[ids_N[row]] += 1
-    for domain in range(value_count):  # first the end of each domain; filling it backwards leaves its start
+    # Turn the domains' sizes into their end offsets. The next loop fills each domain backwards, which leaves its start offset.
+    for domain in range(value_count):
         size_max = max(size_max, starts_V[domain] - (starts_V[domain - 1] if domain else 0))
         starts_V[domain + 1] += starts_V[domain]
     for row in reversed(range(row_count)):
@@ -190,6 +195,7 @@ cdef class DomainCounts:
         If the arguments are those of the last call and only one Pod was added since, just that Pod's domain is updated.
         """
         cdef Py_ssize_t index
+        # The number of changes since the last call, or -1 if the arguments differ.
         cdef int64_t changes = counts.version - self.version if counts is self.counts and topology is self.topology else -1
         counts.check_row_count(self.occupied.shape[0])
         if changes == 1 and counts.last.count > 0:

@@ -4,15 +4,22 @@ from libc.stdint cimport int64_t
 from kubesim._core.scheduler.placement cimport Demand
 
 
-cdef class Facts:  # the subclass ``PodFacts`` describes the public fields
-    cdef public object like, host_ports, preemption_policy, scheduler_name, node_rules, gates, group, claims, cached_terms
-    cdef public Demand demand
+cdef class Facts:  # a parsed Pod spec, shared by equal Pods; the subclass ``PodFacts`` fills it
+    cdef public object like          # another parsed spec with the same containers, whose requests are reused; or None
+    cdef public object host_ports, preemption_policy, scheduler_name
+    cdef public object node_rules    # the node selector, node affinity and tolerations
+    cdef public object gates         # the names of the scheduling gates
+    cdef public object group         # the name of the PodGroup, or ""
+    cdef public object claims        # the names of the PersistentVolumeClaims
+    cdef public object cached_terms  # (namespace, the Pod affinity terms compiled for that namespace)
+    cdef public Demand demand        # the requests, as amounts per column of the node table
     cdef public int64_t priority
-    cdef public Py_ssize_t volume_count, features
+    cdef public Py_ssize_t volume_count
+    cdef public Py_ssize_t features  # a bit mask of the scheduling features that the spec uses
     cdef public bint has_claims, has_pod_terms
     cdef object _spec, _requests
     cdef object source  # for a Pod from a trace: builds the spec and the requests when they are first read
-    cdef Py_ssize_t index
+    cdef Py_ssize_t index  # that Pod's index in the trace
 
     cdef Facts derived(self, Demand demand, source, Py_ssize_t index)
 
@@ -20,7 +27,7 @@ cdef class Facts:  # the subclass ``PodFacts`` describes the public fields
 cdef class PodInfo:
     cdef public Facts facts
     cdef public object namespace, uid, node_name
-    cdef public object counted_as  # its ``group_key`` when the table last counted it
+    cdef public object counted_as  # the ``group_key()`` under which the node table counts it for label selectors
     cdef public Py_ssize_t row     # the row of its node in the node table; -1 while it is on no node
     cdef public int64_t started    # its start time in seconds since 1970; -1 to read it from the object
     cdef public object gpus        # (indexes of its GPUs, the thousandths that it uses of each), or None

@@ -16,23 +16,23 @@ cdef extern from "Python.h":
     void PyObject_GC_UnTrack(void *op)
 
 cdef enum:
-    PARTS_MAX = 32
+    PARTS_MAX = 32      # the most fields that ``identity_key`` can compare by identity
     WHOLE_SECONDS = 19  # the length of an RFC 3339 time up to its whole seconds
-    DIGITS_MAX = 7      # with the largest factor below, such a number stays under the limit that ``amount_of`` applies
+    DIGITS_MAX = 7      # the most digits that ``parse_simple_quantity`` accepts, so that its result needs no range check
 
 cdef tuple NO_ARGUMENTS = ()
 cdef dict MILLICORE_FACTORS = {"m": 1, "": 1000}
 cdef dict UNIT_FACTORS = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
 
 
-cdef int64_t NO_START = 99991231235959  # a Pod that has not started counts as starting last
+cdef int64_t NO_START = 99991231235959  # 9999-12-31 23:59:59 as a ``start_number``, so that a Pod that has not started sorts last
 
 
 cdef class Facts:
     """A parsed Pod spec, shared by equal Pods. This is the compiled base class of ``PodFacts``, which parses the spec."""
 
     cdef Facts derived(self, Demand demand, source, Py_ssize_t index):
-        """Return the parsed spec of Pod ``index`` of the trace ``source``, which differs from this one only in its requests."""
+        """Return a copy of this parsed spec with the requests ``demand``, for Pod ``index`` of the trace ``source``."""
         cdef Facts other = Py_TYPE(self).tp_new(type(self), <PyObject *> NO_ARGUMENTS, NULL)  # ``__new__`` without its lookup
         other.host_ports, other.preemption_policy, other.scheduler_name = self.host_ports, self.preemption_policy, self.scheduler_name
         other.node_rules, other.gates, other.group, other.claims = self.node_rules, self.gates, self.group, self.claims
@@ -69,10 +69,11 @@ cdef class Facts:
 cdef class PodInfo:
     """One Pod: its API object as last seen, and its parsed spec (``facts``).
 
-    The node table sets ``row`` and ``counted_as`` while the Pod is on a node. A Pod from a trace gets its object when ``obj`` is read.
+    While the Pod is on a node, the scheduler's node table sets ``row`` to the node's index, and ``counted_as`` to the Pod's ``group_key``.
+    A Pod from a trace gets its object when ``obj`` is read. Until then, its labels are those of ``template``, another Pod.
     """
 
-    __signature__ = signature(lambda obj, facts: None)
+    __signature__ = signature(lambda obj, facts: None)  # lets ``inspect`` show the arguments of this compiled class
 
     def __init__(self, obj, Facts facts not None):
         metadata = obj["metadata"]

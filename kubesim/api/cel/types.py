@@ -1,7 +1,7 @@
-"""Static CEL types: ``list(string)``, ``map(string, int)``, objects with named fields, ``dyn``.
+"""The static types that the type checker of CEL (Common Expression Language) uses: ``list(string)``, objects with named fields, and so on.
 
-A ``Type`` is a name with parameters. Type parameters of overloads are single capital letters. A ``Declared`` type comes from a schema and
-also has size bounds for cost estimation.
+A ``Type`` is a name with parameters. ``dyn`` is the type that is known only at run time. In the signature of a function overload, a single
+capital letter is a type parameter, as in ``list(A)``. A ``Declared`` type comes from a schema and also has size bounds for cost estimation.
 
 Upstream: cel-go common/types, apiserver/pkg/cel/types.go.
 """
@@ -17,7 +17,7 @@ class Type(NamedTuple):
 
     name: str
     parameters: tuple["Type", ...] = ()
-    of: str = ""
+    of: str = ""  # the name of an object type
 
     def __str__(self) -> str:
         if self.name == "object":
@@ -34,7 +34,7 @@ class Type(NamedTuple):
 DISPLAY_NAMES = {"timestamp": "google.protobuf.Timestamp", "duration": "google.protobuf.Duration", "optional": "optional_type"}
 BOOL, INT, UINT, DOUBLE, STRING, BYTES = (Type(name) for name in ("bool", "int", "uint", "double", "string", "bytes"))
 DYN, NULL, TIMESTAMP, DURATION = Type("dyn"), Type("null"), Type("timestamp"), Type("duration")
-ERROR = Type("!error!")
+ERROR = Type("!error!")  # the type of an expression that has a type error; it is compatible with every type
 SCALARS = frozenset((BOOL, INT, UINT, DOUBLE, TIMESTAMP, DURATION))
 
 
@@ -77,6 +77,7 @@ def parse_type(text: str) -> Type:
 
 
 def _parse(tokens: list[str]) -> tuple[Type, list[str]]:
+    """Parse one type from the start of ``tokens``. Return it and the remaining tokens."""
     name, rest = tokens[0], tokens[1:]
     parameters: list[Type] = []
     if rest[:1] == ["("]:
@@ -134,6 +135,7 @@ class Bindings:
         return type_._replace(parameters=tuple(map(self.resolved, type_.parameters)))
 
 
+# The names of the types that are compatible with null.
 NULLABLE = frozenset((
     "object", "timestamp", "duration", "optional", "null", "any", "kubernetes.Quantity", "kubernetes.Semver", "kubernetes.URL", "net.IP",
     "net.CIDR", "kubernetes.NamedFormat",

@@ -31,17 +31,17 @@ def _default(endpoints: Object) -> Object:
 def _validate(endpoints: Object) -> Sequence[FieldError]:
     errs = metadata_errors(endpoints)
     for index, subset in enumerate(endpoints.get("subsets") or ()):
-        at = f"subsets[{index}]"
+        subset_path = f"subsets[{index}]"
         if not subset.get("addresses") and not subset.get("notReadyAddresses"):
-            errs.append(field.required(at, "must specify `addresses` or `notReadyAddresses`"))
+            errs.append(field.required(subset_path, "must specify `addresses` or `notReadyAddresses`"))
         for list_name in ("addresses", "notReadyAddresses"):
             addresses = subset.get(list_name) or ()
             if all(map(_is_address_valid, addresses)):
                 continue
             for number, address in enumerate(addresses):
-                errs += _address_errors(address, f"{at}.{list_name}[{number}]")
+                errs += _address_errors(address, f"{subset_path}.{list_name}[{number}]")
         for number, port in enumerate(subset.get("ports") or ()):
-            errs += _port_errors(port, len(subset["ports"]) > 1, f"{at}.ports[{number}]")
+            errs += _port_errors(port, len(subset["ports"]) > 1, f"{subset_path}.ports[{number}]")
     return errs
 
 
@@ -74,7 +74,7 @@ def _port_errors(port: Object, needs_name: bool, path: str) -> list[FieldError]:
 
 
 def _endpoints_cell(endpoints: Object, now_ns: int) -> str:
-    """Format the first few combinations of a ready address and a port."""
+    """Return the ENDPOINTS column of ``kubectl get``: the first few combinations of a ready address and a port."""
     targets: list[str] = []
     for subset in endpoints.get("subsets") or ():
         ports = subset.get("ports") or ()

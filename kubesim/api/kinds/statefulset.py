@@ -177,6 +177,7 @@ _STATUS_COUNT_FIELDS = ("replicas", "readyReplicas", "currentReplicas", "updated
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
+    # All of these fields must be non-negative, and the counts after "replicas" must not exceed it.
     errs = status_count_errors(status, (*_STATUS_COUNT_FIELDS, "observedGeneration", "collisionCount"), _STATUS_COUNT_FIELDS[1:])
     errs += available_replicas_errors(status, "status.readyReplicas")
     return errs + metadata_update_errors(new, old) + collision_count_errors(new, old)

@@ -1,4 +1,7 @@
-"""Warnings about Pods and Pod templates. Upstream: pkg/api/pod/warnings.go."""
+"""The warnings that the apiserver returns for a valid Pod or Pod template, such as for deprecated fields and duplicate ports.
+
+Each warning starts with the path of its field. Upstream: pkg/api/pod/warnings.go.
+"""
 
 from collections.abc import Iterator
 from typing import Any
@@ -9,7 +12,7 @@ from kubesim.apiserver.warnings.paths import overlapping_paths
 from kubesim.types import Object
 
 BYTE_RESOURCES = ("memory", "ephemeral-storage")
-_VOLUMES = {  # deprecated volume types: field -> (its name in the warning, the message)
+_DEPRECATED_VOLUMES = {  # deprecated volume types: field -> (its name in the warning, the message)
     "photonPersistentDisk": ("photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
     "gitRepo": ("gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
     "scaleIO": ("scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
@@ -20,7 +23,7 @@ _VOLUMES = {  # deprecated volume types: field -> (its name in the warning, the 
     "cephfs": ("cephfs", "deprecated in v1.28, non-functional in v1.31+"),
     "rbd": ("rbd", "deprecated in v1.28, non-functional in v1.31+"),
 }
-_ANNOTATIONS = {
+_DEPRECATED_ANNOTATIONS = {
     "scheduler.alpha.kubernetes.io/critical-pod": 'non-functional in v1.16+; use the "priorityClassName" field instead',
     "security.alpha.kubernetes.io/sysctls": 'non-functional in v1.11+; use the "sysctls" field instead',
     "security.alpha.kubernetes.io/unsafe-sysctls": 'non-functional in v1.11+; use the "sysctls" field instead',
@@ -36,11 +39,11 @@ def pod_warnings(pod: Object, path: str) -> Iterator[str]:
     annotations = (pod.get("metadata") or {}).get("annotations") or {}
     if "nodeSelector" in spec or "affinity" in spec or "topologySpreadConstraints" in spec:
         yield from _scheduling_warnings(spec, spec_path)
-    for key, text in _ANNOTATIONS.items():
+    for key, text in _DEPRECATED_ANNOTATIONS.items():
         if key in annotations:
             yield f"{path}metadata.annotations[{key}]: {text}"
     if volumes := spec.get("volumes"):
-        yield from _volumes(spec, spec_path)
+        yield from _volume_warnings(spec, spec_path)
         yield from overlapping_paths(volumes)
     if aliases := spec.get("hostAliases"):
         yield from _duplicate_warnings(aliases, "ip", f"{spec_path}.hostAliases")
@@ -52,12 +55,12 @@ def pod_warnings(pod: Object, path: str) -> Iterator[str]:
     if overhead := spec.get("overhead"):
         yield from common.fractional_bytes(overhead, f"{spec_path}.overhead", BYTE_RESOURCES)
     if annotations:
-        yield from _security_annotations(spec, annotations, f"{path}metadata.annotations")
-    yield from _containers(spec, spec_path)
+        yield from _security_annotation_warnings(spec, annotations, f"{path}metadata.annotations")
+    yield from _all_container_warnings(spec, spec_path)
     if (spec.get("terminationGracePeriodSeconds") or 0) < 0:
         yield f"{spec_path}.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"
     if affinity := spec.get("affinity"):
-        yield from _pod_affinity(affinity, f"{spec_path}.affinity")
+        yield from _pod_affinity_warnings(affinity, f"{spec_path}.affinity")
     for index, server in enumerate((spec.get("dnsConfig") or {}).get("nameservers") or ()):
         yield from common.address(server, f"{spec_path}.dnsConfig.nameservers[{index}]")
     for index, alias in enumerate(spec.get("hostAliases") or ()):
@@ -79,9 +82,9 @@ def _scheduling_warnings(spec: Object, spec_path: str) -> Iterator[str]:
             yield f"{item_path}.labelSelector: {_NO_SELECTOR}"
 
 
-def _volumes(spec: Object, spec_path: str) -> Iterator[str]:
+def _volume_warnings(spec: Object, spec_path: str) -> Iterator[str]:
     for index, volume in enumerate(spec.get("volumes") or ()):
-        for field, (name, text) in _VOLUMES.items():
+        for field, (name, text) in _DEPRECATED_VOLUMES.items():
             if volume.get(field) is not None:
                 yield f"{spec_path}.volumes[{index}].{name}: {text}"
         claim = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")
@@ -104,7 +107,7 @@ def _duplicate_warnings(items: Any, key: str, path: str) -> Iterator[str]:
         seen.add(text)
 
 
-def _security_annotations(spec: Object, annotations: Object, path: str) -> Iterator[str]:
+def _security_annotation_warnings(spec: Object, annotations: Object, path: str) -> Iterator[str]:
     key = "seccomp.security.alpha.kubernetes.io/pod"
     if key in annotations and (spec.get("securityContext") or {}).get("seccompProfile") is None:
         yield f"{path}[{key}]: {_SECCOMP}"
@@ -119,19 +122,19 @@ def _security_annotations(spec: Object, annotations: Object, path: str) -> Itera
                 yield f'{path}[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead'
 
 
-def _containers(spec: Object, spec_path: str) -> Iterator[str]:
+def _all_container_warnings(spec: Object, spec_path: str) -> Iterator[str]:
     ports = []
     for field in ("initContainers", "containers", "ephemeralContainers"):
         for index, container in enumerate(spec[field]) if spec.get(field) else ():
             item_path = f"{spec_path}.{field}[{index}]"
-            yield from _container(container, item_path)
+            yield from _container_warnings(container, item_path)
             for number, port in enumerate(container.get("ports") or ()):
                 ports.append((port, f"{item_path}.ports[{number}]"))
     if ports:
-        yield from _ports(ports)
+        yield from _port_warnings(ports)
 
 
-def _container(container: Object, path: str) -> Iterator[str]:
+def _container_warnings(container: Object, path: str) -> Iterator[str]:
     resources = container.get("resources") or {}
     for name in BYTE_RESOURCES:
         for part in ("limits", "requests"):
@@ -146,7 +149,7 @@ def _container(container: Object, path: str) -> Iterator[str]:
         seen.add(name)
 
 
-def _ports(ports: list[tuple[Object, str]]) -> Iterator[str]:
+def _port_warnings(ports: list[tuple[Object, str]]) -> Iterator[str]:
     """Warnings about duplicate ports and port names, across all containers."""
     by_port: dict[tuple[Any, Any], list[tuple[Object, str]]] = {}
     for port, path in ports:
@@ -154,23 +157,23 @@ def _ports(ports: list[tuple[Object, str]]) -> Iterator[str]:
         if host_ip and not host_port:
             yield f"{path}: hostIP set without hostPort: {_go_port_text(port)}"
         others = by_port.setdefault((port.get("containerPort"), port.get("protocol")), [])
-        for other, item_path in others:
+        for other, other_path in others:
             other_ip, other_port = other.get("hostIP", ""), other.get("hostPort", 0)
             if (host_ip, host_port) == (other_ip, other_port):
-                yield f"{path}: duplicate port definition with {item_path}"
+                yield f"{path}: duplicate port definition with {other_path}"
             elif not host_port or not other_port:
-                yield f"{path}: overlapping port definition with {item_path}"
+                yield f"{path}: overlapping port definition with {other_path}"
             elif host_port == other_port and bool(host_ip) is not bool(other_ip):
-                yield f"{path}: dangerously ambiguous port definition with {item_path}"
+                yield f"{path}: dangerously ambiguous port definition with {other_path}"
         others.append((port, path))
-    named: dict[str, str] = {}
+    first_path_by_name: dict[str, str] = {}
     for port, path in ports:
         name = port.get("name")
-        if name and name in named:
-            first = named[name]
+        if name and name in first_path_by_name:
+            first = first_path_by_name[name]
             yield f"{path}: duplicate port name {quote(name)} with {first}, services and probes that select ports by name will use {first}"
         elif name:
-            named[name] = path
+            first_path_by_name[name] = path
 
 
 def _go_port_text(port: Object) -> str:
@@ -180,7 +183,7 @@ def _go_port_text(port: Object) -> str:
     return "{" + " ".join(f"{shown}:{port.get(name, zeros.get(name, ''))}" for shown, name in fields.items()) + "}"
 
 
-def _pod_affinity(affinity: Object, path: str) -> Iterator[str]:
+def _pod_affinity_warnings(affinity: Object, path: str) -> Iterator[str]:
     for kind in ("podAffinity", "podAntiAffinity"):
         terms = affinity.get(kind) or {}
         for index, term in enumerate(terms.get(_REQUIRED) or ()):

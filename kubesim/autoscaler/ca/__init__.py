@@ -1,1 +1,4 @@
-"""Cluster Autoscaler: it resizes groups of identical nodes. Upstream: kubernetes/autoscaler, cluster-autoscaler 1.36."""
+"""A simulation of Cluster Autoscaler, which grows groups of identical nodes for pending Pods and removes nodes that are not needed.
+
+Upstream: kubernetes/autoscaler, cluster-autoscaler 1.36.
+"""

@@ -1,6 +1,8 @@
 """Karpenter treats a Pod's preferences as requirements, and drops them one by one while the Pod fits nowhere.
 
-This module computes the resulting sequence of ``Variant`` objects, which ``batch.py`` tries in order.
+A ``Variant`` is what the Pod requires at one stage of this relaxation. This module computes the sequence of variants, which ``batch.py``
+tries in order. ``pod.facts`` is the Pod's parsed spec, and its ``node_rules`` are the node selector, node affinity and tolerations. A
+``Term`` is a tuple of label requirements that must all match.
 
 Upstream: pkg/controllers/provisioning/scheduling/preferences.go.
 """
@@ -30,10 +32,11 @@ from kubesim.scheduler.state import (
 )
 from kubesim.types import Object
 
-SPREADS, POD_KINDS = "topologySpreadConstraints", ("podAffinity", "podAntiAffinity")
+SPREADS = "topologySpreadConstraints"
+POD_KINDS = ("podAffinity", "podAntiAffinity")
 TOPOLOGY = SPREAD | POD_TERMS  # the Pod features that ``topology.py`` handles in place of the scheduler's plugins
 Tolerations = tuple[tuple[str, str, str, str], ...]  # key, operator, value, effect
-ALL_SOFT_TAINTS = ("", "Exists", "", PREFER_NO_SCHEDULE)
+ALL_SOFT_TAINTS = ("", "Exists", "", PREFER_NO_SCHEDULE)  # a toleration of every PreferNoSchedule taint
 
 
 @dataclass(frozen=True, eq=False)
@@ -41,7 +44,8 @@ class Variant:
     """What a Pod requires after some of its preferences were dropped.
 
     Attributes:
-        node_term: The node selector, the first remaining required term and the remaining preference with the highest weight.
+        node_term: The labels that a node needs. It combines the node selector, the first remaining required node affinity term, and the
+            remaining preferred term with the highest weight.
         strict: ``node_term`` without the preference. Only the domains that it allows count for topology spread.
         node_filter: The node selector and all remaining required terms. Only Pods on matching nodes count for topology spread.
         topology: A Pod spec with only the spread constraints and Pod affinities, all made mandatory.
@@ -80,13 +84,13 @@ class Relaxations:
         """Return the Pod's variants, the strictest first."""
         rules = pod.facts.node_rules
         is_relaxable = pod.facts.features & TOPOLOGY or rules.preferred or len(rules.required.terms or ()) > 1
-        key = pod.facts if is_relaxable else rules
+        key = pod.facts if is_relaxable else rules  # with nothing to drop, all Pods with the same node rules share their variants
         if key not in self._variants:
-            make_room(self._variants, FACTS_MAX)
+            make_room(self._variants, FACTS_MAX)  # evicts the oldest entries of a full cache
             if is_relaxable:
                 variants = list(_relaxed_variants(pod.unbound_info().obj["spec"], rules, self._respects_preferences))
             else:
-                variants = [_variant(rules)]
+                variants = [_required_only_variant(rules)]
             if self._has_soft_taints:
                 variants.append(replace(variants[-1], tolerations=(*rules.tolerations, ALL_SOFT_TAINTS)))
             self._variants[key] = variants
@@ -97,7 +101,8 @@ class Relaxations:
         return pod if variant.spec is None else self._view.make_pod({**pod.obj, "spec": variant.spec})
 
 
-def _variant(rules: NodeRules, dropped_term_count: int = 0) -> Variant:
+def _required_only_variant(rules: NodeRules, dropped_term_count: int = 0) -> Variant:
+    """Return the variant without any preferences, and without the first ``dropped_term_count`` required node affinity terms."""
     labels, terms = rules.required
     terms = terms and terms[dropped_term_count:]
     node_term = (*labels, *(terms[0] if terms else ()))
@@ -107,31 +112,34 @@ def _variant(rules: NodeRules, dropped_term_count: int = 0) -> Variant:
 def _relaxed_variants(spec: Object, rules: NodeRules, respects_preferences: bool) -> Iterator[Variant]:
     """Yield a Pod's variants. Each step drops a required node term if there are alternatives, or else one preference."""
     affinity = {kind: (spec.get("affinity") or {}).get(kind) or {} for kind in ("nodeAffinity", *POD_KINDS)}
-    terms = list((affinity["nodeAffinity"].get(REQUIRED) or {}).get("nodeSelectorTerms") or ())
+    required_terms = list((affinity["nodeAffinity"].get(REQUIRED) or {}).get("nodeSelectorTerms") or ())
     preferred = {kind: sorted(given.get(PREFERRED) or (), key=lambda each: -each["weight"]) for kind, given in affinity.items()}
-    hard = [each for each in spec.get(SPREADS) or () if each["whenUnsatisfiable"] == HARD]
-    soft = [{**each, "whenUnsatisfiable": HARD} for each in spec.get(SPREADS) or () if each["whenUnsatisfiable"] == SOFT]
-    droppable = [preferred["podAffinity"], preferred["podAntiAffinity"], preferred["nodeAffinity"], soft]
-    for each in () if respects_preferences else droppable:
-        each.clear()
+    hard_spreads = [each for each in spec.get(SPREADS) or () if each["whenUnsatisfiable"] == HARD]
+    soft_spreads = [{**each, "whenUnsatisfiable": HARD} for each in spec.get(SPREADS) or () if each["whenUnsatisfiable"] == SOFT]
+    # The lists of preferences, in the order in which they are dropped. The loop below removes their items in place.
+    droppable = [preferred["podAffinity"], preferred["podAntiAffinity"], preferred["nodeAffinity"], soft_spreads]
+    if not respects_preferences:
+        for preference_list in droppable:
+            preference_list.clear()
     spec_without_spread = {field: value for field, value in spec.items() if field != SPREADS}
     while True:
-        variant = _variant(rules, len(rules.required.terms or ()) - len(terms))
+        variant = _required_only_variant(rules, len(rules.required.terms or ()) - len(required_terms))
         preferences = [each["preference"] for each in preferred["nodeAffinity"][:1] if any(each["preference"].values())]
-        pod_terms = {kind: {REQUIRED: _pod_terms(affinity[kind], preferred[kind])} for kind in POD_KINDS}
+        pod_terms = {kind: {REQUIRED: _required_and_preferred_terms(affinity[kind], preferred[kind])} for kind in POD_KINDS}
         yield replace(
             variant,
             node_term=sum(map(compile_term, preferences), variant.node_term),
-            topology={"affinity": pod_terms, SPREADS: hard + soft},
-            spec={**spec_without_spread, "affinity": _node_affinity([*terms[:1], *preferences])},
+            topology={"affinity": pod_terms, SPREADS: hard_spreads + soft_spreads},
+            spec={**spec_without_spread, "affinity": _node_affinity([*required_terms[:1], *preferences])},
         )
-        shortened = terms if len(terms) > 1 else next(filter(None, droppable), None)
-        if shortened is None:
+        # Drop the first required term if it has an alternative, or else the first item of the first nonempty list of preferences.
+        drop_from = required_terms if len(required_terms) > 1 else next(filter(None, droppable), None)
+        if drop_from is None:
             return
-        del shortened[0]
+        del drop_from[0]
 
 
-def _pod_terms(rules: Object, preferred: list[Object]) -> list[Object]:
+def _required_and_preferred_terms(rules: Object, preferred: list[Object]) -> list[Object]:
     return [*(rules.get(REQUIRED) or ()), *(each["podAffinityTerm"] for each in preferred)]
 
 

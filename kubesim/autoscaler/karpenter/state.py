@@ -1,9 +1,10 @@
 """The state that Karpenter's provisioning and disruption share: the NodePools, their remaining limits, and results of earlier decisions.
 
-An offering is an instance type (a ``Pool``) in one zone with one capacity type. A catalogue lists the offerings that one NodePool can
-launch, its *choices*. ``view`` is the autoscaler's copy of the cluster.
+An *offering* is an instance type (called a pool, not to be confused with a NodePool) in one zone with one capacity type. Each NodePool has
+a *catalogue* of the offerings that it can launch, called its *choices*. A *batch* is one simulated placement of a set of Pods on existing
+and new nodes. ``view`` is the autoscaler's copy of the cluster, in which each node has a row number; ``view.at`` maps a row to its node.
 
-Dimension key: N rows of the node table (one per node), C choices, G NodePools.
+Array suffixes give the dimensions: N nodes (rows), C choices, G NodePools, R resources.
 """
 
 from array import array
@@ -41,10 +42,11 @@ def _has_spot_for_all_on_demand(catalogue: Catalogue) -> bool:
     return all((pool, zone, SPOT) in available_keys for pool, zone, capacity_type in available_keys if capacity_type == ON_DEMAND)
 
 
-def _add_capacity(left: dict[str, int], node: Node, sign: int) -> None:
+def _add_capacity(remaining: dict[str, int], node: Node, sign: int) -> None:
+    """Add a node's capacity to the ``remaining`` limits of a NodePool, or subtract it if ``sign`` is -1."""
     capacity = {**capacity_of(node.obj), NODE_COUNT: 1}
-    for name in left:
-        left[name] += sign * capacity.get(name, 0)
+    for name in remaining:
+        remaining[name] += sign * capacity.get(name, 0)
 
 
 class State:
@@ -53,9 +55,9 @@ class State:
     Attributes:
         catalogues: One for each NodePool, by descending weight and then by descending name.
         planned: The node that the last batch chose for each pending Pod, by uid.
-        hopeless: The uids of the Pods that the last batch could not place, and that the removal of a node would not help.
+        unplaceable_uids: The uids of the Pods that the last batch could not place, and that the removal of a node would not help.
         soft_taints: The PreferNoSchedule taints of existing and starting nodes, by row.
-        hidden_ns: The time until which each offering whose launch failed is not tried.
+        unavailable_until_ns: For each offering whose launch failed, the time at which it may be tried again.
     """
 
     def __init__(
@@ -72,16 +74,16 @@ class State:
         self._relaxations = Relaxations(self.view, False, False)  # until the first ``refresh``
         self._requested_values: dict[str, dict[str, None]] = {}  # by custom label: the values that Pods have required
         self._catalogues_version: object = None
-        self._limits: dict[str, dict[str, int]] = {}
+        self._limits_by_node_pool: dict[str, dict[str, int]] = {}
         self._names: list[str] = []  # the sort keys of all nodes, in ascending order
         self._rows = array("q")  # the nodes' rows, parallel to ``_names``
         self._name_stream = fleet.kernel.rng("karpenter/names")
         fleet.on_change.append(self._on_fleet_change)
-        self._fleet_version = -1
-        self._choices: ReplacementNodes | None = None
+        self._fleet_version = -1  # ``fleet.version`` when the limits were last computed
+        self._replacement_nodes: ReplacementNodes | None = None
         self._ranking, self._consolidate_after_ns_G = NodeRanking(), np.zeros(0, np.int64)
-        self._open_keys: set[str] = set()
-        self._available: object = None
+        self._open_keys: set[str] = set()  # the keys of the custom labels whose values the NodePools let Pods choose
+        self._offering_availability: object = None
         self.keeps_spot_nodes = False  # True if no spot node can be replaced by a cheaper node
 
     def set_node_pool(self, name: str, pool: NodePool | None) -> None:
@@ -90,9 +92,10 @@ class State:
         self.has_given_pools, self._catalogues_version, self._open_keys = True, None, open_keys(list(self.node_pools.values()))
 
     def group_of(self, node: Node) -> int:
-        """Return the index of the catalogue of a node's NodePool, or -1. The default NodePool manages every node that belongs to a pool.
+        """Return the index in ``catalogues`` of the NodePool that manages a node, or -1 if there is none.
 
-        A node that was created from a pool's ``count`` is assigned to the first NodePool that could have launched it.
+        The default NodePool manages every node that has an offering. An initial node, which was created from a pool's ``count`` and has no
+        NodePool label, is assigned to the first NodePool that could have launched it.
         """
         if not self.has_given_pools:
             return 0 if node.offering else -1
@@ -109,7 +112,10 @@ class State:
         version = (self.view.daemons.version, sum(map(len, self._requested_values.values())))
         if self._catalogues_version != version:
             self._catalogues_version = version
-            self._fleet_version, self._choices, self._available = -1, None, None  # invalidate what is derived from the catalogues
+            # Invalidate what is derived from the catalogues.
+            self._fleet_version = -1
+            self._replacement_nodes = None
+            self._offering_availability = None
             pools = list(self.node_pools.values()) if self.has_given_pools else [DEFAULT_NODE_POOL]
             self._build_catalogues(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
         if self._fleet_version != self._fleet.version or self.unavailable_until_ns:
@@ -117,13 +123,13 @@ class State:
             self.unavailable_until_ns = {
                 offering: until_ns for offering, until_ns in self.unavailable_until_ns.items() if until_ns > now_ns
             }
-            self._limits = {each.pool.name: self.remaining_limits(each) for each in self.catalogues if each.pool.limits}
+            self._limits_by_node_pool = {each.pool.name: self.remaining_limits(each) for each in self.catalogues if each.pool.limits}
             self._update_available()
 
     def _update_available(self) -> None:
         available = list(map(self.is_available, self._fleet.cloud.offerings))
-        if available != self._available:
-            self._available = available
+        if available != self._offering_availability:
+            self._offering_availability = available
             for catalogue in self.catalogues:
                 catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
                 catalogue.available_C &= not catalogue.pool.is_static
@@ -132,28 +138,29 @@ class State:
             )
 
     def survey(self, takes_ready: bool, now_ns: int) -> Survey:
-        """Return the candidates for disruption. Nodes that are planned for a pending Pod are excluded."""
+        """Return the candidates for disruption, with ready nodes only if ``takes_ready``. Nodes planned for a pending Pod are excluded."""
         pending, at = self.view.pending, self.view.at
         planned = {node.row for uid, node in self.planned.items() if uid in pending and at.get(node.row) is node}
         return Survey(self.view.columns, self._ranking, self._consolidate_after_ns_G, NEVER_NS, planned, takes_ready, now_ns)
 
     def choices(self) -> ReplacementNodes:
-        """Return the free resources and prices of all NodePools' choices, cheapest first, for the consolidation precheck."""
+        """Return the free resources and the price of every node that could be launched, cheapest first, to precheck consolidation."""
         table, width = self.view.table, self.view.table.rows.column_count
-        if self._choices is None or self._choices.width != width:
+        if self._replacement_nodes is None or self._replacement_nodes.width != width:
             offered = [(choice.offering, row) for each in self.catalogues for choice, row in zip(each.choices, each.rows_C.tolist())]
             offered.sort(key=lambda pair: pair[0].price)
             rows = np.array([row for _, row in offered], np.int64)
             price_C = np.array([offering.price for offering, _ in offered], float)
             type_C = np.array([self._fleet.types[offering.pool.name] for offering, _ in offered], np.int64)
-            self._choices = ReplacementNodes(table.allocatable_NR[rows, :width] - table.used_NR[rows, :width], price_C, type_C)
-        return self._choices
+            self._replacement_nodes = ReplacementNodes(table.allocatable_NR[rows, :width] - table.used_NR[rows, :width], price_C, type_C)
+        return self._replacement_nodes
 
     def is_available(self, offering: Offering) -> bool:
         """Return whether Karpenter would try to launch an offering: it has not failed recently, and its pool is below its ``max``."""
         return offering not in self.unavailable_until_ns and self._fleet.sizes[offering.pool.name] < offering.pool.max
 
     def _record_requested_values(self, keys: set[str]) -> None:
+        """Record the values that the node selectors and affinities of pending Pods require for these label keys."""
         for pod in self.view.pending.values():
             required = pod.facts.node_rules.required
             for each in (*required.labels, *(each for term in required.terms or () for each in term)):
@@ -163,8 +170,8 @@ class State:
     def _build_catalogues(self, pools: Sequence[NodePool], now_ns: int) -> None:
         for catalogue in self.catalogues:
             catalogue.close()
-        is_missing = not (self.has_given_pools or self.catalogues)
-        if is_missing and any(NODE_POOL_LABEL in labels_of(node.obj) for node in self.view.nodes.values()):
+        starts_with_default_pool = not (self.has_given_pools or self.catalogues)
+        if starts_with_default_pool and any(NODE_POOL_LABEL in labels_of(node.obj) for node in self.view.nodes.values()):
             self._warn("the nodes name NodePools, but none is given; a default one without limits or requirements stands in", "karpenter")
         offerings = self._fleet.cloud.offerings
         self.catalogues = [
@@ -175,15 +182,16 @@ class State:
         self._relaxations = Relaxations(self.view, self.options.preference_policy == "Respect", has_soft_taints)
         self._consolidate_after_ns_G = np.array([pool.consolidate_after_ns for pool in pools], np.int64)
         for node in self.view.nodes.values():
-            if self.view.phase(node) != PROBE:
+            if self.view.phase(node) != PROBE:  # a PROBE is a hypothetical node, on which Pods are only tried
                 self.view.columns.group_N[node.row] = self.group_of(node)
 
     def remaining_limits(self, catalogue: Catalogue, counts_deleting: bool = False) -> dict[str, int]:
         """Return what remains of a NodePool's limits. As upstream, nodes being removed count only with ``counts_deleting``."""
         columns, remaining = self.view.columns, dict(catalogue.pool.limits)
         rows = ((columns.group_N == catalogue.index) & ((columns.phase_N != DELETING) | counts_deleting)).nonzero()[0].tolist()
-        for node in map(self.view.at.__getitem__, rows) if remaining else ():
-            _add_capacity(remaining, node, -1)
+        if remaining:
+            for row in rows:
+                _add_capacity(remaining, self.view.at[row], -1)
         return remaining
 
     def note_taints(self, node: Node) -> None:
@@ -216,12 +224,15 @@ class State:
         for pod in displaced:
             if pod.node is not None and not pod.is_simple:  # free the Pod's volumes and devices, which would block its replacement
                 trial.remove_pods([pod], pod.node.row)
-        limits = {name: dict(left) for name, left in self._limits.items()}
-        for node in leaving if limits else ():
-            _add_capacity(limits.get(self.catalogues[self.view.columns.group_N[node.row]].pool.name, {}), node, 1)
+        limits = {name: dict(left) for name, left in self._limits_by_node_pool.items()}
+        if limits:
+            for node in leaving:  # its capacity no longer counts against its NodePool's limits
+                catalogue = self.catalogues[self.view.columns.group_N[node.row]]
+                _add_capacity(limits.get(catalogue.pool.name, {}), node, 1)
         return Batch(trial, pods, Supply(self.catalogues, limits, self.soft_taints), self._relaxations, topology)
 
     def _topology(self, pods: Sequence[Pod], leaving: Sequence[Node]) -> Topology | None:
+        """Return the spread and Pod affinity constraints for a batch, or None if neither its Pods nor existing Pods have any."""
         if not self.view.table.index_of_pods.carriers and not any(pod.facts.features & TOPOLOGY for pod in pods if not pod.is_simple):
             return None
         topology = Topology(self.view, pods, self._relaxations, self.catalogues, (node.row for node in leaving), self.make_stream)

@@ -10,7 +10,7 @@ from kubesim.errors import Error
 from kubesim.kernel.time import MINUTE, SECOND
 
 TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
-# Code that manages its own timers counts as converged after this long without a change. This exceeds kopf's default back-off.
+# A controller that manages its own timers counts as converged after this long without a change. This exceeds kopf's default back-off.
 QUIET_NS = 70 * SECOND
 RESTART_NS = 10 * SECOND  # the delay before an exited controller is restarted, equal to the kubelet's first back-off
 EXITS_MAX = 3  # how many consecutive exits without a new fault are followed by a restart
@@ -29,10 +29,10 @@ class Controller:
     """A running controller.
 
     Attributes:
-        name: Its user name in the timeline, which also selects it in faults (``user=``, ``component=``).
+        name: The user name of its API requests. Injected faults select it by this name (``user=``, ``component=``).
         last_error: The traceback of its last exception, or an operator's last error output.
         log: What an operator has logged or printed after its start-up, as pairs of the cluster's time in ns and a line.
-        patience: The real seconds that it may sleep before it retries; 0 if it follows the cluster's clock.
+        patience: For a controller that runs on the real clock, how many seconds it may sleep before a retry. Otherwise 0.
     """
 
     is_deterministic = True
@@ -53,7 +53,7 @@ class Controller:
         raise NotImplementedError
 
     def pause(self) -> Callable[[], object]:
-        """Freeze; return the function that resumes."""
+        """Freeze the controller, and return a function that resumes it. Raises ValueError if it cannot be paused."""
         raise ValueError(f"{self.name} cannot be paused; expected a crash, or delay-event for its watches")
 
     def busy_until_ns(self) -> int:
@@ -64,7 +64,7 @@ class Controller:
         """Called whenever the cluster is about to run, at most until ``until_ns``."""
 
     def linger(self) -> None:
-        """Allow more time for work that runs on the real clock, so that its effects can appear."""
+        """Wait in real time, so that a controller that runs on the real clock can finish pending work. By default, do nothing."""
 
     def close(self) -> None:
         """Stop for good and release threads, sockets and files."""

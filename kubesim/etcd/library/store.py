@@ -73,6 +73,7 @@ class _StoreFeed:
         return events
 
     def _take_until(self, time_ns: int) -> list[KeyValue]:
+        """Advance the clock to ``time_ns``, and return the events that have not been returned yet. Raises Compacted."""
         if self._error is not None:
             raise self._error
         self._kernel.run_due(time_ns)

@@ -15,17 +15,18 @@ if TYPE_CHECKING:
 
 # Volume types that the kubelet mounts by itself. All others need a driver on the node.
 LOCAL_VOLUMES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "image", "projected", "secret"))
-NEEDS_CLAIMS = "the scheduler, which needs"
+NEEDS_CLAIMS = "the scheduler, which needs"  # the start of the reason of a Pod that waits for its ResourceClaims
+# Matches the start of an API error, up to and including the quoted name of the claim.
 _CLAIM_NAME = re.compile(r'^.*?"[^"]*"(?: is forbidden| is invalid)?: ')
 
 
 def pod_waits(
-    objects: Lister, drivers: Collection[str], schedulers: Collection[str], on_nodes: Mapping[str, str]
+    objects: Lister, drivers: Collection[str], schedulers: Collection[str], kubelet_reasons: Mapping[str, str]
 ) -> tuple[list[Wait], dict[str, str]]:
     """Return one ``Wait`` per owner and reason, and a map from each owner of a failed Pod to the cause of that failure.
 
-    ``drivers`` are the volume types that have a driver, and ``schedulers`` are the names of the running schedulers. ``on_nodes`` maps a
-    Pod's ``namespace/name`` to a reason from its kubelet, which takes precedence over the reason derived from its status.
+    ``drivers`` are the volume types that have a driver, and ``schedulers`` are the names of the running schedulers.
+    ``kubelet_reasons`` maps a Pod's ``namespace/name`` to a reason from its kubelet, which takes precedence over the one from its status.
     """
     counts: Counter[tuple[str, str]] = Counter()
     failures: dict[str, str] = {}
@@ -37,7 +38,7 @@ def pod_waits(
                 reason = f'the scheduler "{scheduler}", which does not run in this cluster; add a profile of that name'
             elif pod["spec"].get("resourceClaims"):
                 reason = claims.extend_reason(pod, reason)
-            reason = on_nodes.get(f"{metadata['namespace']}/{metadata['name']}", reason)
+            reason = kubelet_reasons.get(f"{metadata['namespace']}/{metadata['name']}", reason)
             counts[owners.of(pod), reason] += 1
         elif (status := pod["status"]).get("phase") == "Failed":
             if controller_of(pod) is None:
@@ -89,17 +90,18 @@ class _OwnerFinder:
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
-        self._parents: dict[tuple[str, str], str] | None = None  # (namespace, name) of a ReplicaSet -> its Deployment
+        self._deployment_names: dict[tuple[str, str], str] | None = None  # (namespace, name) of a ReplicaSet -> its Deployment
 
     def of(self, pod: Object) -> str:
+        """Return the Pod's workload as "Kind namespace/name"."""
         reference = controller_of(pod)
         if reference is None:
             return name_of("Pod", pod)
         namespace = pod["metadata"]["namespace"]
         if reference["kind"] == "ReplicaSet":
-            if self._parents is None:
-                self._parents = dict(self._deployments())
-            found = self._parents.get((namespace, reference["name"]))
+            if self._deployment_names is None:
+                self._deployment_names = dict(self._deployments())
+            found = self._deployment_names.get((namespace, reference["name"]))
             if found:
                 return found
         return f"{reference['kind']} {namespace}/{reference['name']}"

@@ -19,7 +19,8 @@ from kubesim.process.process_loop import LOOPBACK
 from kubesim.process.thread import ProcessThread
 
 _real_poll = select.poll
-_connections: dict[object, WeakSet[socket.socket]] = {}  # each runtime's sockets to simulated servers
+# The sockets to simulated servers, by the ``runtime`` (the state of a simulated process) that opened them.
+_connections: dict[object, WeakSet[socket.socket]] = {}
 
 
 def _is_simulated(thread: ProcessThread, sock: socket.socket) -> bool:
@@ -38,6 +39,7 @@ def _is_loopback(address: Any) -> bool:
 
 
 def _any_simulated(thread: ProcessThread, files: Iterable[Any]) -> bool:
+    """Return whether any of these files or file descriptors is a socket that is connected to a simulated server."""
     for file in files:
         with suppress(OSError):  # not a socket
             sock = socket.socket(fileno=file if isinstance(file, int) else file.fileno())
@@ -50,6 +52,7 @@ def _any_simulated(thread: ProcessThread, files: Iterable[Any]) -> bool:
 
 
 def _wait_for_server(thread: ProcessThread, is_ready: Callable[[], object], seconds: float | None) -> bool:
+    """Yield to the simulation until ``is_ready()`` is true. Return False if ``seconds`` of virtual time pass first."""
     thread.needs_server = True
     try:
         return thread.wait_for(is_ready, seconds)

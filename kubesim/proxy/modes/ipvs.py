@@ -1,6 +1,6 @@
-"""The ipvs mode: picks endpoints round-robin (scheduler ``rr``), and dumps its rules like ``ipvsadm -Ln``.
+"""kube-proxy's ipvs mode: it picks a Service's endpoints round-robin (scheduler ``rr``), and prints its rules like ``ipvsadm -Ln``.
 
-Upstream: pkg/proxy/ipvs/proxier.go; the kernel's round robin moves on with every connection of a virtual server.
+As in the Linux kernel, each new connection advances the round robin of its Service port. Upstream: pkg/proxy/ipvs/proxier.go.
 """
 
 from collections.abc import Sequence
@@ -30,14 +30,16 @@ class RoundRobin:
 
 
 def dump(table: Table) -> str:
-    """The virtual servers of a node and their real servers."""
+    """Format a node's rules. IPVS calls a Service address a virtual server, and its endpoints real servers."""
     lines = ["IP Virtual Server version 1.2.1 (size=4096)", "Prot LocalAddress:Port Scheduler Flags",
              "  -> RemoteAddress:Port           Forward Weight ActiveConn InActConn"]
     for (ip, protocol, number), rule in table.rules.items():
-        local = (rule.is_local and rule.kind != CLUSTER_IP) or (rule.kind == CLUSTER_IP and rule.port.internal_local)
-        endpoints = rule.usable.local if local else rule.usable.cluster
+        # With the traffic policy Local, only the endpoints on this node are used.
+        is_local = rule.port.internal_local if rule.kind == CLUSTER_IP else rule.is_local
+        endpoints = rule.usable.local if is_local else rule.usable.cluster
         persistent = f" persistent {rule.port.affinity_seconds}" if rule.port.affinity_seconds else ""
-        for address in (ip,) if ip else table.node_ips:
+        addresses = (ip,) if ip else table.node_ips  # the rule of a node port has no IP
+        for address in addresses:
             lines.append(f"{protocol:<4} {address}:{number} rr{persistent}")
             lines += [f"  -> {each.address:<28} Masq    1      0          0" for each in endpoints]
     return "\n".join(lines) + "\n"

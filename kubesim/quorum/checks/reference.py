@@ -1,7 +1,8 @@
-"""The reference that a quorum's members are compared with: a separate etcd state that executes each committed entry once, in order.
+"""A correctness check for the members of a simulated etcd cluster (a ``Quorum``): compare each member with a reference state machine.
 
-An entry is executed here when the first member applies it. Each member's response, and its revision afterwards, must equal the reference's.
-A difference raises ``Broken`` with a rule code, such as K1, that ``rules.py`` names.
+The reference is a separate etcd state that executes each committed Raft entry once, when the first member applies it. Each member's
+response, and its revision afterwards, must equal the reference's. A difference raises ``Broken`` with the code of the violated rule: S1
+(commits agree), K1 (linearizable), K2 (revisions agree), K9 (entries apply once) or K10 (states agree).
 """
 
 from typing import Any, NamedTuple
@@ -63,7 +64,7 @@ class AppliedEntry(NamedTuple):
 class Reference:
     """The reference state. It starts as a copy of the state of ``member``, or empty if no member is given.
 
-    With ``compared_every``, members' whole states are also compared at each entry whose index is a multiple of it.
+    If ``compared_every`` is not 0, members' whole states are also compared at each entry whose index is a multiple of it.
 
     Attributes:
         history: A store with the same changes that is never compacted.

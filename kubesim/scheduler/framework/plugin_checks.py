@@ -1,6 +1,10 @@
-"""Check what a custom scheduler plugin returns, so that a wrong type or range raises an error that names the plugin.
+"""Check what a user's scheduler plugin returns, so that a wrong type or range raises an error that names the plugin.
 
-A row is a node's index in the node table. Array suffixes: K requested rows, F feasible rows.
+A plugin's ``filter`` and ``score`` return one value for each requested row, where a row is a node's index in the scheduler's node table.
+``filter`` returns reason codes, with 0 where the Pod fits. A ``ScalarPlugin`` instead defines ``filter_node`` and ``score_node``, which
+handle one node at a time.
+
+The suffix of an array's name gives its length: K is the requested rows, and F the feasible rows (those that passed all filters).
 """
 
 import math
@@ -65,13 +69,13 @@ class PluginChecks:
         self.saw_out_of_range = False
         self.warning = ""
         self._lowest, self._highest = math.inf, -math.inf  # of the float scores so far
-        self._spans_at_most_one = True  # all those scores lie between two neighbouring integers
+        self._may_be_fractions = True  # all those scores lie between two neighbouring integers
         self._raw_score_max = SCORE_MAX if plugin.normalization is Normalization.NONE else np.inf
-        overrides = vars(plugin)
+        overrides = vars(plugin)  # an instance attribute takes precedence over the class's method
         for name, (types, expected) in RETURNS.items():
-            if _is_custom(type(plugin), name):
+            if _is_user_defined(type(plugin), name):
                 overrides[name] = self._with_type_check(name, getattr(plugin, name), types, expected)
-        if _is_custom(type(plugin), "filter"):
+        if _is_user_defined(type(plugin), "filter"):
             overrides["filter"] = self._with_code_check(plugin.filter)
             if type(plugin).rejection is Plugin.rejection:
                 overrides["rejection"] = self._raise_missing_rejection
@@ -89,12 +93,15 @@ class PluginChecks:
 
         return checked
 
-    def _as_row_array(self, method: str, result: Any, rows: RowsOrAll, kinds: str, what: str) -> Any:
-        """Return a result as an array with one value per row. ``kinds`` are the numpy dtype kinds that are accepted."""
+    def _as_row_array(self, method: str, result: Any, rows: RowsOrAll, dtype_kinds: str, description: str) -> Any:
+        """Return a result as an array with one value per row. A scalar is repeated for all rows.
+
+        ``dtype_kinds`` are the accepted numpy kinds, such as "iubf" for signed and unsigned integers, booleans and floats.
+        """
         values_K = np.asarray(result)
         count = self._plugin.table.row_count if rows is None else len(rows)
-        if values_K.dtype.kind not in kinds and count:
-            raise self._error(method, f"{result!r:.60}", f"an array of {what}")
+        if values_K.dtype.kind not in dtype_kinds and count:
+            raise self._error(method, f"{result!r:.60}", f"an array of {description}")
         if values_K.shape == (count,):
             return values_K
         if values_K.shape == (1, count):
@@ -132,7 +139,7 @@ class PluginChecks:
     def _truncated(self, scores_K: Any) -> Any:
         """Truncate scores to integers, as upstream's int64 does. NaN and infinity become ``NOT_FINITE``, which is out of range."""
         is_finite_K = np.isfinite(scores_K)
-        if self._spans_at_most_one and is_finite_K.any():
+        if self._may_be_fractions and is_finite_K.any():
             self._warn_if_fractional(scores_K[is_finite_K])
         return np.where(is_finite_K, scores_K.astype(np.float64), NOT_FINITE).astype(np.int64)
 
@@ -141,7 +148,7 @@ class PluginChecks:
         self._lowest, self._highest = min(self._lowest, scores_K.min()), max(self._highest, scores_K.max())
         floor = math.floor(self._lowest)
         if self._highest > floor + 1:
-            self._spans_at_most_one, self.warning = False, ""
+            self._may_be_fractions, self.warning = False, ""
         elif not self.warning and (scores_K % 1).any() and (floor == 0 or self._lowest < self._highest):
             span = f"scores between {floor} and {floor + 1}"
             self.warning = f"the plugin {self._plugin.name} {span}, but scores are cut to whole numbers; scale them to 100"
@@ -154,8 +161,12 @@ class PluginChecks:
             raise self._error("score", "NaN or infinity for a feasible node", "a finite number")
         if is_custom and scores_F.shape != raw_F.shape:
             raise self._error("normalize", f"an array of shape {scores_F.shape}", f"{raw_F.shape}")
-        values_F, top = (scores_F, SCORE_MAX) if is_custom else (raw_F, self._raw_score_max)
-        if (is_custom or self.saw_out_of_range) and (wrong := values_F[(values_F < 0) | (values_F > top)]).size:
+        if not (is_custom or self.saw_out_of_range):
+            return
+        values_F = scores_F if is_custom else raw_F
+        value_max = SCORE_MAX if is_custom else self._raw_score_max
+        wrong = values_F[(values_F < 0) | (values_F > value_max)]
+        if wrong.size:
             expected = "0 to 100" if is_custom else "0 to 100, or a `normalization` that scales larger scores"
             if wrong[0] < 0 and not is_custom:
                 expected = "0 or more, or `normalization = Normalization.CUSTOM` and a `normalize` method"
@@ -171,14 +182,14 @@ def never_called_warnings(plugin: type[Plugin]) -> Iterator[str]:
     for point in sorted({*plugin.extends} - {*EXTENSION_POINT_OF.values()}):
         yield f"`extends` has {point!r}; expected {choices(point, list(EXTENSION_POINT_OF.values()))}"
     for method, point in EXTENSION_POINT_OF.items():
-        if point not in plugin.extends and _is_custom(plugin, method):
+        if point not in plugin.extends and _is_user_defined(plugin, method):
             advice = f"define {method.removeprefix('pre_')}_node" if is_scalar else f"add {point!r} to `extends`"
             yield f"{method} is never called; {advice}"
     if plugin.normalization is not Normalization.CUSTOM:
-        for method in filter(partial(_is_custom, plugin), NORMALIZERS):
+        for method in filter(partial(_is_user_defined, plugin), NORMALIZERS):
             yield f"{method} is never called; set `normalization = Normalization.CUSTOM` and define normalize(state, scores)"
 
 
-def _is_custom(plugin: type[Plugin], method: str) -> bool:
+def _is_user_defined(plugin: type[Plugin], method: str) -> bool:
     """Return whether the plugin has this method and it is defined outside kubesim."""
     return not getattr(getattr(plugin, method, None), "__module__", "kubesim.").startswith("kubesim.")

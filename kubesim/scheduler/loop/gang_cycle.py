@@ -1,6 +1,7 @@
 """One scheduling cycle for a whole gang: the Pods of a PodGroup that must be bound together.
 
-The Pods are placed tentatively inside a ``Trial``, which is then undone, so a gang that does not fit reserves no resources.
+The Pods are placed tentatively inside a ``Trial``, which undoes its changes on exit, so a gang that does not fit reserves no resources.
+``engine`` runs the scheduler's plugins on its cache of the nodes, and ``pod.facts`` is a Pod's parsed spec.
 
 Upstream: pkg/scheduler/schedule_one_podgroup.go.
 """
@@ -26,19 +27,21 @@ class GangTrial:
     """Tries the members in order, to find whether ``missing`` of them fit together. The engine is left unchanged.
 
     Attributes:
-        placements: For each of those Pods, its node and the victims to preempt there. Empty if too few Pods fit.
-        copies: The argument for ``SchedulingQueue.fail``, which delays the retry until that many copies of the Pod fit. It is ``missing``
-            if the members are identical and none is nominated, else 0.
+        placements: For each member that fits, its node and the victims to preempt there. Empty if fewer than ``missing`` fit.
+        copies: If the gang does not fit, and its members are identical and have no nominated node, this is ``missing``; otherwise 0.
+            ``SchedulingQueue.fail`` then delays the retry until that many identical Pods fit.
     """
 
     def __init__(self, engine: SchedulingEngine, members: list[QueuedPod], missing: int) -> None:
         self._engine, self._members = engine, members
         self.placements: dict[QueuedPod, Candidate] = {}
         self._rejections: dict[QueuedPod, ScheduleResult] = {}
-        with Trial(engine, restores_draws=False) as trial:  # keep the random draws: these nodes become the real choices
+        # The random number generator is not rewound afterwards, because the nodes that are chosen here are really used.
+        with Trial(engine, restores_draws=False) as trial:
             for index, queued in enumerate(members):
                 untried_count = len(members) - index
-                if len(self.placements) == missing or (self._rejections and len(self.placements) + untried_count < missing):
+                cannot_fit = self._rejections and len(self.placements) + untried_count < missing
+                if len(self.placements) == missing or cannot_fit:
                     break
                 self._try_member(queued, trial)
         if len(self.placements) < missing:
@@ -56,17 +59,20 @@ class GangTrial:
         if not self._rejections:  # the other members are gated, or their binds are under way
             first = self._members[0]
             return first, ScheduleResult(first.info, FAILED, message="too few pods of the gang are ready to be scheduled")
-        queued = next(reversed(self._rejections))
-        return self._members[0] if self.copies else queued, self._rejections[queued]
+        last_rejected = next(reversed(self._rejections))
+        representative = self._members[0] if self.copies else last_rejected
+        return representative, self._rejections[last_rejected]
 
     def nomination(self, queued: QueuedPod) -> str | None:
         """Return a member's new nominated node: a name, "" to clear the nomination, or None to leave it unchanged."""
         if self.placements:
             return self.placements[queued].node_name if queued in self.placements else ""
-        outcome = self.rejection()[1].post_filter
+        _, result = self.rejection()
+        outcome = result.post_filter
         return None if outcome is not None and not outcome.clears_nomination else ""
 
     def _is_like_first_member(self, pod: PodInfo) -> bool:
+        """Return whether a Pod has the same priority, node constraints and requests as the first member."""
         facts, first = pod.facts, self._members[0].info.facts
         demand = self._engine.table.demand
         if facts is first:
@@ -74,6 +80,7 @@ class GangTrial:
         return (facts.priority, facts.node_rules, demand(facts).items()) == (first.priority, first.node_rules, demand(first).items())
 
     def _try_member(self, queued: QueuedPod, trial: Trial) -> None:
+        """Tentatively place one member, with preemption if necessary, and record its placement or its rejection."""
         table, pod = self._engine.table, queued.info
         decision = self._engine.decide(pod, brief=True)
         if decision.node_name:

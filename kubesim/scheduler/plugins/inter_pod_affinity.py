@@ -1,10 +1,17 @@
-"""InterPodAffinity: place a Pod in or away from the topology domains of other Pods. The terms of existing Pods apply to it too.
+"""The InterPodAffinity plugin: place a Pod in or away from the topology domains (such as zones) of other Pods.
 
-A row is a node's index in the node table. The table's Pod index keeps two kinds of count per row: a ``Counter`` counts the Pods that a term
-selects, and a ``TermCounts`` counts the Pods that have (carry) a term. The ``*_row`` and ``_reference_*`` methods compute the same results
-from the objects alone, as the reference implementation.
+Both the terms of the Pod being scheduled (the *incoming* Pod) and the terms of *existing* Pods apply. The scheduler's node table keeps two
+kinds of count per *row* (a node's index in the table). A ``Counter`` counts the Pods that a term selects. A ``TermCounts`` counts the Pods
+that have a term in their spec; the table's Pod index calls it the term's ``carrier``. ``pod.facts`` is a Pod's parsed spec.
 
-Array suffix: V values of a topology key, where index 0 means that the label is absent.
+There are three implementations with equal results:
+
+- ``filter`` and ``score`` evaluate many rows at once with numpy.
+- ``group_filters`` and ``group_scores`` return compiled steps for the scheduler's fast path.
+- The ``*_row`` and ``_reference_*`` methods are the reference implementation, which uses only the API objects.
+
+An array with the suffix _V has one item per value of a topology key, where index 0 means that the label is absent.
+
 Upstream: plugins/interpodaffinity/{filtering,scoring,plugin}.go.
 """
 
@@ -84,10 +91,10 @@ class FilterState(NamedTuple):
     matches_itself: bool
     anti: tuple[tuple[IncomingTerm, Counter], ...]
     existing_anti_affinity: tuple[TermCounts, ...]
-    term_epoch: int  # ``PodIndex.term_epoch`` when ``existing_anti_affinity`` was looked up
+    term_epoch: int  # the version of the set of all existing terms when ``existing_anti_affinity`` was looked up
 
     def all_counts(self) -> Iterable[Counter | TermCounts]:
-        """Return all counters and carriers that the filter reads."""
+        """Yield all counts that the filter reads."""
         if self.affinity_counter is not None:
             yield self.affinity_counter
         yield from (counter for _, counter in self.anti)
@@ -95,7 +102,7 @@ class FilterState(NamedTuple):
 
 
 class ScoreState(NamedTuple):
-    """The score's state: (topology key, weight, counter or carrier) for each term."""
+    """The score's state: (topology key, weight, Pod counts) for each term."""
 
     pod: PodInfo
     score_terms: tuple[tuple[str, int, Counter | TermCounts], ...]
@@ -118,15 +125,16 @@ class InterPodAffinity(Plugin):
         self._ignores_existing = bool(arguments.get("ignorePreferredTermsOfExistingPods"))
         # The key includes id(spec.affinity); the value keeps that object alive so that the id is not reused.
         self._incoming_terms_cache: dict[Hashable, tuple[IncomingTerms, object]] = {}
-        # (Pod object, version, result) of the last ``_carriers`` call. Filter and Score look up the same Pod in turn.
-        self._last_carriers: tuple[object, object, list[TermCounts]] = (None, None, [])
+        # (Pod object, version, result) of the last ``_existing_terms_for`` call. Filter and Score look up the same Pod in turn.
+        self._last_existing_terms: tuple[object, object, list[TermCounts]] = (None, None, [])
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Return what this plugin reads of a Pod. Pods with equal signatures share cached results."""
         incoming = self._incoming_terms(pod)
-        carried = tuple(carrier.term for carrier in self._carriers(pod))
+        existing_terms = tuple(existing.term for existing in self._existing_terms_for(pod))
         if not pod.facts.has_pod_terms:
-            return carried or None
-        return carried, incoming, self._matches_itself(incoming.affinity, pod)
+            return existing_terms or None
+        return existing_terms, incoming, self._matches_itself(incoming.affinity, pod)
 
     def _incoming_terms(self, pod: PodInfo) -> IncomingTerms:
         if not pod.facts.has_pod_terms:
@@ -142,34 +150,33 @@ class InterPodAffinity(Plugin):
     def _compile(self, pod: PodInfo) -> IncomingTerms:
         counter = self.table.index_of_pods.counter
         affinity, anti, preferred = [], [], []
-        for carried in pod.facts.terms(pod.namespace):
+        for own_term in pod.facts.terms(pod.namespace):
             # Register the term now, so that the steps cached for this Pod stay valid for the next Pod of its template.
-            self.table.index_of_pods.carrier(carried)
-            term = as_incoming_term(carried, self.objects)
-            if carried.kind == REQUIRED_AFFINITY:
+            self.table.index_of_pods.carrier(own_term)
+            term = as_incoming_term(own_term, self.objects)
+            if own_term.kind == REQUIRED_AFFINITY:
                 affinity.append(term)
-            elif carried.kind == REQUIRED_ANTI:
+            elif own_term.kind == REQUIRED_ANTI:
                 anti.append((term, counter(PodQuery((term.selector,)))))
             else:
                 preferred.append((term, counter(PodQuery((term.selector,)))))
         affinity_counter = counter(PodQuery(tuple(term.selector for term in affinity))) if affinity else None
         return IncomingTerms(tuple(affinity), affinity_counter, tuple(anti), tuple(preferred))
 
-    def _carriers(self, pod: PodInfo) -> list[TermCounts]:
+    def _existing_terms_for(self, pod: PodInfo) -> list[TermCounts]:
         """Return the terms of existing Pods that select this one."""
         index = self.table.index_of_pods
         if not index.carriers:
             return []
         version = (index.term_epoch, self.objects.signature_version)
-        if self._last_carriers[0] is not pod.obj or self._last_carriers[1] != version:
-            self._last_carriers = (
-                pod.obj,
-                version,
-                index.terms_selecting(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace)),
-            )
-        return self._last_carriers[2]
+        last_obj, last_version, terms = self._last_existing_terms
+        if last_obj is not pod.obj or last_version != version:
+            terms = index.terms_selecting(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace))
+            self._last_existing_terms = (pod.obj, version, terms)
+        return terms
 
     def version(self, state: Any) -> Hashable:
+        """Return a value that changes whenever the Pod counts behind ``state`` change."""
         if isinstance(state, FilterState):
             return tuple(counts.version for counts in state.all_counts())
         if isinstance(state, ScoreState):
@@ -177,14 +184,16 @@ class InterPodAffinity(Plugin):
         return None
 
     def skip_version(self, pod: PodInfo) -> Hashable:
-        carried = self._existing_anti_affinity(pod)
-        return (self.table.label_epoch, *[carrier.version for carrier in carried]) if carried else None
+        """Return a value that changes whenever PreFilter may stop skipping this Pod."""
+        existing_anti = self._existing_anti_affinity(pod)
+        return (self.table.label_epoch, *[existing.version for existing in existing_anti]) if existing_anti else None
 
     def _domain_ids(self, key: str, rows: RowsOrAll = None) -> Ids:
+        """Return each row's domain, as an index into the values of the label ``key``."""
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
     def _domain_counts(self, key: str, counts: Counter | TermCounts) -> Ints:
-        """Pods per value of a key, int64 (V,); those on nodes without the key do not count."""
+        """Sum ``counts`` per value of the label ``key``. Pods on nodes without that label do not count."""
         size = len(self.table.label_column(key).values)
         count_V = np.bincount(self._domain_ids(key), counts.dense(self.table.row_count), size).astype(np.int64)
         count_V[0] = 0
@@ -194,24 +203,24 @@ class InterPodAffinity(Plugin):
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
-        carried = self._existing_anti_affinity(pod)
-        if not affinity and not anti and not any(self._domain_counts(c.term.topology_key, c).any() for c in carried):
+        existing_anti = self._existing_anti_affinity(pod)
+        if not affinity and not anti and not any(self._domain_counts(each.term.topology_key, each).any() for each in existing_anti):
             return SKIP
         epoch = self.table.index_of_pods.term_epoch
-        return Prepared(FilterState(pod, affinity, affinity_counter, self._matches_itself(affinity, pod), anti, carried, epoch))
+        return Prepared(FilterState(pod, affinity, affinity_counter, self._matches_itself(affinity, pod), anti, existing_anti, epoch))
 
     def _existing_anti_affinity(self, pod: PodInfo) -> tuple[TermCounts, ...]:
         """Return the required anti-affinity terms of existing Pods that select this Pod."""
-        return tuple(carrier for carrier in self._carriers(pod) if carrier.term.kind == REQUIRED_ANTI)
+        return tuple(existing for existing in self._existing_terms_for(pod) if existing.term.kind == REQUIRED_ANTI)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
         affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
         steps: list[Step] = []
         for term, counter in anti:
             steps.append(AntiAffinityFilter(counter, domains.of_key(term.topology_key)))
-        for carrier in self._carriers(pod):
-            if carrier.term.kind == REQUIRED_ANTI:
-                steps.append(AntiAffinityFilter(carrier, domains.of_key(carrier.term.topology_key)))
+        for existing in self._existing_terms_for(pod):
+            if existing.term.kind == REQUIRED_ANTI:
+                steps.append(AntiAffinityFilter(existing, domains.of_key(existing.term.topology_key)))
         if affinity_counter is not None:
             topologies = [domains.of_key(term.topology_key) for term in affinity]
             steps.append(AffinityFilter(affinity_counter, topologies, self._matches_itself(affinity, pod)))
@@ -222,8 +231,8 @@ class InterPodAffinity(Plugin):
 
     def filter(self, state: FilterState, rows: RowsOrAll) -> Ints:
         codes = np.zeros(len(self.table.index(rows)), np.int64)
-        for carrier in state.existing_anti_affinity:
-            codes[self._domain_has_match(carrier.term.topology_key, carrier, rows)] = EXISTING
+        for existing in state.existing_anti_affinity:
+            codes[self._domain_has_match(existing.term.topology_key, existing, rows)] = EXISTING
         for term, counter in state.anti:
             codes[self._domain_has_match(term.topology_key, counter, rows)] = ANTI
         if state.affinity:
@@ -231,7 +240,7 @@ class InterPodAffinity(Plugin):
         return codes
 
     def filter_changed(self, state: FilterState, row: int, before: Any) -> int:
-        """Look up the existing Pods' terms again first, since a Pod that was added temporarily may have a new term."""
+        """Filter a row again after preemption or a nominated Pod changed its Pods. An added Pod may bring a new term."""
         epoch = self.table.index_of_pods.term_epoch
         if epoch != state.term_epoch:
             state = state._replace(existing_anti_affinity=self._existing_anti_affinity(state.pod), term_epoch=epoch)
@@ -261,7 +270,7 @@ class InterPodAffinity(Plugin):
         for term, _ in state.anti:
             if self._reference_match_count((term,), term.topology_key, labels.get(term.topology_key)):
                 return ANTI
-        return EXISTING if any(carried.kind == REQUIRED_ANTI for carried in self._reference_existing_terms(state.pod, labels)) else 0
+        return EXISTING if any(existing.kind == REQUIRED_ANTI for existing in self._reference_existing_terms(state.pod, labels)) else 0
 
     def _satisfies_affinity_row(self, state: FilterState, labels: Mapping[str, str]) -> bool:
         if any(term.topology_key not in labels for term in state.affinity):
@@ -309,18 +318,18 @@ class InterPodAffinity(Plugin):
         return ScoreState(pod, tuple(score_terms))
 
     def _score_terms(self, pod: PodInfo) -> list[tuple[str, int, Counter | TermCounts]]:
-        """Return (topology key, weight per Pod, counter or carrier) for each term that adds to the score."""
+        """Return (topology key, weight per Pod, Pod counts) for each term that adds to the score."""
         preferred = self._incoming_terms(pod).preferred
         score_terms: list[tuple[str, int, Counter | TermCounts]] = []
         if self._ignores_existing and not preferred:
             return score_terms
         for term, counter in preferred:
             score_terms.append((term.topology_key, term.weight, counter))
-        for carrier in self._carriers(pod):
-            if carrier.term.kind == WEIGHTED:
-                score_terms.append((carrier.term.topology_key, carrier.term.weight, carrier))
-            elif carrier.term.kind == REQUIRED_AFFINITY and self._hard_affinity_weight > 0:
-                score_terms.append((carrier.term.topology_key, self._hard_affinity_weight, carrier))
+        for existing in self._existing_terms_for(pod):
+            if existing.term.kind == WEIGHTED:
+                score_terms.append((existing.term.topology_key, existing.term.weight, existing))
+            elif existing.term.kind == REQUIRED_AFFINITY and self._hard_affinity_weight > 0:
+                score_terms.append((existing.term.topology_key, self._hard_affinity_weight, existing))
         return score_terms
 
     def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
@@ -340,8 +349,8 @@ class InterPodAffinity(Plugin):
         total = 0
         for term, _ in self._incoming_terms(pod).preferred:
             total += term.weight * self._reference_match_count((term,), term.topology_key, labels.get(term.topology_key))
-        for carried in self._reference_existing_terms(pod, labels):
-            total += carried.weight if carried.kind == WEIGHTED else self._hard_affinity_weight * (carried.kind == REQUIRED_AFFINITY)
+        for existing in self._reference_existing_terms(pod, labels):
+            total += existing.weight if existing.kind == WEIGHTED else self._hard_affinity_weight * (existing.kind == REQUIRED_AFFINITY)
         return total
 
     def normalize(self, state: ScoreState, scores: Ints) -> Ints:
@@ -366,8 +375,8 @@ class InterPodAffinity(Plugin):
             return matches_now
         if any(_selects(term, old) for term in anti_terms) and not (new is not None and any(_selects(term, new) for term in anti_terms)):
             return True
-        carried = affinity_terms_of(old["spec"], old["metadata"].get("namespace") or "default") if new is None else ()
-        return any(term.kind == REQUIRED_ANTI and _selects(term, pod.obj) for term in carried)
+        deleted_pod_terms = affinity_terms_of(old["spec"], old["metadata"].get("namespace") or "default") if new is None else ()
+        return any(term.kind == REQUIRED_ANTI and _selects(term, pod.obj) for term in deleted_pod_terms)
 
     def _hint_for_node(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject) -> bool:
         """Queueing hint: a node entered a domain of a required affinity term or left one of an anti-affinity term.

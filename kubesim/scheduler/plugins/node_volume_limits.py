@@ -1,6 +1,10 @@
 """NodeVolumeLimits: enforce the limit that a node's CSINode sets on the number of volumes that each CSI driver can attach.
 
-A volume is identified by (driver, handle). A row is a node's index in the node table. Array suffixes: N all rows, K requested rows.
+``filter`` first finds the nodes that may be near a limit with a cheap array estimate, and counts volumes exactly only on those.
+``filter_row`` is the reference implementation for one node. A volume is identified by (driver, handle), and ``pod.facts`` is a Pod's parsed
+spec.
+
+A row is a node's index in the scheduler's node table. An array with the suffix _N covers all rows, and one with _K the requested rows.
 
 Upstream: plugins/nodevolumelimits/csi.go.
 """
@@ -60,6 +64,7 @@ class NodeVolumeLimits(Plugin):
         self._attachments: tuple[tuple[int, ...], Any] = ((), None)  # (cache version, the number of VolumeAttachments of each row)
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Prevent a Pod with volumes from sharing cached filter results with other Pods."""
         return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
@@ -78,20 +83,21 @@ class NodeVolumeLimits(Plugin):
         return codes_K
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
-        """Return no compiled step if no node is near a limit. Otherwise return None, so that ``filter`` is used."""
+        """Return an empty list of filters for the compiled fast path if the Pod fits everywhere, or None to run ``filter``."""
         if self._missing_claim_number(pod):
             return None
         volumes = dict.fromkeys(handles_of(pod, self.objects)) if self.objects.version("csinodes") else {}
         return None if volumes and self._may_exceed_limit(volumes).any() else ()
 
     def _may_exceed_limit(self, volumes: Mapping[tuple[str, str], None]) -> Bools:
-        """Return the rows that may exceed a limit, counting every volume and attachment there as distinct: bool (row_count,)."""
+        """Return, for each row, whether a limit may be exceeded. This overestimates, by counting all volumes as distinct."""
         limits = [limit_N for driver, _ in volumes if (limit_N := self._limits_of(driver)) is not None]
         if not limits:
             return np.zeros(self.table.row_count, bool)
         return self._attachment_counts() + self.table.take(self.table.volume_count_N, None) + len(volumes) > reduce(np.minimum, limits)
 
     def _attachment_counts(self) -> Any:
+        """Return the number of VolumeAttachments of each row."""
         versions = (self.objects.version("volumeattachments"), self.table.label_epoch, self.table.row_count)
         if self._attachments[0] != versions:
             attachments = map(self.objects.grouped("volumeattachments", _node_of).get, self.table.names, repeat(NOTHING))
@@ -99,7 +105,7 @@ class NodeVolumeLimits(Plugin):
         return self._attachments[1]
 
     def _limits_of(self, driver: str) -> Any:
-        """The limit of each row; None when no node has one."""
+        """Return the driver's volume limit for each row, or None if no node has a limit for it."""
         versions = (self.objects.version("csinodes"), self.table.label_epoch, self.table.row_count)
         if driver not in self._limits or self._limits[driver][0] != versions:
             limits = [limits_of(self.objects.get("csinodes", name or "")).get(driver, NO_LIMIT) for name in self.table.names]
@@ -116,6 +122,7 @@ class NodeVolumeLimits(Plugin):
         return 1 + missing if missing else self._limit_code(dict.fromkeys(handles_of(state, self.objects)), row)
 
     def _limit_code(self, volumes: Mapping[tuple[str, str], None], row: int) -> int:
+        """Return 1 if adding ``volumes`` to the node would exceed a driver's limit, or else 0."""
         limits = limits_of(self.objects.get("csinodes", self.table.names[row] or ""))
         if not any(driver in limits for driver, _ in volumes):
             return 0
@@ -123,8 +130,8 @@ class NodeVolumeLimits(Plugin):
         on_node = {**used, **dict.fromkeys(self._attached_volumes(row))}
         for driver, limit in limits.items():
             # A volume adds nothing if a Pod on the node uses it already. One that is attached but unused counts twice, as upstream.
-            added_count = sum(other == driver for other, handle in volumes if (other, handle) not in used)
-            if added_count and sum(other == driver for other, _ in on_node) + added_count > limit:
+            added_count = sum(volume_driver == driver for volume_driver, handle in volumes if (volume_driver, handle) not in used)
+            if added_count and sum(volume_driver == driver for volume_driver, _ in on_node) + added_count > limit:
                 return 1
         return 0
 

@@ -1,11 +1,17 @@
-"""PodTopologySpread: hard constraints (``DoNotSchedule``) limit the skew between topology domains, and soft ones (``ScheduleAnyway``)
-prefer the emptier domains.
+"""The PodTopologySpread plugin. Hard constraints (``DoNotSchedule``) limit the skew between topology domains, such as zones, and soft ones
+(``ScheduleAnyway``) prefer the emptier domains.
 
-The node table counts the matching Pods per row (a node's index in the table). PreFilter and PreScore sum those counts per domain, over the
-nodes that the constraint's policies admit. The ``*_row`` and ``_reference_*`` methods compute the same results from the objects alone, as
-the reference implementation.
+The scheduler's node table counts the matching Pods per *row* (a node's index in the table). PreFilter and PreScore sum those counts per
+domain, over the nodes that the constraint's node inclusion policies allow. ``pod.facts`` is a Pod's parsed spec.
 
-Array suffixes: N rows, C constraints, V values of a topology key, where index 0 means that the label is absent.
+There are three implementations with equal results:
+
+- ``filter`` and ``score`` evaluate many rows at once with numpy.
+- ``group_filters`` and ``group_scores`` return compiled steps for the scheduler's fast path.
+- The ``*_row`` and ``_reference_*`` methods are the reference implementation, which uses only the API objects.
+
+Array suffixes give the dimensions: N rows, C constraints, V values of a topology key, where index 0 means that the label is absent.
+
 Upstream: plugins/podtopologyspread/{filtering,scoring,common}.go.
 """
 
@@ -115,27 +121,32 @@ class PodTopologySpread(Plugin):
         super().__init__(arguments, handle)
         self._is_system_default = (arguments.get("defaultingType") or "System") == "System"
         self._defaults = SYSTEM_DEFAULTS if self._is_system_default else tuple(arguments.get("defaultConstraints") or ())
-        self._parsed: dict[Hashable, tuple[CountedConstraints, CountedConstraints, object]] = {}
+        self._constraints_cache: dict[Hashable, tuple[CountedConstraints, CountedConstraints, object]] = {}
 
     def signature(self, pod: PodInfo) -> Hashable:
-        hard, soft, _ = self._parse(pod)
+        """Return what this plugin reads of a Pod. Pods with equal signatures share cached results."""
+        hard, soft, _ = self._constraints_of(pod)
         if not hard.constraints and not soft.constraints:
             return None
         return pod.namespace, hard.constraints, soft.constraints, soft.keys, pod.facts.node_rules
 
-    def _parse(self, pod: PodInfo) -> tuple[CountedConstraints, CountedConstraints, object]:
+    def _constraints_of(self, pod: PodInfo) -> tuple[CountedConstraints, CountedConstraints, object]:
         """Return the Pod's cached hard and soft constraints. The third item keeps alive the object whose id is in the cache key."""
         specified, version = pod.facts.spec.get("topologySpreadConstraints"), self.objects.signature_version
+        # Default constraints apply only to a Pod that a Service selects, or whose controller has one of the kinds in OWNERS.
         if not specified and not self.objects.selectors["services"].selectors and (pod.owner() or ("",))[0] not in OWNERS:
             return NO_CONSTRAINTS, NO_CONSTRAINTS, None
         key = (pod.group_key(), self.table.index_of_pods.generation, id(specified) if specified else (pod.owner(), version))
-        found = self._parsed.get(key)
+        found = self._constraints_cache.get(key)
         if found is None:
-            make_room(self._parsed, CACHE_ENTRIES_MAX)
-            found = self._parsed[key] = (self._with_counters(pod, specified, HARD), self._with_counters(pod, specified, SOFT), specified)
+            make_room(self._constraints_cache, CACHE_ENTRIES_MAX)
+            hard = self._with_counters(pod, specified, HARD)
+            soft = self._with_counters(pod, specified, SOFT)
+            found = self._constraints_cache[key] = (hard, soft, specified)
         return found
 
     def _with_counters(self, pod: PodInfo, specified: Any, action: str) -> CountedConstraints:
+        """Return the hard or the soft constraints (by ``action``) with their Pod counters. Use the defaults if none are ``specified``."""
         if specified:
             constraints = compile_constraints(specified, action, pod.labels)
         else:
@@ -148,9 +159,11 @@ class PodTopologySpread(Plugin):
         return CountedConstraints(constraints, tuple(counters), tuple(keys))
 
     def _hard_constraints(self, pod: PodInfo) -> tuple[Constraint, ...]:
-        return self._parse(pod)[0].constraints
+        hard, _, _ = self._constraints_of(pod)
+        return hard.constraints
 
     def version(self, state: Any) -> Hashable:
+        """Return a value that changes whenever the Pod counts behind ``state`` change."""
         if isinstance(state, HardState):
             return tuple(domains.counter.version for domains in state.domains)
         if isinstance(state, SoftState):
@@ -158,12 +171,13 @@ class PodTopologySpread(Plugin):
         return None
 
     def _domain_ids(self, key: str, rows: RowsOrAll = None) -> Ids:
+        """Return each row's domain, as an index into the values of the label ``key``."""
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
     # ---- filter --------------------------------------------------------------------------------------------------------------
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        hard = self._parse(pod)[0]
+        hard, _, _ = self._constraints_of(pod)
         if not hard.constraints:
             return SKIP
         pairs = zip(hard.constraints, hard.counters)
@@ -185,13 +199,14 @@ class PodTopologySpread(Plugin):
         for constraint, _, count_V, _, minimum, _ in state.domains:
             ids = self._domain_ids(constraint.key, rows)
             skewed_V = count_V + int(constraint.is_self_matched) - minimum > constraint.max_skew
+            # Label values that appeared after PreFilter count as not skewed.
             skewed_V = np.append(skewed_V, np.zeros(max(0, int(ids.max(initial=0)) + 1 - len(skewed_V)), bool))
             found = np.where(ids == 0, UNLABELLED, np.where(skewed_V[ids], SKEWED, 0))
-            codes = np.where(codes == 0, found, codes)
+            codes = np.where(codes == 0, found, codes)  # the first violated constraint gives the reason
         return codes
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
-        hard = self._parse(pod)[0]
+        hard, _, _ = self._constraints_of(pod)
         return filter_steps(hard, pod, domains) if hard.constraints else ()
 
     def filter_row(self, state: HardState, row: int) -> int:
@@ -211,12 +226,12 @@ class PodTopologySpread(Plugin):
         counts: dict[str, int] = {}
         for row in self.table.node_rows():
             labels = self.table.labels[row]
-            if all(other.key in labels for other in all_constraints) and self._is_admitted(constraint, pod, row):
+            if all(other.key in labels for other in all_constraints) and self._passes_inclusion_policies(constraint, pod, row):
                 value = labels[constraint.key]
                 counts[value] = counts.get(value, 0) + self._reference_row_count(constraint, pod.namespace, row)
         return counts
 
-    def _is_admitted(self, constraint: Constraint, pod: PodInfo, row: int) -> bool:
+    def _passes_inclusion_policies(self, constraint: Constraint, pod: PodInfo, row: int) -> bool:
         node = self.table.nodes[row]
         assert node is not None
         if constraint.honors_affinity and not pod.facts.node_rules.required.match(self.table.labels[row], node["metadata"]["name"]):
@@ -232,6 +247,7 @@ class PodTopologySpread(Plugin):
         return sum(pod.namespace == namespace and not pod.is_terminating and matches(pod.labels) for pod in pods)
 
     def row_counts(self, state: HardState, row: int) -> tuple[int, ...]:
+        """Return each constraint's Pod count on a row, before preemption or a nominated Pod changes the row's Pods."""
         return tuple(self._count_for_pod_changes(domains.constraint, state.pod.namespace, row) for domains in state.domains)
 
     def _count_for_pod_changes(self, constraint: Constraint, namespace: str, row: int) -> int:
@@ -240,6 +256,7 @@ class PodTopologySpread(Plugin):
         return self.table.index_of_pods.counter(query).at(row)
 
     def filter_changed(self, state: HardState, row: int, before: tuple[int, ...]) -> int:
+        """Filter a row again after its Pods were changed. ``before`` is the earlier result of ``row_counts``."""
         for domains, count_before in zip(state.domains, before):
             constraint = domains.constraint
             value = int(self._domain_ids(constraint.key)[row])
@@ -261,7 +278,8 @@ class PodTopologySpread(Plugin):
     # ---- score ---------------------------------------------------------------------------------------------------------------
 
     def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> SoftState | Skip:
-        constraints, counters, keys = self._parse(pod)[1]
+        _, soft, _ = self._constraints_of(pod)
+        constraints, counters, keys = soft
         if not constraints:
             return SKIP
         scored_rows = feasible_rows[with_keys_N(self.table, keys)[feasible_rows]]
@@ -298,7 +316,7 @@ class PodTopologySpread(Plugin):
             total = np.where(ids != 0, total + (counts * weight + float(constraint.max_skew - 1)), total)
             lacks_key |= ids == 0
         whole = np.floor(total)
-        scores = (whole + (total - whole >= 0.5)).astype(np.int64)
+        scores = (whole + (total - whole >= 0.5)).astype(np.int64)  # round halves up, as Go's math.Round does
         return np.where(lacks_key, IGNORED, scores) if state.requires_all_keys else scores
 
     def score_row(self, state: SoftState, row: int) -> int:
@@ -324,12 +342,12 @@ class PodTopologySpread(Plugin):
         count = 0
         for other in self.table.node_rows():
             is_in_domain = labels_of[other].get(constraint.key, "") == value and all(key in labels_of[other] for key in keys)
-            if is_in_domain and self._is_admitted(constraint, state.pod, other):
+            if is_in_domain and self._passes_inclusion_policies(constraint, state.pod, other):
                 count += self._reference_row_count(constraint, namespace, other)
         return len(values), count
 
     def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
-        soft = self._parse(pod)[1]
+        _, soft, _ = self._constraints_of(pod)
         return (score_step(soft, pod, domains, weight),) if soft.constraints else ()
 
     def normalize(self, state: SoftState, scores: Ints) -> Ints:
@@ -368,11 +386,18 @@ class PodTopologySpread(Plugin):
     def _hint_for_node(self, pod: PodInfo, old: Any, new: Any) -> bool:
         """Queueing hint: a node with all topology keys was added or deleted, or its values or taints changed."""
         keys = [constraint.key for constraint in self._hard_constraints(pod)]
-        before, after = (tuple((((node or {}).get("metadata") or {}).get("labels") or {}).get(key) for key in keys) for node in (old, new))
-        had_keys, has_keys = old is not None and None not in before, new is not None and None not in after
+        before, after = _label_values(old, keys), _label_values(new, keys)
+        had_keys = old is not None and None not in before
+        has_keys = new is not None and None not in after
         if had_keys != has_keys or not has_keys:
             return had_keys != has_keys
         return before != after or taints_of(old) != taints_of(new)
+
+
+def _label_values(node: Any, keys: Sequence[str]) -> tuple[str | None, ...]:
+    """Return a Node's value of each label, with None for a missing label. ``node`` may be None."""
+    labels = ((node or {}).get("metadata") or {}).get("labels") or {}
+    return tuple(labels.get(key) for key in keys)
 
 
 PLUGIN = PodTopologySpread

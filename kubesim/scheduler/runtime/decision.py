@@ -1,4 +1,7 @@
-"""``ScheduleResult``, the outcome of one scheduling cycle, and the functions that build it for a rejected Pod."""
+"""``ScheduleResult``, the outcome of one scheduling cycle, and the functions that build it for a rejected Pod.
+
+A ``Diagnosis`` records why the filters rejected each node. A ``SignatureState`` is the cycle state that equivalent Pods share.
+"""
 
 from typing import Any
 
@@ -38,12 +41,12 @@ class ScheduleResult:
         self.pod = pod
         self.result = result
         self.node_name = node_name
-        self.message = message  # of the event and the condition, when it was not scheduled
+        self.message = message  # for the FailedScheduling Event and the PodScheduled condition
         self.is_nominated = False  # its nominated node was chosen without evaluating other nodes
         self.diagnosis: Diagnosis | None = None  # when it was unschedulable
         self.post_filter: PostFilterResult | None = None
         self.unschedulable_plugins: tuple[str, ...] = ()
-        self.awaited_plugins: tuple[str, ...] = ()  # after an error: plugin names; a retry is futile until one of their events occurs
+        self.awaited_plugins: tuple[str, ...] = ()  # after an error, a retry is futile until an event that these plugins watch
 
     def of(self, pod: PodInfo) -> "ScheduleResult":
         """Return a copy of this result for another Pod."""

@@ -53,7 +53,7 @@ SCENARIO = Record(
 
 
 def ignored_fields(scenario: Mapping[str, Any]) -> list[str]:
-    """A warning for each field that a scenario cannot have."""
+    """Return a warning for each unknown top-level field of a scenario."""
     unknown = [name for name in scenario if name not in SCENARIO.fields]
     return [f"{name}: unknown field, ignored; expected {choices(name, list(SCENARIO.fields))}" for name in unknown]
 
@@ -62,22 +62,22 @@ def problems(scenario: Mapping[str, Any]) -> list[str]:
     """Return all type errors, schema errors and duplicate names in a scenario; [] if it can be run. O(its size)."""
     checker = Checker()
     checker.record("", {name: value for name, value in scenario.items() if name in SCENARIO.fields}, SCENARIO)
-    found = [str(problem) for problem in checker.problems]
-    if found:
-        return found
+    messages = [str(problem) for problem in checker.problems]
+    if messages:
+        return messages
     for field, resource in RESOURCE_OF_LIST.items():
         objects = scenario.get(field) or ()
         kind = KINDS.get(resource)
-        seen: dict[tuple[str, str], int] = {}
+        index_by_key: dict[tuple[str, str], int] = {}
         for index, obj in enumerate(objects):
-            found += [f"{field}[{index}]{text}" for text in _object_problems(obj, kind)]
+            messages += [f"{field}[{index}]{text}" for text in _object_problems(obj, kind)]
             if isinstance(obj.get("metadata"), dict):
                 metadata = obj["metadata"]
                 key = (str(metadata.get("namespace") or ""), str(metadata.get("name")))
-                if key in seen:
-                    found.append(f'{field}[{index}].metadata.name: Duplicate value: "{key[1]}": {field}[{seen[key]}] has it too')
-                seen[key] = index
-    return found
+                if key in index_by_key:
+                    messages.append(f'{field}[{index}].metadata.name: Duplicate value: "{key[1]}": {field}[{index_by_key[key]}] has it too')
+                index_by_key[key] = index
+    return messages
 
 
 def _object_problems(obj: Any, kind: Kind | None) -> Iterator[str]:
@@ -95,7 +95,7 @@ def _object_problems(obj: Any, kind: Kind | None) -> Iterator[str]:
 
 
 def pod_problems(pod: Object, field: str, index: int) -> list[str]:
-    """Return the apiserver's validation errors for an admitted Pod."""
+    """Return the apiserver's validation errors for a Pod after admission. The Pod is item ``index`` of the scenario's list ``field``."""
     kind = KINDS.by_resource("pods")
     name = pod["metadata"]["name"]
     return [f'{field}[{index}] (Pod "{name}").{error.field}: {error.message}' for error in kind.validate(pod)]

@@ -1,8 +1,8 @@
-"""Compile a Pod's PodAffinityTerms in two forms: ``IncomingTerm`` while the Pod is being scheduled (the incoming Pod), and
-``AffinityTerm`` for their effect on later Pods once it is on a node.
+"""Compile a Pod's affinity and anti-affinity terms (PodAffinityTerm) for the InterPodAffinity plugin.
 
-The forms differ as they do upstream. For the incoming Pod, the namespace selector is expanded to names but is also matched against empty
-labels, so a selector that matches empty labels selects every namespace.
+A term has two forms, as upstream. An ``AffinityTerm`` belongs to a Pod that is on a node, and is matched against later Pods. An
+``IncomingTerm`` belongs to the Pod that is being scheduled (the incoming Pod), and has its namespace selector expanded to a set of names.
+Upstream also matches the incoming Pod's namespace selector against empty labels, so a selector that accepts those selects every namespace.
 
 Upstream: staging/src/k8s.io/kube-scheduler/framework/types.go (AffinityTerm), plugins/interpodaffinity/plugin.go.
 """
@@ -17,6 +17,7 @@ from kubesim.scheduler.state.pod_index import AffinityTerm, PodSelector, namespa
 from kubesim.types import ReadOnlyObject
 
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
+# The values of ``AffinityTerm.kind``. WEIGHTED covers both preferred affinity and preferred anti-affinity.
 REQUIRED_AFFINITY, REQUIRED_ANTI, WEIGHTED = "required affinity", "required anti-affinity", "preferred"
 NO_TERMS: tuple[AffinityTerm, ...] = ()
 
@@ -35,8 +36,8 @@ def has_pod_terms(spec: ReadOnlyObject) -> bool:
     return bool(affinity) and bool(affinity.get("podAffinity") or affinity.get("podAntiAffinity"))  # type: ignore[union-attr]
 
 
-def _terms(spec: ReadOnlyObject, kind: str, when: str) -> Sequence[ReadOnlyObject]:
-    return ((spec.get("affinity") or {}).get(kind) or {}).get(when) or ()
+def _terms(spec: ReadOnlyObject, kind: str, required_or_preferred: str) -> Sequence[ReadOnlyObject]:
+    return ((spec.get("affinity") or {}).get(kind) or {}).get(required_or_preferred) or ()
 
 
 def affinity_terms_of(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
@@ -61,6 +62,7 @@ def _compile_term(term: ReadOnlyObject, namespace: str, kind: str, weight: int) 
 
 
 def _namespaces(term: ReadOnlyObject, namespace: str) -> frozenset[str]:
+    """Return the namespaces that a term lists. With neither a list nor a namespace selector, that is the Pod's own ``namespace``."""
     names = term.get("namespaces") or ()
     return namespace_set(namespace) if not names and term.get("namespaceSelector") is None else frozenset(names)
 

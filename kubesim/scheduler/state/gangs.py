@@ -25,7 +25,10 @@ class Gang:
 
 
 class Gangs:
-    """The gangs of a cluster; every operation is O(1). ``activate`` moves Pods to the active queue."""
+    """The gangs of a cluster. A Pod's group name is ``pod.facts.group`` (from its parsed spec), or "" if it has none.
+
+    The scheduler sets the callback ``activate``, which moves the Pods with the given uids to its active queue.
+    """
 
     def __init__(self) -> None:
         self.by_name: dict[GroupName, Gang] = {}
@@ -69,7 +72,7 @@ class Gangs:
                 gang.placed[pod.uid] = None
 
     def place(self, pod: PodInfo) -> None:
-        """Mark a Pod as placed."""
+        """Record that a Pod has a node, and make it a member of its gang if it is not one yet."""
         if pod.facts.group:
             gang = self.of(pod)
             gang.members[pod.uid] = gang.placed[pod.uid] = None

@@ -1,4 +1,9 @@
-"""The process of ``kubesim etcd``: it recovers a member, opens its sockets, and serves until it gets a signal or is removed."""
+"""The main loop of ``kubesim etcd``, which runs kubesim's etcd member as a real server with real sockets and files.
+
+It recovers the member from its data directory, listens for peers and clients, and serves until it gets a signal or is removed from the
+cluster. The member is the same code as in simulations, so its timers live in a simulation ``Kernel``, which here follows the wall clock.
+A callback from outside first calls ``clock.wake()`` to bring the kernel up to the current time.
+"""
 
 import asyncio
 import contextlib
@@ -56,11 +61,12 @@ class Process:
         self.loop = loop
         self.stopped = asyncio.Event()
         self.directory = DataDir(flags.directory, filesystem)
-        self.clock: Guest
+        # ``start`` sets the following attributes, so they are missing if it fails early.
+        self.clock: Guest  # runs the kernel inside the asyncio loop
         self.member: Member
-        self.context: Context
-        self.peers: Peers
-        self.front: Front
+        self.context: Context  # the state that the handlers of the client API share
+        self.peers: Peers  # the connections to the other members
+        self.front: Front  # the connections of clients
         self._disk: FileDisk
         self._servers: list[asyncio.Server] = []
 
@@ -109,7 +115,7 @@ class Process:
         flags = self.flags
         flags.check()
         self.directory.open()
-        member_id, cluster_id, infos, is_first = self._identify()
+        member_id, cluster_id, infos, is_initial_member = self._identify()
         # The kernel holds the member's timers, and ``Guest`` runs it by the wall clock. All due timers run at once, so that leases
         # expire on time.
         seed = member_id ^ time.time_ns()
@@ -118,7 +124,7 @@ class Process:
         host = ",".join(urls(flags.initial_advertise_peer_urls, "initial-advertise-peer-urls"))
         own_info = next((info for info in infos if info.member_id == member_id), MemberInfo(member_id, host))
         self.member = Member(self.clock.kernel, own_info._replace(name=flags.name), self._disk, self._send, flags.member_settings())  # type: ignore[arg-type]
-        # A proposal's number includes the epoch, and must not repeat one from before a restart.
+        # The IDs of Raft proposals include this number, so that they differ from the IDs that were used before a restart.
         self.member.epoch = int(time.time()) & 0xFFFFFFFF
         self.member.schedule_batch = self.clock.soon
         self.clock.work.append(self.member.process_batch)
@@ -128,9 +134,9 @@ class Process:
         self.member.on_stop.append(lambda power_lost: self.stopped.set())
         self.peers = Peers(self.loop, cluster_id, host, self._receive, self._known_members, client_tls_of(flags.peer_tls))
         self.peers.on_refused = self._on_peer_refused
-        self.directory.identify(member_id, cluster_id, is_first)
-        is_joining = not is_first and not self.directory.segments()
-        if is_first and not self.directory.segments():
+        self.directory.identify(member_id, cluster_id, is_initial_member)
+        is_joining = not is_initial_member and not self.directory.segments()
+        if is_initial_member and not self.directory.segments():
             self.member.bootstrap(infos)
         await self._listen_peers()
         self.clock.wake()
@@ -209,13 +215,16 @@ class Process:
         for url in urls(self.flags.listen_client_urls, "listen-client-urls"):
             await self._listen(url, self.front.connection, self.flags.client_tls, "", ["h2", "http/1.1"])
 
-    async def _listen(self, url: str, protocol: Callable[[], asyncio.Protocol], tls: Tls, prefix: str, protocols: list[str]) -> None:
+    async def _listen(
+        self, url: str, protocol: Callable[[], asyncio.Protocol], tls: Tls, flag_prefix: str, alpn_protocols: list[str]
+    ) -> None:
         parts = urlsplit(url)
         context = None
         if parts.scheme == "https":
             if not tls.is_given:
-                raise BadFlags(f"{url} needs --{prefix}cert-file and --{prefix}key-file")
-            context = server_tls_of(tls, prefix, protocols)
+                raise BadFlags(f"{url} needs --{flag_prefix}cert-file and --{flag_prefix}key-file")
+            context = server_tls_of(tls, flag_prefix, alpn_protocols)
+        # A process that has just been killed may still own the port, so retry for a moment.
         deadline = time.monotonic() + RELEASE_SECONDS_MAX
         while True:
             try:
@@ -262,7 +271,7 @@ def _describe_os_error(error: OSError) -> str:
 
 
 def server_tls_of(tls: Tls, prefix: str, protocols: list[str]) -> ssl.SSLContext:
-    """Return the TLS context of a listener. Raises BadFlags."""
+    """Return the TLS context of a listener. ``prefix`` is "peer-" or "", for the flag names in errors. Raises BadFlags."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     _load_certificates(context, tls, prefix)
     if tls.client_cert_auth:

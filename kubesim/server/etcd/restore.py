@@ -42,9 +42,10 @@ def restore(file: Path, flags: Flags, checks_hash: bool = True, filesystem: File
         content = SnapshotData(data.state, Members(infos).dump())
         snapshot = Snapshot(len(infos), FIRST_TERM, ConfState(voters), content)
         directory.save_snapshot(snapshot.index, pack(snapshot))
+        # The first segment of the write-ahead log has only Raft's hard state: the first term, no vote, and the snapshot as committed.
         records, _ = wal.encode([wal.Record(wal.HARD_STATE, wal.hard_state_payload(FIRST_TERM, NONE, snapshot.index))], 0)
         directory.files.write_whole(directory.segment_path(1), wal.begin(1) + records)
-        directory.identify(member_id, cluster_id_of([info.member_id for info in infos]), True)
+        directory.identify(member_id, cluster_id_of([info.member_id for info in infos]), is_first=True)
     finally:
         directory.close()
 

@@ -39,12 +39,13 @@ def _installed() -> Iterator[None]:
     ]
     if find_spec("anyio"):  # kr8s and httpx use anyio's thread pool, which the virtual clock would not wait for
         replacements.append((import_module("anyio.to_thread"), "run_sync", _run_in_worker))
-    hidden = {name: os.environ.pop(name) for name in IN_CLUSTER if name in os.environ}
+    # Hide the environment variables that would make a client connect to a real cluster that this interpreter runs in.
+    hidden_variables = {name: os.environ.pop(name) for name in IN_CLUSTER if name in os.environ}
     try:
         with captured_log(), cluster_dns.patched(), redirected(replacements, KopfRuntime):
             yield
     finally:
-        os.environ.update(hidden)
+        os.environ.update(hidden_variables)
 
 
 _shared = SharedPatches(_installed)
@@ -62,6 +63,7 @@ def _wait_until_stopped(thread: ProcessThread, real: Function, stopped: Any, tim
 
 
 def _run_in_worker(thread: ProcessThread, real: Function, function: Function, *arguments: Any, **options: Any) -> Any:
+    """Replace anyio's ``run_sync`` with ``asyncio.to_thread`` in a simulated event loop, so that the virtual clock waits for it."""
     is_simulated_loop = isinstance(asyncio._get_running_loop(), ProcessLoop)
     return asyncio.to_thread(function, *arguments) if is_simulated_loop else real(function, *arguments, **options)
 
@@ -85,11 +87,11 @@ def _print(thread: ProcessThread, real: Function, *values: object, **options: An
 
 def _is_enabled_for(thread: ProcessThread, real: Function, logger: logging.Logger, level: int) -> bool:
     """Treat the root logger's default level, WARNING, as INFO, like ``kopf run``."""
-    source = logger
-    while not source.level and source.parent is not None:
-        source = source.parent
-    is_lowered = source is logging.root and logging.INFO <= level < source.level == logging.WARNING
-    return bool(real(logger, logging.WARNING if is_lowered else level))
+    level_source = logger
+    while not level_source.level and level_source.parent is not None:
+        level_source = level_source.parent
+    is_info_at_default_level = level_source is logging.root and logging.INFO <= level < level_source.level == logging.WARNING
+    return bool(real(logger, logging.WARNING if is_info_at_default_level else level))
 
 
 def _spawn(thread: ProcessThread, real: Function, scheduler: Any, coro: Any, **options: Any) -> Any:

@@ -1,10 +1,12 @@
-"""The base class of operators, whether they run in this interpreter (kopf) or as real processes.
+"""The base class that runs a user's Kubernetes operator against the simulated cluster, in this interpreter (kopf) or as a real process.
 
-It alternates between the operator and the simulation, detects hot loops, and restarts an operator that exits after a fault. The
+The operator and the simulation alternate. In a *turn*, the cluster's clock is paused while the operator receives its watch events and sends
+its requests. This class schedules the turns, detects hot loops, and restarts an operator that exits after an injected fault. The
 ``Supervisor`` is the part of a cluster that manages users' controllers.
 """
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from kubesim.cluster.custom.contract import EXITS_MAX, RESTART_NS, Controller, HotLoop, OperatorError
 from kubesim.cluster.custom.supervisor import Supervisor
@@ -13,13 +15,20 @@ from kubesim.kernel.wake import Wakeup
 from kubesim.server.operators.gateway import Gateway
 
 OUTPUT_LINES_MAX = 30
-TURNS_MAX = 5_000  # at one virtual time; more is a hot loop
+TURNS_MAX = 5_000  # more turns than this at one virtual time count as a hot loop
+
+
+class _Streak(NamedTuple):
+    """How many times in a row something has happened while ``key`` stayed the same."""
+
+    key: int
+    length: int
 
 
 class Operator(Controller):
-    """A controller that talks to the apiserver over HTTP. The cluster's clock is paused while it runs, which is called a turn."""
+    """A controller that talks to the apiserver over HTTP. Subclasses implement ``turn``, and ``wakeup.set()`` schedules one."""
 
-    gateway: Gateway
+    gateway: Gateway  # passes the operator's HTTP requests to the apiserver
 
     def __init__(self, supervisor: Supervisor, name: str | None, timeout: float) -> None:
         if not timeout > 0:
@@ -32,8 +41,8 @@ class Operator(Controller):
         self.start_count = 0
         self.disruption_count = 0  # faults injected into it, other than request faults
         self._timer: int | None = None
-        self._turns = (0, 0)  # a virtual time, and the number of turns at that time
-        self._exits = (0, 0)  # the number of faults so far, and the exits since the last of them
+        self._turns = _Streak(0, 0)  # the turns at one virtual time, which is the key
+        self._exits = _Streak(0, 0)  # the exits since the last fault; the key is the number of faults so far
 
     def turn(self) -> None:
         """Exchange requests and events once; set ``wakeup`` if there is more to do in this instant."""
@@ -47,14 +56,17 @@ class Operator(Controller):
             self.kernel.after(delay_ns, self.wakeup.set)
             return
         self._turns = _extend_streak(self._turns, self.kernel.now_ns)
-        if self._turns[1] > TURNS_MAX:
+        if self._turns.length > TURNS_MAX:
             raise HotLoop(f"hot loop: {self.name} made {TURNS_MAX} round trips to the apiserver without a pause")
         self.turn()
         if self.kernel.next_time() != self.kernel.now_ns:
-            self._turns = (0, 0)
+            self._turns = _Streak(0, 0)
 
     def set_timer(self, time_ns: int | None, function: Callable[[], object] = bool) -> None:
-        """Replace the operator's single timer, or cancel it if ``time_ns`` is None. The timer does not keep the cluster from being idle."""
+        """Replace the operator's single timer, or cancel it if ``time_ns`` is None. The timer does not keep the cluster from being idle.
+
+        The timer calls ``function``. The default, ``bool``, does nothing.
+        """
         if self._timer is not None:
             self.kernel.cancel(self._timer)
         self._timer = None if time_ns is None else self.kernel.at(max(time_ns, self.kernel.now_ns), function, priority=PRIORITY_BACKGROUND)
@@ -66,7 +78,7 @@ class Operator(Controller):
         """
         fault_count = len(self.supervisor.faults.log) + self.disruption_count
         self._exits = _extend_streak(self._exits, fault_count)
-        if (not fault_count and self.start_count == 1) or self._exits[1] > EXITS_MAX:
+        if (not fault_count and self.start_count == 1) or self._exits.length > EXITS_MAX:
             raise self.failure(how)
         self.supervisor.restart(self.name, RESTART_NS)
 
@@ -75,7 +87,7 @@ class Operator(Controller):
         return self.failure(f"hangs: it has kept running for {self.timeout:g} s{how} (if it is only slow, raise timeout= or --timeout)")
 
     def failure(self, what: str) -> OperatorError:
-        """Kill the operator, and return the error to raise."""
+        """Kill the operator, and return the error to raise. ``what`` completes a sentence that starts with the operator's name."""
         self.kill()
         return OperatorError(f"{self.name} {what}" + (f"; its output:\n{self.last_error}" if self.last_error else "; it printed nothing"))
 
@@ -84,6 +96,6 @@ class Operator(Controller):
         self.last_error = "\n".join([*self.last_error.splitlines(), *output.splitlines()][-OUTPUT_LINES_MAX:])
 
 
-def _extend_streak(streak: tuple[int, int], key: int) -> tuple[int, int]:
-    """Return the (key, count) pair ``streak`` with its count incremented, or (key, 1) if the key has changed."""
-    return key, streak[1] + 1 if streak[0] == key else 1
+def _extend_streak(streak: _Streak, key: int) -> _Streak:
+    """Return the streak lengthened by one, or a new streak if the key has changed."""
+    return _Streak(key, streak.length + 1 if streak.key == key else 1)

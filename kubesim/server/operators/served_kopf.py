@@ -1,7 +1,8 @@
 """Runs a kopf operator against a cluster that is served over HTTP, as by the ``kubesim`` pytest fixture.
 
 A test may wait for such an operator by advancing virtual time, or by sleeping in real time while the cluster's clock is paused. The
-operator makes progress either way.
+operator makes progress either way. A *turn* is one round in which the operator runs until it blocks, and the *gateway* passes its HTTP
+requests to the apiserver.
 """
 
 import asyncio
@@ -23,11 +24,15 @@ from kubesim.server.operators.kopf_runtime import KopfRuntime
 from kubesim.server.operators.program import Program
 
 READY_SECONDS_MAX = 30.0
-BACKOFFS = (0.01, 0.02, 0.05, 0.1, 0.2, 0.2, 0.2, 0.2, 0.2, 0.2)
+BACKOFFS = (0.01, 0.02, 0.05, 0.1, 0.2, 0.2, 0.2, 0.2, 0.2, 0.2)  # kopf's retry delays, in seconds
 POLL_NS = 10 * MILLISECOND
-GRACE_NS = 100 * MILLISECOND  # shorter pauses of the test do not count, so that a test in virtual time stays deterministic
-STALL_SECONDS, STALL_CPU_SECONDS = 0.5, 0.01  # a handler that uses less CPU waits for something outside the cluster
-EXACT_SHORT_TIMERS = 100  # so many short timers in a row fire on time; after that, each delay is doubled once more than the last
+# Real time advances the operator's clock only after the cluster's clock has been paused this long, so that a test that only uses virtual
+# time stays deterministic.
+GRACE_NS = 100 * MILLISECOND
+# A handler that uses at most STALL_CPU_SECONDS of CPU in STALL_SECONDS of real time is waiting for something outside the cluster.
+STALL_SECONDS, STALL_CPU_SECONDS = 0.5, 0.01
+# This many consecutive timers under a second fire on time. The delays of the next ones are multiplied by 2, 4, 8 and so on.
+EXACT_SHORT_TIMERS = 100
 SHORT_TIMER_NS_MAX = 60 * SECOND
 
 
@@ -42,7 +47,7 @@ class ServedKopf(KopfOperator):
     def __init__(self, process: Process, user: str, program: Program) -> None:
         supervisor = process.supervisor
         super().__init__(supervisor, supervisor.free_name(None, user), program, READY_SECONDS_MAX, process.app)
-        self._driver = process.guest
+        self._driver = process.guest  # runs the cluster's clock; a ``Stepped`` driver advances it only on request
         self._server_loop = asyncio.get_running_loop()
         self.is_in_lockstep = isinstance(process.guest, Stepped) and not process.flags.data_dir
         if not self.is_in_lockstep:
@@ -72,6 +77,7 @@ class ServedKopf(KopfOperator):
         return settings
 
     async def _serve_in_server_loop(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve an ASGI request in the server's event loop, while ``receive`` and ``send`` run in the gateway's loop."""
         async def in_gateway(function: Any, *arguments: Any) -> Any:
             self._server_loop.call_soon(self._wake)
             return await _in_loop(self.gateway.loop, function(*arguments))
@@ -101,8 +107,10 @@ class ServedKopf(KopfOperator):
         real_ns, cluster_ns = self._last_poll = time.monotonic_ns(), self.kernel.now_ns
         moved_ns = cluster_ns - last_cluster_ns
         behind_ns = real_ns - last_real_ns - moved_ns
-        # One long call into the server counts as one poll.
-        self._paused_ns = self._paused_ns + min(behind_ns, POLL_NS) if moved_ns < POLL_NS else 0
+        if moved_ns < POLL_NS:
+            self._paused_ns += min(behind_ns, POLL_NS)  # capped, so that one slow request does not look like a long pause
+        else:
+            self._paused_ns = 0
         if self._paused_ns > GRACE_NS:
             self._clock_lead_ns += max(behind_ns, 0) // MICROSECOND * MICROSECOND
             self._short_timers = _ShortTimers()

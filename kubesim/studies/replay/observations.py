@@ -3,7 +3,7 @@
 The environment pauses a trace replay at each decision. ``NodeChoice`` handles decisions that choose a Pod's node, and ``JobChoice``
 those that choose the next job to start. Each encodes the replay's state as arrays, and decodes an action number into a choice.
 
-Dimension key: N nodes, R resources of the trace, K slots for waiting jobs.
+Array suffixes give the dimensions: N nodes, R resources of the trace, P Pods, K slots (the waiting jobs that the agent is shown).
 """
 
 from typing import Any, Literal
@@ -27,16 +27,16 @@ class _NodeResources:
 
     def __init__(self, replay: SteppedReplay) -> None:
         self._replay = replay
-        self._count = replay.table.row_count
+        self._node_count = replay.table.row_count
         self.reset()
-        self._size_NR: Ints = replay.table.allocatable_NR[: self._count].take(self._columns, axis=1)
+        self._capacity_NR: Ints = replay.table.allocatable_NR[: self._node_count].take(self._columns, axis=1)
 
     def reset(self) -> None:
         """Look up the columns of the trace's resources again, since each episode has a new node table."""
         self._columns = np.array([self._replay.table.column(name) for name in self._replay.trace.resources])
 
     def _free_NR(self) -> Ints:
-        return np.asarray(self._size_NR - self._replay.table.used_NR[: self._count].take(self._columns, axis=1))
+        return np.asarray(self._capacity_NR - self._replay.table.used_NR[: self._node_count].take(self._columns, axis=1))
 
 
 class NodeChoice(_NodeResources):
@@ -44,12 +44,12 @@ class NodeChoice(_NodeResources):
 
     def __init__(self, replay: SteppedReplay) -> None:
         super().__init__(replay)
-        largest_R = np.maximum(self._size_NR.max(axis=0, initial=0), 1)
+        largest_R = np.maximum(self._capacity_NR.max(axis=0, initial=0), 1)
         self._scale_R = 1 / largest_R
-        self._largest_NR = np.tile(largest_R.astype(np.float32), (self._count, 1))
-        self._allocatable_NR = self._size_NR.astype(np.float32) / self._largest_NR
-        shape = self._size_NR.shape
-        self.action_count = self._count + 1
+        self._largest_NR = np.tile(largest_R.astype(np.float32), (self._node_count, 1))
+        self._allocatable_NR = self._capacity_NR.astype(np.float32) / self._largest_NR
+        shape = self._capacity_NR.shape
+        self.action_count = self._node_count + 1
         self.bounds: Bounds = {"request": (1, shape[1:]), "free": (1, shape), "allocatable": (1, shape)}
 
     def mask(self) -> Bools:
@@ -63,8 +63,8 @@ class NodeChoice(_NodeResources):
     def decode_action(self, action: int) -> tuple[int | None, bool]:
         """Return the argument of ``SteppedReplay.step`` for an action, and whether the action is allowed."""
         decision = self._replay.decision
-        is_node = action < self._count and decision is not None and bool(decision.feasible[action])
-        is_allowed = is_node or action == self._count
+        is_node = action < self._node_count and decision is not None and bool(decision.feasible[action])
+        is_allowed = is_node or action == self._node_count
         return (action if is_node else None), is_allowed
 
     def observe(self) -> Observation:
@@ -87,7 +87,7 @@ class JobChoice(_NodeResources):
 
     def __init__(self, replay: SteppedReplay, slots: int) -> None:
         super().__init__(replay)
-        self._total_R = np.maximum(self._size_NR.sum(axis=0, dtype=float), 1)
+        self._total_R = np.maximum(self._capacity_NR.sum(axis=0, dtype=float), 1)
         self._slots = slots
         width = len(self._total_R)
         self.action_count = slots + 1
@@ -95,6 +95,7 @@ class JobChoice(_NodeResources):
         self.bounds |= {"duration": (HOURS_MAX, (slots,)), "wait": (HOURS_MAX, (slots,)), "time": (HOURS_MAX, (1,))}
 
     def _jobs_in_slots(self, decision: JobDecision) -> Ints:
+        """Return the queue positions of the jobs in the slots, in ascending order. Jobs that can start get a slot first."""
         return np.sort(np.argsort(~decision.feasible, kind="stable")[: self._slots])
 
     def mask(self) -> Bools:

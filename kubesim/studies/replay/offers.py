@@ -1,8 +1,11 @@
-"""Pause the scheduler of a trace replay before it places a Pod, so that something else can influence the choice of node.
+"""Pause the scheduler of a trace replay before it places a Pod, so that other code can influence the choice of node.
 
-This serves two purposes. The paused Pod can be *offered* to user code, which chooses its node. Or a batch queue can limit which nodes
-a job uses. Pods are identified by their index in the trace, and nodes by their row in the scheduler's node table (N rows). A *unit* is
-a gang or a single Pod, identified by its first Pod.
+This serves two purposes. The paused Pod can be *offered* to user code, which chooses its node. Or a batch queue can limit which nodes a job
+uses.
+
+Pods are identified by their index in the trace. Nodes are identified by their row in the scheduler's node table, and an array with the
+suffix _N has one item per row. A *unit* is a set of Pods that must start together (a gang) or a single Pod, and is identified by its first
+Pod.
 """
 
 from collections.abc import Callable
@@ -33,7 +36,7 @@ class PodOffers:
         self._pod_of, self._unit_pods = pod_of, unit_pods
         self._is_offering = False
         self._limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
-        self._placement: TrialPlacement | None = None
+        self._placement: TrialPlacement | None = None  # the tentative placement of the current unit
         self._overrides_scheduler = False  # whether a caller's choice or a limit has affected ``_placement``
         self.dead_end_count = 0
         scheduler.on_hold = self._on_pause
@@ -60,15 +63,16 @@ class PodOffers:
         """
         while (held := self._scheduler.held) is not None:
             pod = self._pod_of(held.info)
-            if pod is not None and self._placement is None and (held.info.facts.group or self._limits):
+            is_in_gang = bool(held.info.facts.group)
+            if pod is not None and self._placement is None and (is_in_gang or self._limits):
                 self._placement = self._begin_placement(pod)
             if self._placement is not None:
                 pod, feasible_N = self._pod_of(self._placement.info), self._placement.feasible()
-            elif pod is not None and not held.info.facts.group:
+            elif pod is not None and not is_in_gang:
                 feasible_N = self._engine.feasible_N(held.info)
             else:
                 pod = None
-            if pod is not None and b"\1" in feasible_N.tobytes():  # several times as fast as any()
+            if pod is not None and b"\1" in feasible_N.tobytes():  # the same as feasible_N.any(), but several times as fast
                 return pod, feasible_N
             self.choose(None)
         return None
@@ -81,7 +85,7 @@ class PodOffers:
             return
         self._overrides_scheduler |= row is not None
         if placement.choose(row) and not placement.is_complete:
-            return
+            return  # the gang has more Pods to place
         placement.close()
         self._placement = None
         if not placement.is_complete:

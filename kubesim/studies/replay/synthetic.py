@@ -1,4 +1,7 @@
-"""Generate a random trace of any size from a seed, so that a replay can be tried without downloading a real trace."""
+"""Generate a random workload trace of any size from a seed, so that a replay can be tried without downloading a real trace.
+
+An array with the suffix _P has one item per Pod.
+"""
 
 import numpy as np
 
@@ -21,12 +24,16 @@ def generate_trace(pod_count: int, seed: int = 0) -> Trace:
     """
     if not 1 <= pod_count <= PODS_MAX:
         raise ValueError(f"the number of Pods to generate is {pod_count}; expected 1 to {PODS_MAX:,}")
-    count = min(max(pod_count // (PODS_PER_NODE * len(POOLS)), 1), POOL_NODES_MAX)
-    nodes = [{"name": f"c{cores}", "cpu": cores, "memory_gib": size, "count": count, "labels": f"size=c{cores}"} for cores, size in POOLS]
+    nodes_per_pool = min(max(pod_count // (PODS_PER_NODE * len(POOLS)), 1), POOL_NODES_MAX)
+    nodes = [
+        {"name": f"c{cores}", "cpu": cores, "memory_gib": size, "count": nodes_per_pool, "labels": f"size=c{cores}"}
+        for cores, size in POOLS
+    ]
     random = np.random.RandomState([seed % 2**32, seed // 2**32 % 2**32])  # numpy keeps this generator's streams fixed
     load_P = MEAN_LOAD + LOAD_SWING * np.sin(2 * np.pi * WAVES * np.arange(pod_count) / pod_count)
-    millicores = 1000 * count * sum(cores for cores, _ in POOLS)
-    gaps_P = random.exponential(MEAN_MILLICORES * MEAN_SECONDS / millicores / load_P)
+    total_millicores = 1000 * nodes_per_pool * sum(cores for cores, _ in POOLS)
+    # The seconds between arrivals, chosen so that the Pods request the fraction ``load_P`` of all cores on average.
+    gaps_P = random.exponential(MEAN_MILLICORES * MEAN_SECONDS / total_millicores / load_P)
     pods = {
         "arrival": (gaps_P.cumsum() - gaps_P[0]).round(3),
         "duration": (1 + random.lognormal(np.log(MEAN_SECONDS) - 0.5, 1, pod_count)).round(3),

@@ -18,13 +18,14 @@ _SUFFIXES = re.compile(rf"(?i)(\.(csv|tsv|swf|sacct|parquet|sqlite|json|txt))?{A
 _TRACE_SIGNATURES = re.compile(
     rb'(?m)"(subtime|nb_res|submitted_time)"\s*:|^;\s*Max(Procs|Nodes|Jobs):|\A(?i:.*\b(jobid|jobidraw|submit)\|)'
 )
-SNIFFED_BYTES = 1 << 16
+SNIFFED_BYTES = 1 << 16  # how much of a file's start is searched for a signature
+# The known stems of the tables of jobs and of nodes, in all trace formats.
 POD_FILES = [*plain.FILES, *(stem for each in FORMATS.values() for stem in each.FILES)]
 NODE_FILES = [*plain.NODE_FILES, *(stem for each in FORMATS.values() for stem in getattr(each, "NODE_FILES", ()))]
 
 
 def is_trace(source: object) -> bool:
-    """Whether ``source`` is the path of a trace or a table of nodes, or of a folder with one, and not of manifests."""
+    """Return whether ``source`` is the path of a trace, a table of nodes, or a folder with either. It is False for manifests."""
     if not isinstance(source, str | Path) or "\n" in str(source):
         return False
     if _TABLE.fullmatch(str(source)):
@@ -63,6 +64,7 @@ def _stem(path: Path) -> str:
 
 
 def _candidates(folder: Path) -> list[Path]:
+    """Return the entries of a folder that look like trace tables."""
     return [each for each in _entries(folder) if _is_trace_file(each) or (_stem(each) in POD_FILES and each.is_dir())]
 
 
@@ -92,9 +94,9 @@ def pod_file(folder: Path) -> Path:
     if len(parts(folder)) > 1:
         return folder
     tables = _candidates(folder)
-    if len(others := [each for each in tables if _stem(each) not in NODE_FILES]) == 1:
-        return others[0]
-    if tables and not others:
+    if len(job_tables := [each for each in tables if _stem(each) not in NODE_FILES]) == 1:
+        return job_tables[0]
+    if tables and not job_tables:
         raise ValueError(f"{folder}: {tables[0].name} lists only nodes; expected jobs beside it, or the folder as --nodes-file")
-    names = f" (there are {', '.join(each.name for each in others):.200})" if others else ""
+    names = f" (there are {', '.join(each.name for each in job_tables):.200})" if job_tables else ""
     raise ValueError(f"{folder}: there is no pods.csv or other single trace in this folder{names}; expected one, or the path of a file")

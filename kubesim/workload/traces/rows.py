@@ -1,7 +1,8 @@
-"""The standard columns of a table of jobs or nodes, and the conversion of one row to a Pod template or a Node.
+"""The columns that kubesim accepts in a workload trace's table of jobs or nodes, and the conversion of one row to a Pod template or a Node.
 
-A *field* is kubesim's name for a column, such as "arrival". The layouts ``PODS`` and ``NODES`` map the accepted headers to fields,
-including the headers of Alibaba's openb trace. A fallback header is used only if no other column supplies its field.
+Traces name their columns in many ways, so each accepted *header* (such as "submit_time") maps to a ``Column``: a standard *field* (such as
+"arrival") and optionally a unit. ``headers_for(field, *headers)`` builds such a mapping. The layouts ``PODS`` and ``NODES`` list all
+accepted headers, including those of Alibaba's openb trace. A *fallback* header is used only if no other column supplies its field.
 """
 
 from kubesim.api.gpus import GPU, MODEL_LABEL, WHOLE
@@ -75,6 +76,7 @@ NODES = Layout(NODE_COLUMNS, (("cpu",), ("memory",)), {**_COMMON_FALLBACKS, **he
 
 def gpu_milli(row: Row, gpus_max: int = GPUS_MAX) -> int:
     """Return the GPUs that a job's row requests, in thousandths of a GPU."""
+    # WHOLE is the thousandths in one GPU. A "gpu_milli" cell overrides a request of at most one GPU.
     gpus = row.number("gpu") if "gpu" in row.cells else 0
     milli = 0 if gpus is None else round(gpus * WHOLE)
     if gpus is None or not 0 <= gpus <= gpus_max or (milli > WHOLE and milli % WHOLE):
@@ -84,6 +86,7 @@ def gpu_milli(row: Row, gpus_max: int = GPUS_MAX) -> int:
 
 
 def _extended_resources(row: Row) -> dict[str, int]:
+    """Return the amounts of the fields that are named like an extended resource, such as "example.com/fpga"."""
     return {field: cells.integer(row, field, 0, cells.AMOUNT_MAX) for field in sorted(row.cells) if "/" in field}
 
 
@@ -113,8 +116,8 @@ def node_template(row: Row) -> Object:
             raise row.error(field, f"the node's {field}")
     counts = {**_extended_resources(row), GPU: cells.integer(row, "gpu", 0, GPUS_MAX), "pods": cells.integer(row, "pods", 1, 100_000, 110)}
     capacity = {"cpu": cells.amount(row, "cpu"), "memory": cells.amount(row, "memory"), **{key: str(n) for key, n in counts.items() if n}}
-    keys = {"gpu_model": MODEL_LABEL, "zone": "topology.kubernetes.io/zone", "pool": POOL_LABEL}
-    labels = {key: cells.label_value(row, field, row.cells[field]) for field, key in keys.items() if field in row.cells}
+    label_of_field = {"gpu_model": MODEL_LABEL, "zone": "topology.kubernetes.io/zone", "pool": POOL_LABEL}
+    labels = {key: cells.label_value(row, field, row.cells[field]) for field, key in label_of_field.items() if field in row.cells}
     metadata = {"labels": {**cells.labels(row, "labels"), **labels}}
     if "price" in row.cells:
         price = row.number("price", row.cells["price"].strip("$€£¥ \xa0"))

@@ -1,8 +1,9 @@
-"""Defaults of a Pod spec, in a Pod and in a Pod template.
+"""Apply the API defaults to a Pod spec, in a Pod or in a Pod template. Arguments are never modified.
 
-Upstream: SetDefaults_PodSpec and SetDefaults_Pod in pkg/apis/core/v1/defaults.go. Pods share the spec of their template, and a bound Pod
-still shares its containers and volumes. Both the spec and those lists are cached by identity, so defaulting a known spec takes a few
-dictionary lookups.
+The Pods of a template share one spec object, and after binding they still share its lists of containers and volumes. So results are cached
+by the identity of the spec and of those lists (``IdentityMemo``), and defaulting a known spec takes a few dictionary lookups.
+
+Upstream: SetDefaults_PodSpec and SetDefaults_Pod in pkg/apis/core/v1/defaults.go.
 """
 
 from collections.abc import Callable
@@ -37,7 +38,7 @@ _default_volumes: IdentityMemo[list[Object]] = IdentityMemo(lambda items: map_it
 
 
 def _default_list_cached(memo: IdentityMemo[list[Object]], items: list[Object]) -> list[Object]:
-    """Default a list through ``memo``. The result is also cached as its own result, so defaulting it again is one lookup."""
+    """Apply the defaults to a list through ``memo``. Also cache that the result needs no further defaults."""
     result = memo(items)
     if result is not items:
         memo.remember(result, result)
@@ -60,11 +61,11 @@ def _default(spec: Object, defaults: Object, default_containers: IdentityMemo[li
     return map_field(defaulted, "resources", canonical_resources) if "resources" in defaulted else defaulted
 
 
-def _default_template(spec: Object) -> Object:
+def _default_template_spec_uncached(spec: Object) -> Object:
     return _default(spec, _TEMPLATE_DEFAULTS, _default_template_containers)
 
 
-def _default_pod(spec: Object) -> Object:
+def _default_pod_spec_uncached(spec: Object) -> Object:
     defaulted = _default(spec, _POD_DEFAULTS, _default_pod_containers)
     if defaulted["terminationGracePeriodSeconds"] < 0:
         defaulted = {**defaulted, "terminationGracePeriodSeconds": 1}
@@ -118,8 +119,8 @@ class _CachedDefaulter:
         return self._memo
 
 
-default_template_spec = _CachedDefaulter(_default_template).call  # applies the defaults to the spec of a Pod template
-default_pod_spec = _CachedDefaulter(_default_pod).call  # applies the defaults to the spec of a Pod
+default_template_spec = _CachedDefaulter(_default_template_spec_uncached).call  # applies the defaults to the spec of a Pod template
+default_pod_spec = _CachedDefaulter(_default_pod_spec_uncached).call  # applies the defaults to the spec of a Pod
 
 
 def default_template(template: Object) -> Object:

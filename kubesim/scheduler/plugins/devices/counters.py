@@ -1,6 +1,7 @@
-"""Partitionable devices in dynamic resource allocation: track what remains of the ``sharedCounters`` that a pool's devices consume.
+"""Track the ``sharedCounters`` of partitionable devices, for the scheduler's Dynamic Resource Allocation (DRA).
 
-Amounts are in thousandths.
+For example, the partitions of a GPU are separate devices that all consume one counter, the GPU's memory. A device can be allocated only
+while enough of each of its counters remains in its resource pool. Amounts are in thousandths.
 """
 
 from collections.abc import Container, Mapping, Sequence
@@ -13,14 +14,17 @@ Amounts = dict[tuple[str, str], int]  # by counter set and counter
 
 
 class Counters:
-    """The counters of a node's pools during one search. A device consumes its amounts once, however many requests have it."""
+    """The remaining counters of a node's pools, during one search for an allocation.
+
+    ``in_use`` has the ids of the devices that were allocated earlier. A device consumes its amounts once, however many requests share it.
+    """
 
     def __init__(self, pools: Sequence[Pool], in_use: Container[str]) -> None:
         self._pools = {pool.id: pool for pool in pools}
         self._in_use = in_use
-        self._remaining_by_pool: dict[str, Amounts] = {}  # by pool
+        self._remaining_by_pool: dict[str, Amounts] = {}
         self._consumption: dict[str, Amounts] = {}  # by device
-        self._take_counts: dict[str, int] = {}
+        self._take_counts: dict[str, int] = {}  # by device: how many requests have chosen it in this search
 
     def have_enough_for(self, device: Device) -> bool:
         """Return whether enough of each counter remains for this device."""
@@ -51,6 +55,7 @@ class Counters:
         return self._consumption[device.id]
 
     def _remaining_for(self, device: Device) -> Amounts:
+        """Return the remaining counters of the device's pool. They start as the totals minus what the devices in use consume."""
         pool = self._pools[f"{device.driver}/{device.pool}"]
         if pool.id not in self._remaining_by_pool:
             counter_sets = [each for spec in pool.slices for each in spec.get("sharedCounters") or ()]
@@ -62,6 +67,7 @@ class Counters:
 
 
 def _amounts(sets: Sequence[Mapping[str, Any]] | None, name_field: str) -> Amounts:
+    """Flatten a list of counter sets into ``Amounts``. ``name_field`` is the field that names each set."""
     return {
         (each[name_field], name): quantity.milli_value(str(counter["value"]))
         for each in sets or ()

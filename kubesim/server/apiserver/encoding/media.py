@@ -16,7 +16,7 @@ OFFERED = (JSON, YAML, PROTOBUF)
 WITHOUT_PROTOBUF = (JSON, YAML)  # custom resources have no protobuf encoding, except as tables and metadata
 META_GROUP = "meta.k8s.io"
 TABLE, PARTIAL, PARTIAL_LIST = "Table", "PartialObjectMetadata", "PartialObjectMetadataList"
-TRANSFORMS = (TABLE, PARTIAL, PARTIAL_LIST)
+TRANSFORMS = (TABLE, PARTIAL, PARTIAL_LIST)  # the kinds that a client can request in place of the object, with the parameter "as"
 TRANSFORM_VERSIONS = ("v1", "v1beta1")
 DISCOVERY_GROUP, DISCOVERY_LIST = "apidiscovery.k8s.io", "APIGroupDiscoveryList"
 
@@ -91,6 +91,7 @@ def negotiate(
 
 
 def _with_parameters(media: str, clause: Clause, transforms: tuple[str, ...]) -> ResponseFormat | None:
+    """Return the format that a clause's parameters (as, g, v) request, or None if that transform is not supported."""
     values = dict(clause.parameters)
     kind = values.get("as", "")
     if not kind:

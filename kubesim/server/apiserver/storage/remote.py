@@ -84,16 +84,17 @@ def changes_of(events: Iterable[dict[str, Any]]) -> list[KeyValue]:
 class ExternalEtcd:
     """The connection to an external etcd, and the local replica of its keys.
 
-    The request driver (``kubesim.apiserver.driver``) uses it in the same way as a simulated apiserver process with a simulated etcd.
+    The request driver (``kubesim.apiserver.driver``) runs request handlers and sends their storage requests through this object. It has
+    the same interface as a simulated apiserver process, which is why it has ``epoch``, ``etcd``, ``enter`` and ``report_hops``.
     """
 
     epoch = 0  # for the request driver: a simulated process counts its restarts here, but this one never restarts
 
     def __init__(self, client: RemoteEtcd) -> None:
         self.client = client
-        self.etcd = self
+        self.etcd = self  # this object is also its own etcd client
         self.replica = Replica(lambda request: self.submit(request, lambda response, error: None))
-        self.identity = 0  # the unique revision of this start
+        self.identity = 0  # the revision that this server wrote when it started, which no other server shares
         self.wake: Callable[[], object] = lambda: None  # lets the simulation catch up with its clock and run the events that are due
         self.on_replica_updated: Callable[[], object] = lambda: None
         self.on_compacted: Callable[[], object] = lambda: None  # called when the watch's revision is compacted
@@ -155,7 +156,7 @@ class ExternalEtcd:
             if self._freshness_waiters:
                 self._query_revision()
 
-        self.submit(("head",), done)
+        self.submit(("head",), done)  # "head" requests etcd's current revision
 
     async def wait_until_fresh(self, version: str) -> None:
         """Wait until the replica can serve a read with the resourceVersion parameter ``version``. Raises ApiError if etcd does not respond.
@@ -257,13 +258,14 @@ class RemoteServer(ApiServer):
     def __init__(self, kernel: Kernel, remote: ExternalEtcd, **options: Any) -> None:
         self.remote = remote
         super().__init__(kernel, remote.replica, name=f"kube-apiserver-{remote.identity}", bootstrap=False, **options)
-        self.quorum = remote
+        self.quorum = remote  # makes the request driver send storage requests there, and not to a local etcd
         remote.on_replica_updated = self.on_replica_change
 
     def call(self, request: Request) -> Any:
         """Serve a get or list from the replica. Raises ApiError.
 
-        Any other request raises Suspended, because it has to wait for etcd. That includes reads of Leases, which kubesim may renew on read.
+        Any other request has to wait for etcd, so it raises Suspended with a function that submits it asynchronously. That includes reads
+        of Leases, because kubesim may renew a Lease when it is read.
         """
         if request.verb in ("get", "list") and request.resource not in LAZILY_RENEWED:
             return super().call(request)

@@ -20,7 +20,10 @@ PUBLISH_ELECTIONS_MAX = 3  # ``wait_until_published`` gives up after this many e
 
 
 class Endpoints:
-    """Serves all members, also those that are added later, until the environment is closed."""
+    """Listens on the ports of all members, including those that are added later.
+
+    ``environment`` is the simulated etcd cluster with its network and clock. The ports stay open until it is closed.
+    """
 
     def __init__(self, environment: Environment, processes: Processes) -> None:
         self._environment = environment
@@ -40,7 +43,7 @@ class Endpoints:
         for client in self._urls:
             self._listen(name, client)
         machine.service.client_urls = (self._address(name, EXTERNAL).url,)
-        machine.network.announce_fault()  # wakes an idle cluster, which skips its heartbeats
+        machine.network.announce_fault()  # not a fault, but this makes an idle cluster resume the heartbeats that it skips
         machine.member.call_in_process(machine.service.publish)
 
     def wait_until_published(self) -> None:
@@ -66,7 +69,7 @@ class Endpoints:
     def _listen(self, member: str, client: str) -> None:
         address = self._environment.client_host(client).address
         connect = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, address)
-        with outside_process():
+        with outside_process():  # use real sockets, even if the caller is a simulated process
             self._servers[member, client] = self._loop.listen(connect)
         self._urls[client][self._address(member, EXTERNAL).url] = self._address(member, client).url
 
@@ -75,7 +78,7 @@ class Endpoints:
         return Endpoint(member, host, port)
 
     def follow_real_time(self) -> None:
-        """Run the kernel in a thread, by the wall clock, until the environment is closed."""
+        """Run the simulation in a background thread at the speed of the wall clock, until the environment is closed."""
         environment = self._environment
         driver = environment.driver = RealTimeDriver(environment.kernel, self._loop)
         environment.closing.callback(setattr, environment, "driver", Driver(environment.kernel))
