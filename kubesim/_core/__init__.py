@@ -1,0 +1,1 @@
+"""The Cython extension modules that implement the hot paths of kubesim. This package is private."""

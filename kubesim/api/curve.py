@@ -44,8 +44,8 @@ class Curve(NamedTuple):
 def first_at_least(total: Callable[[int], int], breaks: list[int], from_ns: int, level: int) -> int:
     """The first time from ``from_ns`` on at which ``total`` reaches ``level``, or NEVER_NS.
 
-    Between the ascending times in ``breaks``, ``total`` is a sum of linear functions, each rounded down. It is therefore monotonic there
-    apart from rounding, and bisection finds the time. O(breaks + log time).
+    ``total(time_ns)`` is a sum of curves, and ``breaks`` are the ascending times at which one of them changes its slope. Between two
+    breaks the sum is linear apart from rounding, so bisection finds the time. O(breaks + log time).
     """
     if total(from_ns) >= level:
         return from_ns

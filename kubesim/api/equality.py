@@ -1,8 +1,10 @@
 """Equality of API objects as Go defines it, where an absent field equals its zero value.
 
-Objects are stored as they were sent, but served with the zero values that Go always writes (``always.complete``). When a client sends such
-an object back, ``unchanged_from`` restores the stored representation, so that ``==`` finds only the real edits. Type codes such as "t"
-(time), "y" (bytes) and "@" (struct) are listed in ``schema.py``.
+Objects are stored as they were sent, but served with the zero values that Go always writes (``always.py`` adds them). When a client sends
+such an object back, ``unchanged_from`` restores the stored representation, so that ``==`` finds only the real edits.
+
+``Field.code`` is a field's type in one character: "t" time, "u" time with microseconds, "y" bytes, "q" quantity, "x" int or string, and "@"
+the struct named by ``Field.ref``. ``Field.item`` is the type of the items of a list or map.
 
 Upstream: apimachinery/pkg/api/equality (Semantic.DeepEqual).
 """
@@ -32,6 +34,7 @@ def unchanged_from(new: Object, old: Object, name: str) -> Object:
 
 
 def _restore(new: Any, old: Any, field_type: Field) -> Any:
+    """Return ``new``, with each part that is equivalent to the same part of ``old`` replaced by that part."""
     if new is old or new == old:
         return new
     if field_type.code in "tu" and isinstance(new, str) and isinstance(old, str):
@@ -72,7 +75,7 @@ def _is_zero(value: Any, owner: Definition, name: str) -> bool:
         return value is None
     if field_type.code in "tu":
         return canonical_time(value, field_type.code) is None
-    if is_pointer(owner.name, name) or field_type.code == "y":  # empty bytes in place of nil are a change
+    if is_pointer(owner.name, name) or field_type.code == "y":  # for pointers and bytes, Go tells an empty value from nil
         return False
     inner = definition(field_type.ref) if field_type.code == "@" else None
     if inner is not None and inner.fields and isinstance(value, dict):

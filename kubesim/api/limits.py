@@ -44,6 +44,7 @@ def check_pod_count(resource: str, obj: Object, old: Object | None) -> None:
 
 
 def _pod_count(obj: Object | None, path: str) -> int:
+    """Return the most Pods that a workload runs at a time. For a Job, that is the smaller of ``parallelism`` and ``completions``."""
     count: int = value_at(obj, path) or 0
     completions = value_at(obj, path.replace("parallelism", "completions")) if path.endswith("parallelism") else None
     return count if completions is None else min(count, completions)
@@ -59,7 +60,7 @@ def is_too_deep(value: Any) -> bool:
 
 
 def _is_deeper(value: Any, depth_max: int) -> bool:
-    level: list[Any] = [[value]]
+    level: list[Any] = [[value]]  # a breadth-first walk: the maps and lists at the current depth
     for _ in range(depth_max + 1):
         level = [item for each in level for item in (each.values() if isinstance(each, dict) else each) if isinstance(item, (dict, list))]
         if not level:

@@ -1,8 +1,8 @@
 """Keep the original JSON text of the fields that upstream stores as raw bytes (runtime.RawExtension) and compares byte by byte.
 
-A client that sends ``{"a": 1}`` gets ``{"a":1}`` back, because encoders compact JSON, but immutability checks compare the stored bytes. A
-patch compacts the whole object, and so changes a field that had whitespace. Like upstream, kubesim therefore rejects a label patch on a
-ControllerRevision whose data was sent with whitespace.
+This reproduces an upstream quirk. Suppose that a ControllerRevision is created with the immutable data ``{"a": 1}``, including the space. A
+later patch, even one that only sets a label, encodes the whole object again as compact JSON, which gives ``{"a":1}``. The bytes now differ,
+so the immutability check rejects the patch.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,11 @@
 """Runs the apiserver's request handlers, and performs the I/O that they yield. ``Driver`` is the base class of ``ApiServer``.
 
-A handler is a generator. It yields etcd requests such as ``("get", key)``, or ``("ask", HTTP request)`` to call a webhook, and is resumed
-with each response. An etcd in the same process responds synchronously. With a remote etcd cluster (a quorum), reads go to the server's
-local replica of the data, and the handler is suspended for writes and webhook calls.
+A handler is a generator. It yields *effects*, and is resumed with the response to each. An effect is an etcd request such as ``("get",
+key)``, or ``("ask", HTTP request)`` to call a webhook.
+
+An etcd in the same process responds synchronously. With a remote etcd cluster (a *quorum*), reads go to the server's local replica of the
+data, and the handler is suspended for writes and webhook calls. The caller then gets the exception ``Suspended``, and passes a callback to
+its ``then`` method to receive the response later.
 """
 
 from collections.abc import Callable, Generator
@@ -52,7 +55,7 @@ class Driver:
         raise NotImplementedError
 
     def call(self, request: Request) -> Any:
-        """Execute a request and return the response. Raises ApiError, or Suspended when the response takes time."""
+        """Execute a request and return the response. Raises ApiError, or Suspended if the handler has to wait for I/O."""
         return self.run_handler(self.handle(request), None)
 
     def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
@@ -75,7 +78,7 @@ class Driver:
                     reply = self.etcd.execute(effect)
                 else:  # a webhook call, or a write to a remote etcd
                     reply = send_now(self.outside, effect[1]) if is_local else None
-                    if reply is None:
+                    if reply is None:  # the response is not available at once
                         raise Suspended(partial(self._wait, handler, effect, task))
         except StopIteration as stop:
             return stop.value
@@ -124,6 +127,7 @@ class Task:
             self.quorum.submit(effect, partial(self.enter, self._on_etcd_response, handler))
 
     def _start_when_fresh(self) -> None:
+        """Start the handler once the replica has caught up. It will not be retried after that."""
         self.may_retry = False
         self.quorum.when_fresh(self._start)
 
@@ -131,18 +135,19 @@ class Task:
         self._resume(self.driver.handle(self.request), None, error)
 
     def _on_etcd_response(self, handler: Handler, reply: Any, error: Exception | None) -> None:
-        self.may_retry &= not reply  # once a write has succeeded, the handler must not run again
+        if reply:  # once a write has succeeded, the handler must not run again
+            self.may_retry = False
         self._resume(handler, reply, error)
 
     def _resume(self, handler: Handler, reply: Any, error: Exception | None = None) -> None:
         if self.quorum is not None and self.epoch != self.quorum.epoch:
-            return
+            return  # the server has restarted since the request began
         if self.hops:
             self.quorum.report_hops(self.hops)
         try:
             outcome = error or self.driver.run_handler(handler, reply, self)
-        except Suspended as pause:
-            pause.then(self.done)
+        except Suspended as suspended:
+            suspended.then(self.done)
             return
         except (ApiError, EtcdError) as failure:
             outcome = failure.with_traceback(None)  # the traceback would form a reference cycle

@@ -1,6 +1,7 @@
-"""The table in which ``ApiServer`` looks up the handler of a request by (verb, subresource).
+"""The table in which ``ApiServer`` looks up the handler of a request by (verb, subresource). The subresource "" is the object itself.
 
-A ``Strategy`` holds the step in which updates of one subresource differ from those of another, as in upstream's registry.
+Updates and patches of all subresources share their handlers. As in upstream's registry, a ``Strategy`` supplies the one step that differs:
+which parts of the submitted object are taken over.
 """
 
 from collections.abc import Callable
@@ -39,6 +40,9 @@ _STATELESS: Handlers = {
 
 
 def handlers(api: Pipeline, sink: ServerSink) -> Handlers:
-    """Return the table for one server, including the handlers with state. The verb ``createbatch`` stores many Events at once."""
+    """Return the table for one server: the stateless handlers, and those for bindings and Events, which need that server's state.
+
+    ``createbatch`` is a verb of kubesim's own, which stores many Events at once through ``sink``.
+    """
     bind = partial(binding.bind, binding.Binder(api.storage))
     return {**_STATELESS, ("createbatch", ""): partial(create.create_batch, sink), ("create", "binding"): bind}

@@ -18,11 +18,11 @@ class DrainPolicy(NamedTuple):
     """The settings of a drain.
 
     Attributes:
-        protects: Returns the time until which a Pod must not be evicted.
+        protects: A function that returns the time until which a Pod must not be evicted.
         event: The reason and the message of the Event that is recorded on each evicted Pod.
         delay_ns: The wait before the first evictions.
-        give_up_ns: How long after that wait the drain fails if a Pod is still not evicted.
-        force_ns: How long after that wait the remaining Pods are deleted, bypassing ``protects`` and PodDisruptionBudgets.
+        give_up_ns: How long after the end of the delay the drain fails if a Pod is still not evicted.
+        force_ns: How long after the end of the delay the remaining Pods are deleted, bypassing ``protects`` and PodDisruptionBudgets.
         grace_seconds_max: A cap on the Pods' termination grace periods.
     """
 
@@ -43,7 +43,7 @@ class Drain:
     def __init__(self, environment: Environment, node: Node, policy: DrainPolicy, done: Callable[[bool], object]) -> None:
         self._environment, self._node, self._policy, self._done = environment, node, policy, done
         self._start_ns = environment.kernel.now_ns + policy.delay_ns
-        self._alarm = Alarm(environment.kernel, self._poll)
+        self._alarm = Alarm(environment.kernel, self._poll)  # calls ``_poll`` at the earliest of the times that are set
         self._uids: set[str] | None = None  # the Pods at the start; replacements that land on this node are not evicted
         self._last_attempt_ns = -NEVER_NS
         self.evicted: dict[str, Pod] = {}
@@ -58,6 +58,7 @@ class Drain:
         self._alarm.cancel()
 
     def _poll(self) -> None:
+        """Finish the drain if the node is empty or the time is up. Otherwise evict what can be evicted, and schedule the next poll."""
         now_ns, policy = self._environment.kernel.now_ns, self._policy
         if self._uids is None:
             self._uids = {pod.uid for pod in self._node.pods.values() if not pod.is_daemon and not pod.is_mirror}
@@ -67,21 +68,23 @@ class Drain:
             self._done(not pods)
             return
         non_critical = [pod for pod in pods if pod.facts.priority < CRITICAL_PRIORITY]
-        wave = [pod for pod in not_evicted if pod.facts.priority < CRITICAL_PRIORITY or not non_critical]
-        if wave and now_ns >= self._last_attempt_ns + RETRY_NS:
-            self._evict(wave, now_ns)
-        if len(not_evicted) < len(pods):
+        to_evict = [pod for pod in not_evicted if pod.facts.priority < CRITICAL_PRIORITY or not non_critical]
+        if to_evict and now_ns >= self._last_attempt_ns + RETRY_NS:
+            self._evict(to_evict, now_ns)
+        deadline_ns = min(policy.give_up_ns + 1, policy.force_ns)  # counted from ``_start_ns``
+        if len(not_evicted) < len(pods):  # some Pods are terminating
             self._alarm.set(now_ns + POLL_NS)
-        elif (deadline_ns := min(policy.give_up_ns + 1, policy.force_ns)) < NEVER_NS:
+        elif deadline_ns < NEVER_NS:
             self._alarm.set(max(self._start_ns + deadline_ns, self._last_attempt_ns + RETRY_NS))
-        self._alarm.set(self._last_attempt_ns + RETRY_NS if self._last_attempt_ns == now_ns else now_ns + RETRY_NS, is_background=True)
+        # Retry refused evictions with a background timer, so that a blocked drain does not keep the cluster from counting as idle.
+        self._alarm.set(now_ns + RETRY_NS, is_background=True)
 
     def _evict(self, pods: list[Pod], now_ns: int) -> None:
         self._last_attempt_ns = now_ns
-        forces = now_ns >= self._start_ns + self._policy.force_ns
-        for pod in sorted(pods, key=lambda each: each.order[2:]):
-            if forces or self._policy.protects(pod) <= now_ns:
-                self._environment.evict(pod, self._policy.grace_seconds_max, partial(self._on_eviction_response, pod), forces)
+        is_forced = now_ns >= self._start_ns + self._policy.force_ns
+        for pod in sorted(pods, key=lambda each: each.order[2:]):  # by (creation time, sequence number), so the oldest first
+            if is_forced or self._policy.protects(pod) <= now_ns:
+                self._environment.evict(pod, self._policy.grace_seconds_max, partial(self._on_eviction_response, pod), is_forced)
 
     def _on_eviction_response(self, pod: Pod, is_accepted: bool) -> None:
         if is_accepted:

@@ -1,7 +1,10 @@
 """``Trial`` makes tentative changes to an autoscaler's copy of the cluster (``View``) and undoes them afterwards.
 
-Both autoscalers use it to simulate a decision: it adds nodes from templates and places each Pod on the first node that fits. Nodes are
-identified by their row in the scheduler's node table. The compiled base class places and removes the Pods.
+Cluster Autoscaler and Karpenter both use it to simulate a decision: it adds nodes from templates and places each Pod on the first node that
+fits. Nodes are identified by their row in the scheduler's node table. The Cython base class places and removes the Pods.
+
+The table's undo log defers changes where it can, because most are undone before anything depends on them. ``undo_log.complete()`` carries
+out the deferred changes, and must be called before the scheduler's filter plugins run.
 """
 
 from collections import Counter
@@ -32,24 +35,24 @@ class Trial(Moves):
         self._added_count = 0
 
     def __enter__(self) -> Self:
-        self._start = self.mark()
+        self._undo_mark = self.mark()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         if self._added_count:
-            self._trial.__exit__(kind, error, traceback)
-        self.undo(self._start)
+            self._engine_trial.__exit__(kind, error, traceback)
+        self.undo(self._undo_mark)
 
     def add_node(self, template: NodeTemplate) -> int:
         """Add a fresh node with its DaemonSet and static Pods; return its row."""
         if not self._added_count:
-            self._trial = self.view.engine.trial().__enter__()
+            self._engine_trial = self.view.engine.trial().__enter__()
         self._added_count += 1
         name = f"trial/{self._added_count}"
         node = template.named(name)
-        self._trial.add_node(node)
+        self._engine_trial.add_node(node)
         self.view.columns.grow(self._table.capacity)
-        for resource, obj in template.companions(node):
+        for resource, obj in template.companions(node):  # its CSINode, ResourceSlices and CSIStorageCapacities
             self.view.engine.set_object(WATCHED[resource], obj)
         row = self._table.find(name)
         for pod in self.view.daemons.on(template):
@@ -57,14 +60,14 @@ class Trial(Moves):
         return row
 
     def replace_node(self, row: int, template: NodeTemplate) -> None:
-        """Give a node of ``add_node`` the labels, taints and size of another template."""
+        """Give a node that ``add_node`` has added the labels, taints and size of another template."""
         self._table.undo_log.complete()
-        self._trial.add_node(template.named(str(self._table.names[row])))
+        self._engine_trial.add_node(template.named(str(self._table.names[row])))
 
     def hide(self, row: int, taint: Object | None = None) -> None:
-        """Remove a node from all topology domains, or with ``taint`` only taint it. The caller must exclude it from searches.
+        """Simulate the removal of a node: strip its labels, so that it leaves all topology domains. With ``taint``, only taint it.
 
-        The change is deferred until the undo log is completed, which happens before the full filters run.
+        The change is deferred in the undo log. The caller must leave the row out of its searches.
         """
         self._table.undo_log.defer(self._apply_hide, taint, row, None, 0)
 
@@ -76,7 +79,10 @@ class Trial(Moves):
         return partial(self._table.set_node, before)
 
     def search(self, rows: Sequence[int], wraps: bool = False) -> Search:
-        """Return a first-fit search over these rows. With ``wraps``, it tries the Pod's last row first and wraps around from its cursor."""
+        """Return a first-fit search over these rows.
+
+        With ``wraps``, it first tries the row on which the Pod last fitted, then goes on from its last position and wraps around.
+        """
         search = Search(self._table.rows, rows, wraps)
         search.gpu_checker = self.view.filters.gpu_checker
         return search
@@ -84,14 +90,15 @@ class Trial(Moves):
     def rejecting_plugin(self, pod: Pod, row: int) -> str:
         """Return the name of the first filter that keeps a Pod off a row, or ""."""
         self._table.undo_log.complete()
-        found = self.view.filters.diagnosis(pod).rejection(row)
-        return found[0] if found else ""
+        plugin_and_rejection = self.view.filters.diagnosis(pod).rejection(row)
+        return plugin_and_rejection[0] if plugin_and_rejection else ""
 
     def rejections(self, pod: Pod, rows: Iterable[int]) -> Counter[str]:
         """Return the filters' reasons against a Pod, each with the number of these rows that it rejects."""
         self._table.undo_log.complete()
         diagnosis = self.view.filters.diagnosis(pod)
-        return Counter(reason for row in rows if (found := diagnosis.rejection(row)) for reason in found[1].reasons)
+        plugins_and_rejections = filter(None, map(diagnosis.rejection, rows))
+        return Counter(reason for _, rejection in plugins_and_rejections for reason in rejection.reasons)
 
 
 def _hidden_node(node: Object, taint: Object | None) -> Object:

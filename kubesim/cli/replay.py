@@ -80,9 +80,10 @@ def _downsample(series: "Table", steps: int) -> "Table":
     """Return the rows of ``series`` at ``steps + 1`` evenly spaced times, or all of it if it has at most ``steps`` rows."""
     if len(series) <= steps:
         return series
-    time_T = series.array("time")  # T: the rows of the series
-    times = [min(time_T[0] + (time_T[-1] - time_T[0]) * (step / steps), time_T[-1]).item() for step in range(steps + 1)]
-    rows = series.take(time_T.searchsorted(times, "right") - 1)  # the last row at or before each time
+    row_times = series.array("time")
+    first, last = row_times[0], row_times[-1]
+    times = [min(first + (last - first) * (step / steps), last).item() for step in range(steps + 1)]
+    rows = series.take(row_times.searchsorted(times, "right") - 1)  # the last row at or before each time
     return series.from_rows({**row, "time": moment} for row, moment in zip(rows, times))
 
 
@@ -92,26 +93,29 @@ def _print_results(results: "Results", footer: str) -> None:
     from kubesim.results import sections
     from kubesim.results.metrics import METRICS, RESOURCE_METRICS, SCALING_METRICS, resources_of, share
 
-    metrics, series = results.metrics, _downsample(results.series, TEXT_SAMPLES)
+    metrics = results.metrics
+    series = _downsample(results.series, TEXT_SAMPLES)
     resources = resources_of(series)
-    usage = [(name, *(percent(metrics[f"{name}_{kind}"]) for kind in RESOURCE_METRICS)) for name in resources]
-    shares = [map(percent, share(series, name, "allocated")) for name in resources]
+    usage_rows = [(name, *(percent(metrics[f"{name}_{kind}"]) for kind in RESOURCE_METRICS)) for name in resources]
+    allocated_shares = [map(percent, share(series, name, "allocated")) for name in resources]
     unit, unit_seconds = time_unit(series["time"][-1])
     times = [f"{seconds / unit_seconds:,.2f} {unit}" for seconds in series["time"]]
-    over_time = list(zip(times, series["bound_pods"], series["pending_pods"], *shares))
-    causes = [(pods, cause) for cause, pods, *_ in sections.causes(results.pods, series["time"][-1]).rows[:CAUSES_MAX]]
-    figures = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes_in", "cost"))]
-    figures += ["node_hours", *SCALING_METRICS] if "nodes_launched" in metrics else []
-    # The tables about jobs are shown only if they add something to the figures about Pods.
+    time_rows = list(zip(times, series["bound_pods"], series["pending_pods"], *allocated_shares))
+    cause_rows = [(pods, cause) for cause, pods, *_ in sections.causes(results.pods, series["time"][-1]).rows[:CAUSES_MAX]]
+    metric_names = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes_in", "cost"))]
+    metric_names += ["node_hours", *SCALING_METRICS] if "nodes_launched" in metrics else []
+    # The tables about jobs are shown only if they say something that the metrics about Pods do not.
     has_jobs = metrics["jobs"] < metrics["pods"] or len(results.owners) or metrics["job_wait_max_seconds"] != metrics["wait_max_seconds"]
     jobs = [replace(each, rows=each.rows[:OWNERS_MAX]) for each in sections.jobs(metrics, results.owners)] if has_jobs else []
-    tables = [
-        Section("", ("", ""), sections.figures(metrics, figures)),
+    tables = [  # a Section is (title, column headers, rows)
+        Section("", ("", ""), sections.figures(metrics, metric_names)),
         *jobs,
-        Section("", ("resource", *RESOURCE_METRICS), usage),
-        Section("", ("time", "on a node", "in the queue", *resources), over_time),
-        Section("", ("Pods", "waited because of"), causes),
+        Section("", ("resource", *RESOURCE_METRICS), usage_rows),
+        Section("", ("time", "on a node", "in the queue", *resources), time_rows),
+        Section("", ("Pods", "waited because of"), cause_rows),
+        # If the replay has left out a part of the trace, show how much.
         *(sections.accounting(results.accounting) if "left out" in results.accounting["part"] else ()),
     ]
-    print_report(results.answer(), tables)
+    headline = results.answer()
+    print_report(headline, tables)
     print_text(f"\n{fill(footer, 100)}")

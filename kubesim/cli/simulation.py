@@ -1,4 +1,4 @@
-"""The options and steps that ``run`` and ``explain`` share: build a cluster, apply manifests, run it."""
+"""The options and steps that the commands ``kubesim run`` and ``kubesim explain`` share: build a cluster, apply manifests, and run it."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -24,10 +24,10 @@ class Simulation:
 
     recursive: bool
     create_namespaces: bool
-    faults: str | None
-    demand: str | None
-    until: str | None
-    dumps: Sequence[str]
+    faults: str | None  # the scenario of faults to inject
+    demand: str | None  # the table of load over time
+    until: str | None  # how long to run; None runs until the cluster converges
+    dumps: Sequence[str]  # the dumps of a real cluster to start from (``--from``)
 
     def read(self, paths: Sequence[str], pods: int = 0) -> "ClusterContents":
         """Read the manifests, the fault scenario and the ``--demand`` table (load over time), and generate ``pods`` Pods.
@@ -54,7 +54,7 @@ class Simulation:
         flow = cluster.follow() if follow else None
         try:
             contents.apply(cluster)
-        finally:  # a skipped folder may be the cause of an error
+        finally:  # print the warnings even after an error, because one of them, such as a skipped folder, may explain it
             print_warnings(cluster.warnings)
         return cluster, flow
 

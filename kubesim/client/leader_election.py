@@ -66,7 +66,7 @@ class LeaderElector:
         self.settings = settings or ElectionSettings()
         self.is_leader = False
         self.is_running = False
-        self._link = link
+        self._client = link
         self._on_started = on_started
         self._on_stopped = on_stopped
         self._observed_lease: Object | None = None  # the Lease as last seen
@@ -75,7 +75,7 @@ class LeaderElector:
         self._deadline_timer = Timer(kernel)  # fires at the renew deadline, when the leader steps down
         self._round = 0  # the number of the current round; responses to earlier rounds are ignored
         self._round_began_ns = 0
-        self._has_succeeded = False  # the current round has renewed the Lease, or found it renewed by its holder
+        self._has_succeeded = False  # whether the current round has renewed the Lease, or found it renewed by its holder
 
     def start(self) -> None:
         """Become a candidate."""
@@ -117,7 +117,8 @@ class LeaderElector:
 
     def resume_timers(self) -> int:
         """Continue as if the skipped rounds had succeeded. Return the duration that they cover, in nanoseconds."""
-        skipped_ns = len(self._retry_timer.resume(self.settings.retry_ns)) * self.settings.retry_ns
+        skipped_rounds = self._retry_timer.resume(self.settings.retry_ns)
+        skipped_ns = len(skipped_rounds) * self.settings.retry_ns
         self._deadline_timer.resume_later(skipped_ns)
         self._round_began_ns += skipped_ns
         self._seen_ns += skipped_ns
@@ -143,7 +144,7 @@ class LeaderElector:
         self._round += 1
         self._round_began_ns = self.kernel.now_ns
         self._has_succeeded = False
-        # A round normally uses a background timer, so that the cluster counts as idle. During a failover it must not count as idle.
+        # A simulated cluster counts as idle when only background timers remain. Rounds use one, except during a failover.
         priority = PRIORITY_NORMAL if self.is_overdue else PRIORITY_BACKGROUND
         self._retry_timer.start(self.settings.retry_ns, self._run_round, priority=priority)
         if self.is_leader and self._observed_lease is not None:
@@ -158,7 +159,7 @@ class LeaderElector:
             self._on_stopped()
 
     def _read(self, round_number: int) -> None:
-        self._link.send_once(Request("get", LEASES, NAMESPACE, self.name), lambda outcome: self._on_read(round_number, outcome))
+        self._client.send_once(Request("get", LEASES, NAMESPACE, self.name), lambda outcome: self._on_read(round_number, outcome))
 
     def _on_read(self, round_number: int, outcome: Any) -> None:
         if round_number != self._round:
@@ -182,7 +183,7 @@ class LeaderElector:
 
     def _write(self, verb: str, lease: Object, round_number: int) -> None:
         request = Request(verb, LEASES, NAMESPACE, self.name, lease)
-        self._link.send_once(request, lambda outcome: self._on_written(round_number, outcome))
+        self._client.send_once(request, lambda outcome: self._on_written(round_number, outcome))
 
     def _on_written(self, round_number: int, outcome: Any) -> None:
         if round_number != self._round:

@@ -1,4 +1,4 @@
-"""Backend selection and health tracking, modelled on HAProxy.
+"""Backend selection and health tracking for a simulated load balancer, modelled on HAProxy.
 
 The algorithms are round robin, least connections (ties go round-robin) and source hash (stable while the set of healthy backends is). A
 backend is marked down after ``fall`` consecutive failed checks, and up after ``rise`` successful ones.
@@ -34,9 +34,9 @@ class Health:
     """The health state of one backend.
 
     >>> health = Health(HealthCheck(rise=2, fall=3))
-    >>> [health.note(False) for _ in range(3)], health.is_up
+    >>> [health.record(False) for _ in range(3)], health.is_up
     ([False, False, True], False)
-    >>> [health.note(True) for _ in range(2)], health.is_up
+    >>> [health.record(True) for _ in range(2)], health.is_up
     ([False, True], True)
     """
 

@@ -4,7 +4,10 @@ Objects go in and come out as plain dicts. Arguments and results are copied, exc
 Time passes only in the ``run_*`` methods, in ``drain``, and in requests to a multi-host control plane.
 
 ``Cluster.parts`` holds the running components, and ``Cluster.kernel`` is the discrete-event loop with the virtual clock. Methods marked
-``@recorded`` are logged in a journal, so that ``fork`` can replay them.
+``@recorded`` are logged in a journal, so that ``fork`` can replay them; ``journal.track`` does the same for the methods of a helper object.
+
+A cluster is *idle*, or *converged*, when only background timers remain, such as those of heartbeats. ``Cluster.supervisor`` runs the user's
+own controllers and the functions started with ``spawn``. The ``POSTPONEMENT`` decorators delay Python's garbage collector during a call.
 """
 
 import weakref
@@ -72,7 +75,7 @@ if TYPE_CHECKING:
     from kubesim.results import Results
 
 USER = "kubectl"
-BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
+BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their not-ready taint
 RESTORE_NS_MAX = 100 * MILLISECOND  # time for the components to read a dump; none passes when a saved cluster is loaded
 DELETE_OPTIONS = tuple(DeleteOptions.__annotations__)
 REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
@@ -201,22 +204,22 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self.parts = assemble(self.config, audit) if parts is None else parts
         self.kernel = self.parts.kernel
         self.apiserver = self.parts.apiserver
-        self.apiserver.outside.functions.simulated.listeners.append(self.warnings.append)
+        self.apiserver.outside.functions.simulated.listeners.append(self.warnings.append)  # warnings about simulated webhooks
         self.parts.kubelets.on_warning.append(self.warnings.append)
-        self._intern = Interner()
+        self._intern = Interner()  # copies the user's values before they are stored
         self.supervisor = Supervisor(self.parts)
         cluster = weakref.proxy(self)  # a server replaces the supervisor later; a strong reference would be a cycle
         self._applier = Applier(self.apiserver, self.parts.kubelets, lambda request: spawned.send(cluster.supervisor, request))
-        self._is_served = parts is not None
+        self._is_served = parts is not None  # whether a server runs this control plane
         self.journal = Journal(self.kernel)
         self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None)
         if parts is not None:  # a server runs this control plane already; observe it from now on
             self.apiserver.audit.extend(audit)
             self.journal.abandon("a server runs it")
         elif self.config.snapshot is None:
-            self._settle(BOOT_NS_MAX + self.kernel.now_ns, None)
+            self._run_until_idle(BOOT_NS_MAX + self.kernel.now_ns, None)
         elif not self.config.snapshot.revision:  # a dump of a real cluster, rather than a saved cluster
-            self._settle(RESTORE_NS_MAX + self.kernel.now_ns, None)
+            self._run_until_idle(RESTORE_NS_MAX + self.kernel.now_ns, None)
         self.start_ns = self.kernel.now_ns
         self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
         if self.recorder is not None:
@@ -330,7 +333,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
     # -- nodes --
 
     def follow(self) -> Flow:
-        """Record the path of the next Deployment that is created, step by step."""
+        """Return a ``Flow`` that records each step from the creation of the next Deployment to its running Pods."""
         flow = Flow(self.apiserver.peek, self.parts.via)
         self.apiserver.audit.append(flow.on_write)
         self.parts.controllers.observers.append(flow.on_reconcile)
@@ -393,7 +396,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         """
         return self.parts.is_settled and self.supervisor.is_idle
 
-    def _settle(self, until_ns: int, progress: Callable[[], object] | None) -> None:
+    def _run_until_idle(self, until_ns: int, progress: Callable[[], object] | None) -> None:
         """Run until the control plane is idle, but no longer than ``until_ns``."""
         if self.parts.hosts is None:  # without a network the event queue alone decides, which is cheaper than a predicate
             self._drive(until_ns, progress, until_idle=True)
@@ -451,7 +454,9 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         """
         until_ns = self._deadline_ns("timeout", timeout)
         with self.parts.kubelets.rejections.limited(REJECTIONS_MAX):
-            self.supervisor.settle(until_ns, lambda time_ns: self._drive(time_ns, progress), lambda: self._settle(until_ns, progress))
+            self.supervisor.settle(
+                until_ns, lambda time_ns: self._drive(time_ns, progress), lambda: self._run_until_idle(until_ns, progress)
+            )
         if not self.converged:
             raise self._timeout_error("convergence", timeout)
         if self.autoscaler is not None and self.autoscaler.history.diagnosis:
@@ -547,9 +552,9 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
     def waits(self) -> Waits:
         """Return the Pods, workloads, claims and Services that do not run, each with its cause."""
-        return self._waits(self.objects)
+        return self._find_waits(self.objects)
 
-    def _waits(self, objects: Lister) -> Waits:
+    def _find_waits(self, objects: Lister) -> Waits:
         kinds = {name: resource.kind.kind for name, resource in self.apiserver.registry.by_name.items()}
         kubelets = self.parts.kubelets
         profiles = (self.config.scheduler or SchedulerConfig()).profiles
@@ -589,7 +594,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             "digest": self.digest,
             "revision": self.parts.store.revision,
             "events": self.kernel.dispatched_count,
-            **summarize(objects, self.metrics, self._waits(objects)),
+            **summarize(objects, self.metrics, self._find_waits(objects)),
             **autoscaler_summary(self.autoscaler),
         }
 

@@ -1,7 +1,8 @@
-"""The wall-clock driver: runs a simulation kernel as a guest on an asyncio event loop, in real time or a multiple of it.
+"""Runs the simulation kernel (its event queue and virtual clock) inside an asyncio event loop, in real time or a multiple of it.
 
-Code that handles input calls ``wake()`` first, so that the kernel's time is current. The driver then runs the ``work`` callbacks, the
-kernel's due events and the ``flush`` callbacks, once for all the input of that loop iteration.
+The kernel is a *guest* because the asyncio loop is in control. Code that handles input, such as an HTTP request, calls ``wake()`` first, so
+that the kernel's time is current. Once per loop iteration, ``Guest`` then runs the ``work`` callbacks, the kernel's due events and the
+``flush`` callbacks, in that order.
 
 A kernel that cannot keep up runs a limited number of events at a time, so that the loop can serve requests in between. Its time then lags
 behind the wall clock until it has caught up, but it never goes back.
@@ -30,9 +31,10 @@ class Guest:
         if not 0 < factor < float("inf"):
             raise ValueError(f"factor is {factor}; expected a finite number above 0: virtual seconds per real second")
         self.kernel, self.factor = kernel, factor
-        self.is_watched: Callable[[], bool] = bool  # whether a client has a watch open; see ``run_ahead``
-        self.work: list[Callable[[], object]] = []
-        self.flush: list[Callable[[], object]] = []
+        # Whether a client has a watch open. If so, ``advance`` yields to the loop more often, so that the client sees changes in order.
+        self.is_watched: Callable[[], bool] = lambda: False
+        self.work: list[Callable[[], object]] = []  # called before the kernel's due events
+        self.flush: list[Callable[[], object]] = []  # called after them
         self._loop, self._clock_ns, self._slice_events = loop, clock_ns, slice_events
         self._clock_start_ns, self._start_ns = clock_ns(), kernel.now_ns
         self._timer: Handle | None = None

@@ -18,8 +18,8 @@ from kubesim.etcd.unavailable import ConnectionLost, RequestTimeout
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
 
-RETRY_NS = 500 * MILLISECOND
-REVOKE_AGAIN_NS = 3 * SECOND
+RETRY_NS = 500 * MILLISECOND  # between the attempts to get a request to the leader
+REVOKE_AGAIN_NS = 3 * SECOND  # until a revocation is proposed again if the lease still exists
 REVOKED_PER_CHECK_MAX = 500
 
 Done = Callable[[Any, Exception | None], object]
@@ -50,7 +50,7 @@ class LeaseManager:
         return None if check_ns is None else clock.delay_ns(check_ns - clock.now_ns)
 
     def suspend(self) -> None:
-        """Stop checking for expired leases. The caller resumes within ``next_expiry_in_ns``."""
+        """Stop checking for expired leases while the cluster is idle. The caller must ``resume`` within ``next_expiry_in_ns()``."""
         self._expiry_timer.suspend()
 
     def resume(self) -> None:
@@ -105,6 +105,7 @@ class LeaseManager:
         self._attempt(self._last_request_id)
 
     def _attempt(self, request_id: int) -> None:
+        """Make one attempt to serve or forward a pending request, and schedule the next. Fail the request after its deadline."""
         found = self._pending.get(request_id)
         if found is None:
             return
@@ -114,11 +115,11 @@ class LeaseManager:
             self._complete(request_id, None, RequestTimeout())
             return
         member.after_background(RETRY_NS, self._attempt, request_id)
-        lead = member.node.raft.lead
-        if lead == member.member_id:
+        leader_id = member.node.raft.lead
+        if leader_id == member.member_id:
             self._serve(request, lambda response: self._complete(request_id, response, None))
-        elif lead != NONE:
-            host = member.members.host_of(lead)
+        elif leader_id != NONE:
+            host = member.members.host_of(leader_id)
             if host is not None:
                 member.send(host, ("forward", request_id, request))
 

@@ -38,7 +38,7 @@ class LocalEtcd:
 
     @property
     def store(self) -> RevisionStore:
-        """The store itself, for reads, ``changes`` and ``on_change``."""
+        """The underlying multi-version key-value store, for direct reads and for following its changes."""
         return self._state.store
 
     @property
@@ -69,6 +69,7 @@ class LocalEtcd:
         return execute(self._state, self._kernel.now_ns, request)
 
     def _grant(self, ttl_seconds: int, lease_id: int = 0) -> int:
+        """Grant a lease, with a random ID unless one is given, and return its ID."""
         granted_id = execute(self._state, self._kernel.now_ns, ("grant", ttl_seconds, lease_id or self._free_lease_id()))
         self._schedule_expiry()
         return granted_id

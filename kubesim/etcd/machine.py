@@ -36,10 +36,11 @@ class Machine:
         self.network = network
         self.peers = list(peers)
         self.member = Member(network.kernel, info, disk, self.send, settings, observer)
+        # Notify the network's listeners before the member fails or its clock is skewed.
         self.member.before_fault = self.member.clock.before_skew = network.announce_fault
         self.member.on_message["request"] = self.request
-        self.service = Service(self.member, TOKEN)
-        self.streams = Streams(self.member)
+        self.service = Service(self.member, TOKEN)  # serves the clients' requests
+        self.streams = Streams(self.member)  # serves their watches
         self._links: dict[str, Link] = {}  # by destination
         self._booted_ns = 0
         self._forwarded: dict[Any, None] = {}  # an ordered set of the latest proposals received from other members
@@ -50,10 +51,10 @@ class Machine:
         self._booted_ns = self.network.kernel.now_ns
         self._forwarded.clear()
         self.member.start(self.peers)
-        self.member.call_in_process(self.service.publish)
+        self.member.call_in_process(self.service.publish)  # announce the member's name and client URLs to the cluster
 
     def send(self, destination: str, message: Any) -> None:
-        """Send a message for the member. A forwarded proposal is wrapped with its send time, which ``_take_once`` needs."""
+        """Send a message for the member. A proposal that is forwarded to the leader gets its send time, to detect duplicates."""
         link = self._links.get(destination)
         if link is None:
             if not self.network.has_host(destination):

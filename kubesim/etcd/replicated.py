@@ -19,7 +19,7 @@ from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
 
 REFUSED_WHEN_CORRUPT = frozenset(("range", "put", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke"))
-RECORD = "_record"  # the key under which a put or txn message caches its parsed named tuple; it is not encoded
+RECORD = "_record"  # the key under which a put or txn message caches its parsed form (a named tuple); the wire encoding omits it
 
 Handler = Callable[[State, int, Fields, Caller], Fields]
 
@@ -45,7 +45,7 @@ def apply(state: State, now_ns: int, request: Fields) -> Fields:
         message = {**message, "_id": header.get("ID", 0)}  # the request's ID becomes part of the token
     response = handler(state, now_ns, message, caller)
     _grow_backend(state, revision_before)
-    for user in state.auth.logouts:
+    for user in state.auth.logouts:  # the users whose tokens this request has invalidated
         state.tokens.log_out(user)
     state.auth.logouts.clear()
     return response

@@ -1,4 +1,4 @@
-"""The errors of a cluster: timeouts, lost connections, a missing leader, and refused membership changes.
+"""The errors of an etcd cluster: timeouts, lost connections, a missing leader, and refused membership changes.
 
 If a write fails with an error whose ``is_unknown`` is true, it may have taken effect, or may still do so. After any other of these errors,
 the write is certain to have no effect.
@@ -7,6 +7,7 @@ Upstream: etcd ``api/v3rpc/rpctypes/error.go`` and ``server/etcdserver/errors``.
 
 from kubesim.etcd.errors import FAILED_PRECONDITION, INVALID_ARGUMENT, NOT_FOUND, EtcdError
 
+# gRPC status codes
 UNKNOWN = 2
 DEADLINE_EXCEEDED = 4
 RESOURCE_EXHAUSTED = 8

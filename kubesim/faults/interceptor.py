@@ -16,7 +16,7 @@ from kubesim.faults.api import Fault
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 
-HITS_MAX = 10_000  # the length of the log
+HITS_MAX = 10_000  # how many of the latest hits ``Faults.log`` keeps
 FAULTS_MAX = 1_000
 CATCH_UP_NS = 2 * SECOND  # for how long a lagging apiserver stays behind after a controller has restarted on it
 # Takes the metadata of a watch event's object, and returns the fault that hits the event, if any.
@@ -24,7 +24,7 @@ WatchFaults = Callable[[Mapping[str, Any]], Fault | None]
 
 
 class RequestInfo(NamedTuple):
-    """The attributes of a request that faults can match. ``version`` is its resourceVersion parameter."""
+    """The attributes of a request that faults can match. ``agent`` is its User-Agent, and ``version`` its resourceVersion parameter."""
 
     verb: str
     resource: str
@@ -63,8 +63,12 @@ class Faults:
 
     Each of ``observers`` is called with every request and the kind of the fault that hits it ("" if none does). Watch events are reported
     to them with the verb "event".
-    """
 
+    Args:
+        stream: Returns the seeded random number generator with a given name.
+        store: etcd's store, from which the current and the compacted revision are read.
+        now_ns: Returns the simulated time.
+    """
     def __init__(self, stream: Callable[[str], Stream], store: Any, now_ns: Callable[[], int]) -> None:
         self._stream = stream
         self._store = store
@@ -159,7 +163,8 @@ class Faults:
         elif kind == api.CONCURRENT and self.effects is not None:
             self.effects.touch(request)
         elif kind in (api.CRASH_BEFORE, api.CRASH_AFTER):
-            pending_writes = 1 if kind == api.CRASH_AFTER else 0  # the lag includes this request's write, which has not happened yet
+            # ``fault.lag`` counts back from the crash. With CRASH_AFTER, that is one revision from now, after this request's write.
+            pending_writes = 1 if kind == api.CRASH_AFTER else 0
             lag = fault.lag - pending_writes if fault.lag else None
             self.restart(request.user, fault.delay_ns, lag)
 
@@ -174,14 +179,15 @@ class Faults:
         if lag_ns:
             return Fault(api.DELAY_EVENT, delay_ns=lag_ns)
         event = watch._replace(namespace=metadata.get("namespace", ""), name=metadata.get("name", ""))
-        found = next((fault for fault in self.faults if fault.kind in api.ON_EVENTS and self._is_hit_by(fault, event)), None)
-        if found is not None and found.kind in (api.DELAY_EVENT, api.COALESCE):
-            self.held_until_ns = max(self.held_until_ns, self._now_ns() + found.delay_ns)
+        hitting_fault = next((fault for fault in self.faults if fault.kind in api.ON_EVENTS and self._is_hit_by(fault, event)), None)
+        if hitting_fault is not None and hitting_fault.kind in (api.DELAY_EVENT, api.COALESCE):
+            self.held_until_ns = max(self.held_until_ns, self._now_ns() + hitting_fault.delay_ns)
         for observer in self.observers:
-            observer(event._replace(verb="event"), found.kind if found else "")
-        return found
+            observer(event._replace(verb="event"), hitting_fault.kind if hitting_fault else "")
+        return hitting_fault
 
     def _is_hit_by(self, fault: Fault, request: RequestInfo) -> bool:
+        """Return whether a fault matches a request and fires this time. Log the hit if so."""
         verb, resource, namespace, name, user = request[:5]
         is_match = fault.matches(verb, resource, user, request.agent) and fault.matches_object(namespace, name)
         if not (is_match and fault.decide_hit()):

@@ -68,7 +68,7 @@ class ExecRule:
         return words == self.prefix and all(fnmatchcase(name, pattern) for name, pattern in filters)
 
     def result(self, call: ExecCall) -> ExecResult | None:
-        """Call ``respond``. Its exception becomes an ApiError 500 with the traceback, which the client shows."""
+        """Return the result of ``respond``, or None if it has none. An exception in it becomes an ApiError 500 with the traceback."""
         try:
             result = self.respond(call)
             if result is not None and not isinstance(result, ExecResult):

@@ -49,8 +49,9 @@ class PodWorker(StatusWriter):
             return
         state.started_ns = self.node.kernel.now_ns
         state.started = format_time(state.started_ns)
-        state.mounted = state.syncing = state.dirty = self.queued = True
-        starting.sync_pod(self, (SYNC_POD, True, parsed.all_indexes))
+        state.mounted = state.syncing = True  # there are no volumes to wait for, and the containers are being started
+        state.dirty = self.queued = True  # the status has changed, and its write is queued below
+        starting.sync_pod(self, (SYNC_POD, True, parsed.all_indexes))  # create the sandbox, and start all containers
         self.node.kubelets.queue(self.write)
 
     def observe(self, new: Object) -> None:
@@ -64,7 +65,7 @@ class PodWorker(StatusWriter):
         if metadata.get("annotations") != old["metadata"].get("annotations"):
             self.refresh_behaviour()
         if new.get("status") is not old.get("status"):
-            self._reconcile(new)
+            self._reconcile(new)  # write the status again if another component has changed the kubelet's conditions
         self.handle((UPDATE, new, parsed))
 
     def refresh_behaviour(self) -> None:
@@ -94,7 +95,7 @@ class PodWorker(StatusWriter):
                     running.track_usage(self, container.parsed.index, container.attempt, container.started_ns)
 
     def await_retry(self) -> None:
-        """Keep the cluster from counting as converged before the Pod's next retry, because its failure's cause may be gone."""
+        """Note that the cause of the Pod's failure may be gone, so the cluster must not count as idle before the Pod's next retry."""
         retries.cause_changed(self)
 
     def end_container(self, index: int, code: int) -> None:
@@ -108,7 +109,7 @@ class PodWorker(StatusWriter):
 
     def _set_timer(self, call: Call) -> None:
         _, time_ns, is_background = call
-        # A retry that may succeed must be an ordinary timer, so that the cluster does not count as idle before it.
+        # The cluster counts as idle when only background timers remain. A retry that may succeed must therefore get an ordinary timer.
         is_background = is_background and (time_ns >= self.state.deadline_ns or not retries.is_awaited(self))
         self.node.kernel.at(time_ns, self._wake, priority=PRIORITY_BACKGROUND if is_background else PRIORITY_NORMAL)
 
@@ -132,7 +133,7 @@ class PodWorker(StatusWriter):
 
 
 def _exit_has_changed(old: ContainerBehaviour, new: ContainerBehaviour) -> bool:
-    """Whether a running container's exit must be rescheduled. If ``run-for`` was only removed, the scheduled exit stays."""
+    """Whether a running container's scripted exit must be rescheduled. If only its run time was unset, the scheduled exit stays."""
     runs_differently = (old.run_for_ns, old.exit_codes) != (new.run_for_ns, new.exit_codes)
     return old.crashes != new.crashes or (new.run_for_ns is not None and runs_differently)
 

@@ -4,6 +4,9 @@ A container is probed ``initialDelaySeconds`` after its start, and then once per
 result together with the time until which it is valid. Once a result has reached its threshold, probing is suspended until that time, so a
 Pod whose probes always succeed costs nothing. Unlike upstream, the first probe has no random delay.
 
+An action is a tuple. ``(ASK_PROBE, container index, attempt, kind, time_ns)`` runs a probe at that time, where ``attempt`` identifies the
+container's current run. ``(RECORD, type, reason, message, container index)`` records an Event.
+
 Upstream: pkg/kubelet/prober/worker.go.
 """
 
@@ -14,7 +17,7 @@ from kubesim.kubelet.pod_state import ASK_PROBE, RECORD, Call, Container, Event,
 
 def begin(container: Container, now_ns: int, calls: list[Call]) -> None:
     """Start probing a container that has just started. A startup probe runs first and alone."""
-    container.probes = [None, None, None]
+    container.probes = [None, None, None]  # indexed by the kind of probe: STARTUP, READINESS or LIVENESS
     if container.parsed.probes[STARTUP] is not None:
         _start_probe(container, STARTUP, now_ns, calls)
     else:
@@ -50,7 +53,7 @@ def _start_probe(container: Container, kind: int, now_ns: int, calls: list[Call]
 
 def handle_result(state: PodState, container: Container, event: Event, now_ns: int, calls: list[Call]) -> None:
     """Count a probe's result, act if it reaches its threshold, and schedule the next probe that could change anything."""
-    _, index, _, kind, success, message, until_ns = event
+    _, index, _, kind, success, message, until_ns = event  # the result stays the same until ``until_ns``, or for ever if that is None
     probe = container.probes[kind] if container.probes is not None else None
     if probe is None:
         return
@@ -66,14 +69,17 @@ def handle_result(state: PodState, container: Container, event: Event, now_ns: i
     if probe.count >= threshold and until_ns is None:
         probe.is_suspended = True
         return
-    wanted_ns = until_ns if probe.count >= threshold and until_ns is not None else now_ns + 1
-    calls.append((ASK_PROBE, index, container.attempt, kind, _next_probe_ns(probe, max(wanted_ns, now_ns + 1))))
+    earliest_ns = now_ns + 1
+    if probe.count >= threshold:  # skip the probes that would only repeat this result
+        earliest_ns = max(until_ns, earliest_ns)
+    calls.append((ASK_PROBE, index, container.attempt, kind, _next_probe_ns(probe, earliest_ns)))
 
 
 def _next_probe_ns(probe: Probe, time_ns: int) -> int:
     """The first scheduled probe time, ``base_ns + k * period``, at or after a time."""
     period_ns = probe.parsed.period_ns
-    return probe.base_ns + -(-(time_ns - probe.base_ns) // period_ns) * period_ns
+    periods = -(-(time_ns - probe.base_ns) // period_ns)  # rounded up
+    return probe.base_ns + periods * period_ns
 
 
 def _apply_result(state: PodState, container: Container, kind: int, success: bool, now_ns: int, calls: list[Call]) -> bool:

@@ -1,7 +1,10 @@
-"""The methods of ``Quorum`` that inject and end faults.
+"""The methods that inject and end faults in a ``Quorum``, which is a simulated etcd cluster with its clients.
 
 Each method builds a fault of one of the kinds in ``kubesim.faults``, passes it to the fault injector, and returns the fault's number, which
-``heal`` accepts. A spawned function is user code that ``Quorum.spawn`` has started on a simulated host.
+``heal`` accepts. A fault lasts for ``duration``, or without one until it is healed.
+
+A host runs an etcd member, a client, or a *spawned function*: user code that ``Quorum.spawn`` has started there. Methods marked
+``@exclusive`` hold the simulation's lock, because a background thread may be running the simulation.
 """
 
 from collections.abc import Iterable, Mapping
@@ -55,14 +58,14 @@ class FaultMethods:
     @exclusive
     def inject(self, kind: str, *, at: Duration = 0, duration: Duration | None = None, **parameters: Any) -> int:
         """Inject a fault by the name of its kind, after the delay ``at``: ``inject("lose-quorum", at="5s", duration="20s")``."""
-        recurring = parameters.get("of")
-        if kind == "random-failures" and not (isinstance(recurring, Mapping) and recurring.get("fault") in KINDS):
+        repeated_fault = parameters.get("of")  # "random-failures" injects this fault again and again
+        if kind == "random-failures" and not (isinstance(repeated_fault, Mapping) and repeated_fault.get("fault") in KINDS):
             raise ScenarioError('of: expected a fault of hosts, such as {"fault": "fail-host", "host": "etcd-1"}')
         fields = {"fault": kind, "at": at, "duration": duration, **parameters}
         given = {name: value for name, value in fields.items() if value is not None}
-        in_ns = {name: f"{duration_ns(name, given[name])}ns" for name in DURATION_FIELDS if name in given}
+        durations_in_ns = {name: f"{duration_ns(name, given[name])}ns" for name in DURATION_FIELDS if name in given}
         faults = self._environment.faults
-        [fault] = from_value(given | in_ns, faults.target, {name: all_kinds()[name] for name in KINDS})
+        [fault] = from_value(given | durations_in_ns, faults.target, {name: all_kinds()[name] for name in KINDS})
         return faults.schedule(fault) if fault.at_ns else faults.begin(fault)
 
     def _inject_on_host(self, kind: str, host: HostLike, duration: Duration | None, **parameters: Any) -> int:
@@ -87,7 +90,7 @@ class FaultMethods:
         return self._inject_on_host("fail-host", host, duration)
 
     def pause(self, host: HostLike, duration: Duration | None = None) -> int:
-        """Freeze a member or a spawned function, as SIGSTOP or a long garbage collection does. Its messages wait."""
+        """Freeze a member or a spawned function, as SIGSTOP or a long garbage collection does. Its messages wait until it resumes."""
         return self._inject_on_host("pause-host", host, duration, process=self._target_process(host))
 
     @exclusive
@@ -95,7 +98,8 @@ class FaultMethods:
         """End the faults that keep a member or a spawned function down. If it runs, nothing happens."""
         name = self._existing_host_name(host)
         self._end_faults(name, "fail-host", "crash")
-        self._environment.hosts.states.restart(name, self._process_name(name))  # other members stay down under lose-quorum
+        # A fault of several hosts, such as lose-quorum, stays active. Restart only this host's process, and leave the others down.
+        self._environment.hosts.states.restart(name, self._process_name(name))
 
     @exclusive
     def resume(self, host: HostLike) -> None:
@@ -110,7 +114,7 @@ class FaultMethods:
     def _existing_host_name(self, host: HostLike) -> str:
         name = name_of(host)
         if name not in self._environment.client_hosts:
-            self._environment.member(name)
+            self._environment.member(name)  # raises ValueError for an unknown member
         return name
 
     def _end_faults(self, name: str, *kinds: str) -> None:
@@ -156,11 +160,11 @@ class FaultMethods:
 
     def slow_disk(self, member: str, latency: Duration, duration: Duration | None = None) -> int:
         """Make each fsync of a member take ``latency``."""
-        self._environment.member(name_of(member))
+        self._environment.member(name_of(member))  # raises ValueError for an unknown member
         return self._inject_on_host("slow-etcd-disk", member, duration, latency=latency)
 
     def drift_clock(self, member: str, rate: float, duration: Duration | None = None) -> int:
-        """Make a member's clock run fast or slow: ``0.01`` gains 1 %. That shortens its timeouts, and leases while it leads."""
+        """Make a member's clock run fast or slow: ``0.01`` gains 1 %. A fast clock shortens its timeouts and, on the leader, the leases."""
         return self._inject_on_host("drift-clock", member, duration, rate=rate)
 
     @exclusive
@@ -178,7 +182,7 @@ def _as_hosts(group: HostLike | Iterable[HostLike]) -> Iterable[HostLike]:
 
 
 def _is_quorum_fault(fault: Fault) -> bool:
-    """Whether a fault is one that ``heal()`` ends. A ``Cluster`` can have other faults, which stay active."""
+    """Whether ``heal()`` ends this fault. If the etcd belongs to a Kubernetes ``Cluster``, that cluster's other faults stay active."""
     if fault.kind.name == "random-failures":
         return fault.parameters["of"] is not None and _is_quorum_fault(fault.parameters["of"])
     return fault.kind.name in KINDS or fault.parameters.get("component") == "etcd"

@@ -1,4 +1,4 @@
-"""``Trial``: change a scheduling engine, look at the result, and undo it."""
+"""``Trial``: make tentative changes to a ``SchedulingEngine`` (the scheduler without an apiserver), look at the result, and undo them."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -39,7 +39,8 @@ class Trial:
     """
 
     def __init__(self, engine: "SchedulingEngine", *, restores_draws: bool = True) -> None:
-        # With ``restores_draws``, the undo also restores the random stream that breaks ties, and the position of node sampling.
+        # With ``restores_draws``, the undo also restores the state of the engine's choices between nodes: the random number generator
+        # that breaks ties, and the node at which the next search for feasible nodes starts.
         self._engine = engine
         self._log = engine.table.undo_log
         self._restores_draws = restores_draws
@@ -105,7 +106,7 @@ class Trial:
         Raises KeyError for an unknown node.
         """
         self._check_innermost()
-        self._engine.node(node_name)
+        self._engine.node(node_name)  # raises KeyError for an unknown node
         self._engine.remove_pod(pod)
         is_bound_there = pod["spec"].get("nodeName") == node_name
         self._engine.add_pod(pod if is_bound_there else with_field(as_pending(pod), ("spec", "nodeName"), node_name))
@@ -119,8 +120,9 @@ class Trial:
         self._engine.remove_pod(pod)
 
     def place(self, pod: Object, first_fit: Iterable[str] | None = None) -> ScheduleResult:
-        """Schedule a Pod, without preemption. A Pod that is already on a node is moved as its replacement would be, or stays if it fits
-        nowhere.
+        """Schedule a Pod, without preemption.
+
+        A Pod that is already on a node is taken off it and scheduled anew. If it then fits nowhere, it stays where it was.
 
         Args:
             pod: The Pod. Its ``spec.nodeName`` is ignored.
@@ -150,7 +152,7 @@ class Trial:
         return ScheduleResult(info, UNSCHEDULABLE, message=f"none of the {len(names)} nodes of first_fit passes the filters")
 
     def reserve(self, pod: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
-        """``SchedulingEngine.reserve`` as part of the trial, for the scheduler's own components."""
+        """Run the Reserve plugins for a Pod, undoably. Return (plugin name, rejection) if one refuses. For the scheduler's own use."""
         self._engine.recorder.save_pod(pod)
         refusal = self._engine.reserve(pod, node_name)
         if refusal is None:

@@ -3,18 +3,21 @@
 from kubesim.api.meta import namespace_of
 from kubesim.snapshot.model import Snapshot, some
 
-PARTIAL = "the dump may lack namespaces, whose Pods would take room and be harmed too"
-REMEDY = "kubectl get all,pdb,pvc,ns -A -o json"
+PARTIAL = "the dump may lack namespaces, whose Pods would take room and be harmed too"  # the start of the warning
+FULL_DUMP_COMMAND = "kubectl get all,pdb,pvc,ns -A -o json"
 
 
 def check_namespaces(snapshot: Snapshot, has_gathered_pods_only: bool) -> None:
-    """Warn if all Pods come from an OpenShift must-gather, or if they look like the output of kubectl without ``-A``."""
+    """Add a warning to the snapshot if its Pods look like the output of kubectl without ``-A``, or if ``has_gathered_pods_only``.
+
+    That argument means that all Pods come from an OpenShift must-gather, a support bundle that omits the namespaces of applications.
+    """
     namespaces = sorted(set(map(namespace_of, snapshot.all("pods"))))
-    others = [name for name in namespaces if name != "kube-system"]
+    application_namespaces = [name for name in namespaces if name != "kube-system"]
     if has_gathered_pods_only:
         why = "a must-gather leaves out those of applications"
-    elif namespaces and len(others) <= 1 and snapshot.lacks("Namespace"):
+    elif namespaces and len(application_namespaces) <= 1 and snapshot.lacks("Namespace"):
         why = f"it has Pods only of {some(namespaces)}, as kubectl prints without -A"
     else:
         return
-    snapshot.warnings.append(f"{PARTIAL}: {why}; add the output of {REMEDY}")
+    snapshot.warnings.append(f"{PARTIAL}: {why}; add the output of {FULL_DUMP_COMMAND}")

@@ -38,13 +38,14 @@ DROPPED_PATHS = {
 def unmask(snapshot: Snapshot) -> None:
     """Give every object valid addresses."""
     before = {resource: dict(snapshot.objects.get(resource, {})) for resource in ADDRESS_PATHS}
-    unused = map(str, IPv4Network(REPLACEMENT_CIDR).hosts())
-    fixed = str(IPv4Network(REPLACEMENT_CIDR)[-2])
+    unused_addresses = map(str, IPv4Network(REPLACEMENT_CIDR).hosts())
+    pod_spec_address = str(IPv4Network(REPLACEMENT_CIDR)[-2])
     for resource, objects in before.items():
         for key, obj in objects.items():
             for path in ADDRESS_PATHS[resource]:
                 # Pod specs always get the same address, so that a template still equals its revisions and Pods.
-                make_address = (lambda: fixed) if path.endswith(POD_SPEC_ADDRESS_PATHS) else (lambda: next(unused, fixed))
+                is_in_pod_spec = path.endswith(POD_SPEC_ADDRESS_PATHS)
+                make_address = (lambda: pod_spec_address) if is_in_pod_spec else (lambda: next(unused_addresses, pod_spec_address))
                 obj = _replace_masked(obj, path.split("."), make_address)
             for path in DROPPED_PATHS.get(resource, ()):
                 obj = _without_masked(obj, *path.split("."))
@@ -81,29 +82,35 @@ def _replace_masked(value: Any, path: list[str], make: Callable[[], str]) -> Any
     return value if part is value[path[0]] else {**value, path[0]: part}
 
 
-def _without_masked(obj: Object, part: str, field: str) -> Object:
-    value = obj.get(part, {}).get(field) or ""
-    texts = [value] if isinstance(value, str) else [each if isinstance(each, str) else each.get("ip", "") for each in value]
-    return {**obj, part: {key: each for key, each in obj[part].items() if key != field}} if any(map(is_masked, texts)) else obj
+def _without_masked(obj: Object, section: str, field: str) -> Object:
+    """Return ``obj`` without ``obj[section][field]`` if that has a masked address. The field is a string, or a list of addresses."""
+    value = obj.get(section, {}).get(field) or ""
+    entries = [value] if isinstance(value, str) else value
+    addresses = [each if isinstance(each, str) else each.get("ip", "") for each in entries]
+    if not any(map(is_masked, addresses)):
+        return obj
+    return {**obj, section: {key: each for key, each in obj[section].items() if key != field}}
 
 
 def _unmask_services(snapshot: Snapshot) -> None:
     """Drop masked ServiceCIDRs and IPAddresses, and give each Service with a masked cluster IP a free IPv4 address."""
-    ranges = snapshot.objects.get("servicecidrs.networking.k8s.io", {})
+    service_cidrs = snapshot.objects.get("servicecidrs.networking.k8s.io", {})
     addresses = snapshot.objects.get("ipaddresses.networking.k8s.io", {})
-    for key in [key for key, each in ranges.items() if any(map(is_masked, each.get("spec", {}).get("cidrs") or ["none"]))]:
-        del ranges[key]
+    # "none" is not a valid CIDR either, so a ServiceCIDR without any ranges is dropped too.
+    for key in [key for key, each in service_cidrs.items() if any(map(is_masked, each.get("spec", {}).get("cidrs") or ["none"]))]:
+        del service_cidrs[key]
     for key in list(filter(is_masked, addresses)):
         del addresses[key]
+    # The Service default/kubernetes comes first, so that it gets the first address of the range.
     services = sorted(snapshot.all("services"), key=lambda service: key_of(service) != "default/kubernetes")
-    dumped = [cidr for each in ranges.values() for cidr in each["spec"]["cidrs"] if ":" not in cidr]
+    ipv4_cidrs = [cidr for each in service_cidrs.values() for cidr in each["spec"]["cidrs"] if ":" not in cidr]
     taken = {ip for service in services for ip in _cluster_ips(service)}
-    free = (ip for ip in map(str, IPv4Network(dumped[0] if dumped else SERVICE_CIDR).hosts()) if ip not in taken)
+    free = (ip for ip in map(str, IPv4Network(ipv4_cidrs[0] if ipv4_cidrs else SERVICE_CIDR).hosts()) if ip not in taken)
     for service in services:
         if any(map(is_masked, _cluster_ips(service))):
             ip = next(free, "None")
-            single = {"clusterIP": ip, "clusterIPs": [ip], "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack"}
-            snapshot.put("services", {**service, "spec": service["spec"] | single})
+            single_stack_fields = {"clusterIP": ip, "clusterIPs": [ip], "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack"}
+            snapshot.put("services", {**service, "spec": service["spec"] | single_stack_fields})
 
 
 def _cluster_ips(service: Object) -> Iterator[str]:

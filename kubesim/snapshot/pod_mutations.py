@@ -42,6 +42,7 @@ class PodMutations:
 
     def apply_to(self, new: Object) -> Object:
         """Return a copy of the Pod ``new`` with the same changes applied."""
+        # ``merged(before, after, new)`` is a three-way merge: it applies the changes from ``before`` to ``after`` to ``new``.
         if self._last_input_spec is not new["spec"]:  # the Pods of one template share their spec object, so the merge is cached
             self._last_merged_spec = default_pod_spec(merged(self.template["spec"], self.pod["spec"], new["spec"]))
             self._last_input_spec = new["spec"]
@@ -81,17 +82,18 @@ class DumpedWorkload:
         return sorted(groups.values(), key=len, reverse=True)
 
     def changes(self, replaced: Object) -> PodMutations:
-        """Return the mutations for the Pod that replaces ``replaced``.
+        """Return the mutations to apply to the Pod that replaces ``replaced``.
 
-        In a StatefulSet they come from the replaced Pod. Otherwise only the labels do, and the rest comes from the newest Pod.
+        They are read from a sample Pod: in a StatefulSet the replaced Pod itself, and otherwise the newest Pod. The labels come from the
+        replaced Pod, unless it was created from an older template.
         """
         sample = replaced if self.object["kind"] == "StatefulSet" else self.newest
         has_other_labels = shared_labels(replaced) != shared_labels(sample)
-        key = uid_of(sample), uid_of(replaced) if has_other_labels else ""
+        key = (uid_of(sample), uid_of(replaced) if has_other_labels else "")
         if key not in self._changes:
             template = self._template_of(sample)
-            labelled = replaced if has_other_labels and self._is_current(replaced) else sample
-            metadata = {"labels": labels_of(labelled), "annotations": annotations_of(sample)}
+            label_source = replaced if has_other_labels and self._is_current(replaced) else sample
+            metadata = {"labels": labels_of(label_source), "annotations": annotations_of(sample)}
             metadata = {
                 field: template["metadata"].get(field, {}) | _reset_keys(values, {}, PER_POD_KEYS) for field, values in metadata.items()
             }
@@ -107,6 +109,7 @@ class DumpedWorkload:
         if not self._is_current(pod):
             hash_ = labels_of(pod).get(POD_LABEL, "")
             revision = self._revisions.get(f"{namespace_of(pod)}/{name_of(self.object)}-{hash_.rpartition('-')[2]}")
+            # The annotation STAND_IN marks a placeholder that kubesim has made up for a missing revision.
             if revision is None or STAND_IN in annotations_of(revision) or not value_at(revision, "data.spec.template.spec"):
                 return NO_TEMPLATE
             template = template_of(revision)
@@ -115,9 +118,9 @@ class DumpedWorkload:
     def _spec_of(self, pod: Object, template: Object) -> Object:
         """Return a Pod's spec without the per-Pod fields that its controller, the apiserver and the scheduler set."""
         spec = _reset_keys(pod["spec"], template, PER_POD_FIELDS)
-        spec.pop("readinessGates", None)  # no controller would set them
+        spec.pop("readinessGates", None)  # in the simulation, no controller would set their conditions
         for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
-            declared = without_label_key_terms(spec[name])
+            declared = without_label_key_terms(spec[name])  # drop the terms that the apiserver derived from matchLabelKeys
             spec[name] = template[name] if declared == without_label_key_terms(template.get(name)) else declared
         if self.object["kind"] == "DaemonSet":
             spec = _with_template_node_affinity(spec, template)
@@ -165,5 +168,6 @@ def _with_template_node_affinity(spec: Object, template: Object) -> Object:
 
 
 def _without_token(container: Object) -> Object:
+    """Return a container without the mount of the service account token."""
     mounts = [each for each in container.get("volumeMounts", ()) if not each["name"].startswith(TOKEN_VOLUME_PREFIX)]
     return {**container, "volumeMounts": mounts} if mounts else without_field(container, ("volumeMounts",))

@@ -17,21 +17,24 @@ from kubesim.types import Object
 
 
 def learn_storage(snapshot: Snapshot) -> None:
-    """Annotate StorageClasses with their topology, and CSIStorageCapacities with their size."""
+    """Annotate StorageClasses with their topology, and CSIStorageCapacities with their total size, which is free plus used space."""
     _learn_topology(snapshot)
     usage = Usage()  # the space that existing volumes occupy
     capacities = [each for each in snapshot.all(CAPACITIES) if "capacity" in each]
     for volume in snapshot.all(VOLUMES):
         usage.record_volume(volume, name_of(volume))
-    drivers = {name_of(each): each["provisioner"] for each in snapshot.all(CLASSES)}
-    disks = defaultdict(list)  # a driver's classes share disks if they report equal free space in one topology segment
-    for each in capacities:
-        disks[drivers.get(each["storageClassName"]), repr(each.get("nodeTopology")), each["capacity"]].append(each)
-    for sharing in disks.values():
-        classes = ",".join(sorted({each["storageClassName"] for each in sharing}))
-        for each in (with_annotations(each, {SHARED_BY: classes}) for each in sharing):
-            total = quantity.value(each["capacity"]) + usage.used_bytes_of(each)
-            snapshot.put(CAPACITIES, with_annotations(each, {TOTAL: quantity.from_value(total, quantity.BINARY)}))
+    driver_by_class = {name_of(each): each["provisioner"] for each in snapshot.all(CLASSES)}
+    # A driver's classes are assumed to share their disks if they report equal free space in the same topology segment.
+    capacities_by_disk = defaultdict(list)
+    for capacity in capacities:
+        driver = driver_by_class.get(capacity["storageClassName"])
+        capacities_by_disk[driver, repr(capacity.get("nodeTopology")), capacity["capacity"]].append(capacity)
+    for disk_capacities in capacities_by_disk.values():
+        class_names = ",".join(sorted({each["storageClassName"] for each in disk_capacities}))
+        for capacity in disk_capacities:
+            annotated = with_annotations(capacity, {SHARED_BY: class_names})
+            total_bytes = quantity.value(annotated["capacity"]) + usage.used_bytes_of(annotated)
+            snapshot.put(CAPACITIES, with_annotations(annotated, {TOTAL: quantity.from_value(total_bytes, quantity.BINARY)}))
 
 
 def _learn_topology(snapshot: Snapshot) -> None:
@@ -39,26 +42,27 @@ def _learn_topology(snapshot: Snapshot) -> None:
 
     Volumes are the better source, because a zonal driver may have a regional class.
     """
-    # The number of distinct values of each node label. The finest topology key is chosen by it.
+    # The number of distinct values of each node label. Of several topology keys, the one with the most values is chosen.
     value_counts = Counter(key for key, _ in {pair for node in snapshot.all("nodes") for pair in labels_of(node).items()})
     keys_by_driver = defaultdict[str, set[str]](set)
     volumes_by_class = defaultdict(list)
-    for entry in (entry for each in snapshot.all(CSI_NODES) for entry in value_at(each, "spec.drivers") or ()):
-        keys_by_driver[entry["name"]].update(entry.get("topologyKeys") or ())
+    for csi_node in snapshot.all(CSI_NODES):
+        for entry in value_at(csi_node, "spec.drivers") or ():
+            keys_by_driver[entry["name"]].update(entry.get("topologyKeys") or ())
     for volume in snapshot.all(VOLUMES):
         if PROVISIONED_BY in annotations_of(volume) or "csi" in volume["spec"]:
             volumes_by_class[volume["spec"].get("storageClassName")].append(volume)
     unknown = []
-    for each in snapshot.all(CLASSES):
-        volumes, driver = volumes_by_class[name_of(each)], each["provisioner"]
+    for storage_class in snapshot.all(CLASSES):
+        volumes, driver = volumes_by_class[name_of(storage_class)], storage_class["provisioner"]
         if volumes:
             keys = {key for volume in volumes for key in affinity_keys(volume)}
         else:
-            keys = keys_by_driver.get(driver) or _allowed_keys(each)
+            keys = keys_by_driver.get(driver) or _allowed_keys(storage_class)
         if keys or volumes:
-            snapshot.put(CLASSES, with_annotations(each, {TOPOLOGY_KEY: finest_key(keys & value_counts.keys(), value_counts)}))
+            snapshot.put(CLASSES, with_annotations(storage_class, {TOPOLOGY_KEY: finest_key(keys & value_counts.keys(), value_counts)}))
         elif driver not in keys_by_driver and driver != NO_PROVISIONER:
-            unknown.append(name_of(each))
+            unknown.append(name_of(storage_class))
     snapshot.warn("neither CSINodes nor volumes show the topology of StorageClasses, so every node can use their new volumes", unknown)
 
 

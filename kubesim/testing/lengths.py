@@ -1,7 +1,8 @@
-"""The base class of ``ClusterMachine`` and ``QuorumMachine``, kubesim's hypothesis state machines.
+"""The base class of ``ClusterMachine`` and ``QuorumMachine``, the Hypothesis state machines that test a simulated Kubernetes or etcd
+cluster.
 
-It draws the number of steps at the start of each example, which makes shrinking fast. After the last step it ends all faults and checks
-that the system recovers.
+It draws the number of steps at the start of each example, so that Hypothesis can shrink a failing example quickly. After the last step it
+ends all injected faults and checks that the system recovers.
 """
 
 import sys
@@ -12,7 +13,7 @@ from hypothesis.control import current_build_context
 from hypothesis.internal.conjecture.data import Status
 from hypothesis.stateful import RuleBasedStateMachine
 
-LENGTHS = (2, 3, 5, 8, 12, 20, 32, None, None, None, None)  # in steps; None leaves it to stateful_step_count
+LENGTHS = (2, 3, 5, 8, 12, 20, 32, None, None, None, None)  # in steps; None means Hypothesis's ``stateful_step_count``
 
 
 class HealingMachine(RuleBasedStateMachine):

@@ -1,7 +1,12 @@
-"""Find the nodes that ``whatif.plan`` should add.
+"""Find the nodes that ``whatif.plan``, the capacity planner, should add to a cluster so that the user's manifests can run.
 
-A ``Forecast`` (the scheduling engine alone) proposes them, and a simulation verifies the proposal by adding them and applying the
-manifests. An offer is a pool (a type of machine) in one zone. A choice, or ``counts``, is the number of new nodes of each offer.
+The search has two stages. First, cheap *predictions* propose the nodes: a ``Forecast`` places the Pods with the scheduling engine alone.
+Then full *simulations* verify the proposal by adding the nodes and applying the manifests. ``runner.run`` makes each simulation in a forked
+copy of the cluster, so its changes to ``self._cluster`` do not last.
+
+A *pool* is a configured type of machine, and an *offer* is a pool in one zone. A *choice* (``counts``) is the number of new nodes of each
+offer. Its ``Outcome`` has the placed and pending Pods by workload, why workloads do not run (``reasons``), and how much of the requested
+spare capacity is missing (``shortage``).
 """
 
 from collections import Counter
@@ -33,7 +38,7 @@ class NodeAdditionSearch:
 
     def __init__(self, cluster: Cluster, manifest: Manifest, pools: Sequence[Pool], spare: SpareCapacity, runner: SimulationRunner) -> None:
         self._cluster, self._manifest, self._spare, self._runner = cluster, manifest, spare, runner
-        self._sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.has(node))
+        self._pool_sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.has(node))
         self._initially_bound = {uid_of(pod): pod for pod in cluster.objects("pods") if node_of(pod)}
         self._initially_pending = {uid_of(pod) for pod in cluster.objects("pods") if not node_of(pod)}
         self.offers = offers_of(cluster, pools)
@@ -52,9 +57,10 @@ class NodeAdditionSearch:
         """
         counts, baseline = self.no_nodes, self.outcome(self.no_nodes)
         if baseline.pending or any(baseline.shortage):
-            greedy = GreedyNodeChooser(self.offers, self.supplies, self._sizes, self.outcome)
+            greedy = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, self.outcome)
             counts, predicted = self._runner.run("searching for nodes to add", self._predict)
             simulated = self.outcome(counts)
+            # If something still does not run, add more nodes. Skip that only if it was predicted and no simulations are to spare.
             if simulated.reasons or not simulated.shortage.is_within(predicted.shortage):
                 matches_prediction = simulated.pending.keys() <= predicted.pending.keys() and simulated.is_as_good_as(predicted)
                 if not matches_prediction or budget(simulated.placed.total()):
@@ -63,13 +69,13 @@ class NodeAdditionSearch:
                 counts = self.no_nodes  # the new nodes do not help
         goal = self.outcome(counts)
         needs = self._runner.run("computing the lower bound", lambda: self._needs_after_applying(goal)) if any(counts) else []
-        return self._improve(counts, self.outcome, needs, budget(goal.placed.total()))
+        return self._search_cheaper(counts, self.outcome, needs, budget(goal.placed.total()))
 
-    def _improve(self, start: Counts, outcome: Callable[[Counts], Outcome], needs: list[Need], budget: int) -> Search:
+    def _search_cheaper(self, start: Counts, outcome: Callable[[Counts], Outcome], needs: list[Need], budget: int) -> Search:
         """Search for a cheaper choice whose outcome is as good as that of ``start``, with at most ``budget`` evaluations."""
-        limits = tuple(max(offer.pool.max - self._sizes[offer.pool.name], 0) for offer in self.offers)
+        limits = tuple(max(offer.pool.max - self._pool_sizes[offer.pool.name], 0) for offer in self.offers)
         pools, goal = [offer.pool for offer in self.offers], outcome(start)
-        search = Search(pools, limits, self._sizes, needs, lambda counts: outcome(counts).is_as_good_as(goal), budget)
+        search = Search(pools, limits, self._pool_sizes, needs, lambda counts: outcome(counts).is_as_good_as(goal), budget)
         search.run(start)
         return search
 
@@ -85,6 +91,7 @@ class NodeAdditionSearch:
         """Return the Pods that had no node at the start, in the order in which they are scheduled."""
         pods = (pod for pod in self._relevant_pods() if uid_of(pod) not in self._initially_bound)
         by_age = sorted(pods, key=lambda pod: pod["metadata"]["creationTimestamp"])
+        # DaemonSet and mirror Pods come first, then higher priorities, then older Pods.
         return sorted(by_age, key=lambda pod: (not stays_with_node(pod), -pod["spec"].get("priority", 0)))
 
     def _relevant_pods(self) -> list[Object]:
@@ -125,22 +132,27 @@ class NodeAdditionSearch:
             forecast.remove_pod(pod)
         for pod in victims:
             forecast.add_pod(pod, node_of(pod))
+        # A pending StatefulSet Pod blocks the creation of its successors, which will need nodes too.
         pods += [forecast.sibling(pod, name) for pod in pods if not node_of(pod) for name in _later_stateful_pods(cluster, pod)]
-        names = {uid_of(pod): workload_of(cluster, pod) for pod in pods}
-        outcome = cache(lambda counts: self._predict_outcome(forecast, pods, names, counts))
-        start = GreedyNodeChooser(self.offers, self.supplies, self._sizes, outcome).grow(self.no_nodes)
-        needs = self._needs([pod for pod in pods if names[uid_of(pod)] not in outcome(start).reasons])
-        size = sum(len(forecast.pods(name)) for name in forecast.nodes) + len(pods) if self._spare.survive else len(pods)
-        best = self._improve(start, outcome, needs, forecast_budget(size, len(self._spare.losses(forecast)))).best
+        workloads = {uid_of(pod): workload_of(cluster, pod) for pod in pods}
+        outcome = cache(lambda counts: self._predict_outcome(forecast, pods, workloads, counts))
+        start = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, outcome).grow(self.no_nodes)
+        needs = self._resource_needs([pod for pod in pods if workloads[uid_of(pod)] not in outcome(start).reasons])
+        placement_count = len(pods)
+        if self._spare.survive:  # predicting node or zone failures moves the existing Pods too
+            placement_count += sum(len(forecast.pods(name)) for name in forecast.nodes)
+        budget = forecast_budget(placement_count, len(self._spare.losses(forecast)))
+        best = self._search_cheaper(start, outcome, needs, budget).best
         return best, outcome(best)
 
-    def _predict_outcome(self, forecast: Forecast, pods: list[Object], names: dict[str, str], counts: Counts) -> Outcome:
+    def _predict_outcome(self, forecast: Forecast, pods: list[Object], workloads: dict[str, str], counts: Counts) -> Outcome:
+        """Add the chosen nodes to the forecast, place ``pods``, and undo both. ``workloads`` maps each Pod's uid to its workload."""
         with forecast.trial():
             for offer, supply, count in zip(self.offers, self.supplies, counts):
                 for number in range(count):
                     forecast.add_node(replace(offer.template, node=supply.node), f"{offer.prefix}forecast-{number}", supply.daemons)
-            stuck = {uid_of(pod): (names[uid_of(pod)], pod, why) for pod, why in forecast.place(pods)}
-            placed = [(names[uid_of(pod)], pod) for pod in pods if uid_of(pod) not in stuck]
+            stuck = {uid_of(pod): (workloads[uid_of(pod)], pod, why) for pod, why in forecast.place(pods)}
+            placed = [(workloads[uid_of(pod)], pod) for pod in pods if uid_of(pod) not in stuck]
             return outcome_of(placed, list(stuck.values()), self._spare.predicted(forecast))
 
     def _measure_supplies(self) -> list[Supply]:
@@ -153,25 +165,30 @@ class NodeAdditionSearch:
 
     def _needs_after_applying(self, goal: Outcome) -> list[Need]:
         self.apply(self.no_nodes)
-        return self._needs([pod for pod in self.new_pods() if workload_of(self._cluster, pod) not in goal.reasons])
+        return self._resource_needs([pod for pod in self.new_pods() if workload_of(self._cluster, pod) not in goal.reasons])
 
-    def _needs(self, wanted: list[Object]) -> list[Need]:
-        """Return the resources that new nodes must supply. Bound Pods keep theirs, unless a rollout or preemption may remove them."""
+    def _resource_needs(self, wanted: list[Object]) -> list[Need]:
+        """Return the resources that new nodes must supply. Bound Pods keep theirs, unless a rollout replaces them."""
         cluster = self._cluster
         owners = {workload_of(cluster, pod): controller_of(pod) for pod in self.new_pods()}
         old = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._initially_bound or stays_with_node(pod))
-        free = free_resources(cluster, (pod for pod in old if owners.get(workload_of(cluster, pod)) in (None, controller_of(pod))))
+        # A workload whose new Pods have another controller, such as a new ReplicaSet, is rolling out. Its old Pods will go.
+        staying = (pod for pod in old if owners.get(workload_of(cluster, pod)) in (None, controller_of(pod)))
+        free = free_resources(cluster, staying)
         return needs_of(wanted, self.supplies, [Supply(node, free[name_of(node)]) for node in cluster.objects("nodes")])
 
 
 def _later_stateful_pods(cluster: Cluster, pod: Object) -> Iterator[str]:
     """Yield the names of the Pods that a StatefulSet will create only when this pending Pod is ready."""
-    reference, namespace, peek = controller_of(pod) or {}, namespace_of(pod), cluster.apiserver.peek
+    reference = controller_of(pod) or {}
+    namespace = namespace_of(pod)
+    peek = cluster.apiserver.peek  # returns a stored object, or None
     owner = peek("statefulsets.apps", namespace, reference["name"]) if reference.get("kind") == "StatefulSet" else None
     if owner is not None and owner["spec"].get("podManagementPolicy") != "Parallel":
         end = owner["spec"].get("ordinals", {}).get("start", 0) + owner["spec"]["replicas"]
         for ordinal in range(int(name_of(pod).rpartition("-")[2]) + 1, end):
-            if (later := peek("pods", namespace, f"{name_of(owner)}-{ordinal}")) is None:
+            later = peek("pods", namespace, f"{name_of(owner)}-{ordinal}")
+            if later is None:
                 yield f"{name_of(owner)}-{ordinal}"
             elif not node_of(later):  # also pending, so the later ordinals are counted for that Pod
                 return

@@ -1,7 +1,7 @@
-"""The kinds of new node that ``whatif.plan`` can add (``Offer``), and a greedy algorithm that chooses how many of each.
+"""The kinds of new node (``Offer``) that the capacity planner ``whatif.plan`` can add, and a greedy algorithm to pick their numbers.
 
-A pool is a configured type of machine. A choice, or ``counts``, is the number of new nodes of each offer. ``Shortage`` measures how much of
-the requested spare capacity is missing.
+A *pool* is a configured type of machine. A *choice* (``counts``) is the number of new nodes of each offer, and a *step* is a choice with
+more nodes than the current one. ``Shortage`` measures how much of the spare capacity that the user has asked for is missing.
 """
 
 from collections import Counter
@@ -56,21 +56,32 @@ class Outcome(NamedTuple):
 
     def is_as_good_as(self, goal: "Outcome") -> bool:
         """Whether it places at least as many Pods as ``goal``, and keeps at least as much spare capacity."""
-        places_as_many = self.reasons.keys() <= goal.reasons.keys() and all(self.placed[name] >= goal.placed[name] for name in goal.reasons)
+        if not self.reasons.keys() <= goal.reasons.keys():  # a workload that is complete in ``goal`` is incomplete here
+            return False
+        places_as_many = all(self.placed[name] >= goal.placed[name] for name in goal.reasons)
         return places_as_many and self.shortage.is_within(goal.shortage)
 
 
 def outcome_of(placed: Sequence[tuple[str, Object]], pending: Sequence[tuple[str, Object, str]], shortage: Shortage) -> Outcome:
     """Build an outcome from (workload, Pod) for the placed Pods and (workload, Pod, reason) for the pending ones."""
-    counts = Counter(name for name, _ in placed), Counter(name for name, _, _ in pending)
-    reasons, samples = {name: why for name, _, why in pending}, {name: pod for name, pod, _ in pending}
-    return Outcome(*counts, reasons, samples, demand_of(pod for _, pod in placed), shortage)
+    return Outcome(
+        placed=Counter(name for name, _ in placed),
+        pending=Counter(name for name, _, _ in pending),
+        reasons={name: why for name, _, why in pending},
+        samples={name: pod for name, pod, _ in pending},
+        used=demand_of(pod for _, pod in placed),
+        shortage=shortage,
+    )
 
 
 def offers_of(cluster: Cluster, pools: Sequence[Pool]) -> list[Offer]:
     """Return an offer for each pool and zone, the most expensive first."""
-    templates, pools = NodeTemplates(cluster.objects), sorted(pools, key=lambda pool: -pool.price)
-    return [Offer(pool, *each) for pool in pools for each in pool.fresh_nodes(list(filter(pool.has, templates.nodes)), templates).items()]
+    templates = NodeTemplates(cluster.objects)
+    offers = []
+    for pool in sorted(pools, key=lambda pool: -pool.price):
+        existing_nodes = list(filter(pool.has, templates.nodes))
+        offers += [Offer(pool, zone, template) for zone, template in pool.fresh_nodes(existing_nodes, templates).items()]
+    return offers
 
 
 class GreedyNodeChooser:
@@ -83,13 +94,13 @@ class GreedyNodeChooser:
     def __init__(
         self, offers: Sequence[Offer], supplies: Sequence[Supply], sizes: Counter[str], outcome: Callable[[Counts], Outcome]
     ) -> None:
-        self._offers, self._supplies, self._sizes, self._outcome = offers, supplies, sizes, outcome
+        self._offers, self._supplies, self._pool_sizes, self._outcome = offers, supplies, sizes, outcome
 
     def grow(self, counts: Counts) -> Counts:
         """Add nodes until the Pods are placed, and then until the spare capacity is reached."""
         for best_step in (self._step_for_pods, self._step_for_spare):
             for round_ in count():
-                step_min = 1 << max(round_ - SINGLE_STEP_ROUNDS, 0)
+                step_min = 1 << max(round_ - SINGLE_STEP_ROUNDS, 0)  # the fewest nodes to add per zone
                 better = best_step(counts, step_min) or best_step(counts, step_min * LAST_TRY_FACTOR)
                 if better is None:
                     break
@@ -97,18 +108,22 @@ class GreedyNodeChooser:
         return counts
 
     def _step_for_pods(self, counts: Counts, step_min: int) -> Counts | None:
+        """Return the step that places the most pending Pods for its price, or None if none places any."""
         before = self._outcome(counts)
-        wanted = demand_of(before.samples[name] for name in before.pending.elements())
+        pending_requests = demand_of(before.samples[name] for name in before.pending.elements())
 
         def gain(after: Outcome) -> float:
-            share = sum((after.used[name] - before.used[name]) / amount for name, amount in wanted.items() if amount)
-            if after.reasons.keys() < before.reasons.keys():  # a finished rollout may use no more than a stuck one
+            """Return the fraction of the pending requests that is now placed, summed over the resources."""
+            share = sum((after.used[name] - before.used[name]) / amount for name, amount in pending_requests.items() if amount)
+            # Completing a workload always counts, even if usage does not grow: a finished rollout has also removed its old Pods.
+            if after.reasons.keys() < before.reasons.keys():
                 return max(share, 1 / before.pending.total())
             return share if after.used["pods"] > before.used["pods"] or after.used > before.used else 0
 
         return self._best_step(counts, self._candidate_steps(counts, self._nodes_to_fill(before), step_min), gain)
 
     def _step_for_spare(self, counts: Counts, step_min: int) -> Counts | None:
+        """Return the step that adds the most spare capacity for its price, or None if none is missing or no step helps."""
         before = self._outcome(counts)
         if not any(before.shortage):
             return None
@@ -119,10 +134,12 @@ class GreedyNodeChooser:
         return self._best_step(counts, self._candidate_steps(counts, dict.fromkeys(range(len(counts)), 0), step_min), gain)
 
     def _best_step(self, counts: Counts, steps: Iterable[Counts], gain: Callable[[Outcome], float]) -> Counts | None:
-        def value(step: Counts) -> float:
-            return gain(self._outcome(step)) / sum(offer.pool.price * (new - old) for offer, new, old in zip(self._offers, step, counts))
+        """Return the step with the highest ``gain`` per added price, or None if it gains nothing."""
+        def gain_per_price(step: Counts) -> float:
+            added_price = sum(offer.pool.price * (new - old) for offer, new, old in zip(self._offers, step, counts))
+            return gain(self._outcome(step)) / added_price
 
-        best = max((step for step in steps if step != counts), key=value, default=None)
+        best = max((step for step in steps if step != counts), key=gain_per_price, default=None)
         return best if best is not None and gain(self._outcome(best)) > EPSILON else None
 
     def _nodes_to_fill(self, before: Outcome) -> dict[int, int]:
@@ -130,7 +147,9 @@ class GreedyNodeChooser:
         node_counts = {}
         for index, supply in enumerate(self._supplies):
             fitting = {name for name, pod in before.samples.items() if supply.admits(pod) and demand_of([pod]) <= supply.free}
-            if demand := +demand_of(before.samples[name] for name in before.pending.elements() if name in fitting):
+            fitting_pods = (before.samples[name] for name in before.pending.elements() if name in fitting)
+            demand = +demand_of(fitting_pods)  # the unary plus drops zero amounts
+            if demand:
                 node_counts[index] = max(amount // supply.free[name] for name, amount in demand.items())
         return node_counts
 
@@ -138,8 +157,9 @@ class GreedyNodeChooser:
         """Yield the choices to try next: ``node_counts[i]`` more nodes of offer ``i``, in its zone or spread over its pool's zones."""
         for index, nodes in node_counts.items():
             pool = self._offers[index].pool
-            siblings = [other for other, offer in enumerate(self._offers) if offer.pool is pool]
-            nodes_below_max = max(pool.max - self._sizes[pool.name] - sum(counts[other] for other in siblings), 0)
-            for group in (sorted(node_counts.keys() & siblings), [index]):
-                more = Counter(islice(cycle(group), min(max(nodes, step_min * len(group)), nodes_below_max)))
+            pool_offers = [other for other, offer in enumerate(self._offers) if offer.pool is pool]
+            nodes_below_max = max(pool.max - self._pool_sizes[pool.name] - sum(counts[other] for other in pool_offers), 0)
+            for group in (sorted(node_counts.keys() & pool_offers), [index]):  # first all usable zones, then only this one
+                added_count = min(max(nodes, step_min * len(group)), nodes_below_max)
+                more = Counter(islice(cycle(group), added_count))  # deal the nodes out to the group's offers in turn
                 yield tuple(old + more[other] for other, old in enumerate(counts))

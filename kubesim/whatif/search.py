@@ -1,7 +1,10 @@
-"""The optimizer behind ``whatif.plan``: search for the cheapest node counts that pass a test, which is a prediction or a simulation.
+"""The optimizer behind ``whatif.plan``, the capacity planner. It searches for the cheapest set of nodes that passes an expensive test.
 
-Adding and removing nodes are the same problem: choose a count for each option (a type of new node, or an existing node to keep) at the
-lowest price. Resource totals rule out most choices and give a lower bound, but only the test can accept a choice.
+Adding and removing nodes are the same problem. An *option* is a type of new node, or an existing node that may be kept. A *choice*
+(``Counts``) is a number of nodes for each option. Each option belongs to a *pool*, a type of machine with a price and a maximum size.
+
+The test is either a full simulation or a *prediction* by the scheduler alone, and the number of tests is limited. Resource totals
+(``Need``) rule out most choices without a test and give a lower bound on the price, but only the test can accept a choice.
 """
 
 from collections import Counter
@@ -14,18 +17,18 @@ import numpy as np
 
 from kubesim.workload.pools import Pool
 
-VISITS_MAX = 50_000
-EXCHANGES_MAX = 2000
-OPTIONS_MAX = 40  # above this, enumeration rarely finishes, so it gives up sooner
-FORECAST_PODS = 20_000  # placements that a search may spend on predictions
-LOSS_PODS = 50  # predicting one node or zone failure costs about this many placements
-FORECAST_COUNT_RANGE = range(6, 401)
+VISITS_MAX = 50_000  # how many partial choices the enumeration in ``_cheaper_choices`` may visit
+EXCHANGES_MAX = 2000  # how many swaps of a node for cheaper ones are considered in one round
+OPTIONS_MAX = 40  # with more options the enumeration rarely finishes, so it gives up sooner
+PREDICTED_PLACEMENTS_MAX = 20_000  # how many Pod placements all predictions of one search may make together
+PLACEMENTS_PER_FAILURE = 50  # predicting one node or zone failure costs about as much as this many placements
+FORECAST_COUNT_RANGE = range(6, 401)  # the fewest and the most predictions that a search gets
 EPSILON = 1e-9
 Counts = tuple[int, ...]
 
 
 class Need(NamedTuple):
-    """The chosen nodes must supply ``amount`` together; ``supplies`` has what one node of each option supplies."""
+    """A total, such as of CPU, that the chosen nodes must reach together. ``supplies[i]`` is what one node of option ``i`` contributes."""
 
     amount: float
     supplies: tuple[float, ...]
@@ -33,14 +36,15 @@ class Need(NamedTuple):
 
 def forecast_budget(pod_count: int, loss_count: int) -> int:
     """Return how many predictions a search may make, if each places ``pod_count`` Pods and tests ``loss_count`` failures."""
-    work = pod_count + (pod_count + LOSS_PODS * loss_count if loss_count else 0)
-    return min(max(FORECAST_PODS // max(work, 1), FORECAST_COUNT_RANGE[0]), FORECAST_COUNT_RANGE[-1])
+    work = pod_count + (pod_count + PLACEMENTS_PER_FAILURE * loss_count if loss_count else 0)
+    return min(max(PREDICTED_PLACEMENTS_MAX // max(work, 1), FORECAST_COUNT_RANGE[0]), FORECAST_COUNT_RANGE[-1])
 
 
 class Search:
     """Starts from a choice that passes ``works`` and looks for a cheaper one, with at most ``budget`` calls. The result is ``best``.
 
-    Option ``i`` belongs to ``pools[i]`` and can be chosen up to ``limits[i]`` times. ``fixed`` counts each pool's other nodes.
+    Option ``i`` belongs to ``pools[i]`` and can be chosen up to ``limits[i]`` times. ``fixed`` counts, by pool name, the nodes that
+    exist whatever the choice.
     """
 
     def __init__(
@@ -55,7 +59,8 @@ class Search:
         self._pools = pools
         self._limits = limits
         numbers = {name: number for number, name in enumerate(dict.fromkeys(pool.name for pool in pools))}
-        self._pool_numbers = np.array([numbers[pool.name] for pool in pools], dtype=int)
+        self._pool_numbers = np.array([numbers[pool.name] for pool in pools], dtype=int)  # by option: the index of its pool
+        # By pool: how many nodes may be chosen before it reaches its maximum size.
         self._pool_limits = np.array(list({pool.name: max(pool.max - fixed[pool.name], 0) for pool in pools}.values()))
         self._prices = np.array([pool.price for pool in pools], dtype=float)
         # [need, option]: the fraction of the need that one node of the option supplies
@@ -71,23 +76,29 @@ class Search:
         return float(self._prices @ counts)
 
     def run(self, start: Counts) -> None:
-        """Drop nodes in option order. Then test all cheaper choices if there are few, or else swap nodes for cheaper ones."""
+        """Improve on ``start``, which must pass the test.
+
+        First drop the nodes that are not needed. Then test all cheaper choices if there are few, or else swap nodes for cheaper ones.
+        """
         self.best = start
-        self._prune()
+        self._drop_nodes()
         cheaper = self._cheaper_choices()
-        self.lower_bound = self._relaxed_bound() if cheaper is None else min(map(self.cost, [*cheaper, self.best]))
-        if cheaper is not None:
-            # First try only one choice for each combination of pool sizes, then all of them.
-            self._try_in_order(list({tuple(self._counts_by_pool(each)): each for each in reversed(cheaper)}.values())[::-1])
+        if cheaper is None:
+            self.lower_bound = self._fractional_lower_bound()
+        else:
+            self.lower_bound = min(map(self.cost, [*cheaper, self.best]))
+            # First try only the earliest choice for each combination of pool sizes, then all of them.
+            earliest_by_pool_sizes = {tuple(self._counts_by_pool(each)): each for each in reversed(cheaper)}
+            self._try_in_order(list(earliest_by_pool_sizes.values())[::-1])
             self.exhaustive = self._try_in_order(cheaper)
         while not self.exhaustive and any(map(self._try_choice, islice(self._exchanges(), EXCHANGES_MAX))):
-            self._prune()
+            self._drop_nodes()  # a swap has passed the test, and may have made other nodes unnecessary
         self.lower_bound = min(self.lower_bound, self.cost(self.best))
         self.exhaustive |= self.cost(self.best) <= self.lower_bound + EPSILON
 
     @property
     def calls_left(self) -> int:
-        """How many more simulations the budget allows."""
+        """How many more tests the budget allows."""
         return self.budget - self._works.cache_info().misses
 
     def _counts_by_pool(self, counts: Counts) -> np.ndarray:
@@ -97,7 +108,9 @@ class Search:
         """Whether a choice supplies enough, and grows no pool beyond its maximum."""
         if (self._shares @ counts < 1 - EPSILON).any():
             return False
-        return bool((self._counts_by_pool(counts) <= np.maximum(self._pool_limits, self._counts_by_pool(self.best or self._limits))).all())
+        # A pool that is already above its maximum may stay at that size.
+        allowed_by_pool = np.maximum(self._pool_limits, self._counts_by_pool(self.best or self._limits))
+        return bool((self._counts_by_pool(counts) <= allowed_by_pool).all())
 
     def _try_choice(self, counts: Counts) -> bool:
         """Make ``counts`` the best choice if the budget allows a test and it passes. Return whether it is the best choice now."""
@@ -105,26 +118,33 @@ class Search:
             self.best = counts
         return self.best == counts
 
-    def _prune(self) -> None:
-        """Drop nodes in batches that double after a success and halve after a failure."""
-        # The option of each chosen node, ordered so that the options with the most nodes lose theirs first.
-        units = [index for _, index in sorted((-level, index) for index, count in enumerate(self.best) for level in range(count))]
-        size = len(units)
-        while units and self.calls_left > 0:
-            dropped = Counter(units[:size])
-            if self._try_choice(tuple(count - dropped[index] for index, count in enumerate(self.best))):
-                units, size = units[size:], 2 * size
-            elif size > 1:
-                size //= 2
-            else:
-                units = [index for index in units if index != units[0]]
+    def _drop_nodes(self) -> None:
+        """Drop nodes from ``best`` in batches, whose size doubles after a success and halves after a failure."""
+        # One entry per chosen node: the index of its option. The options with the most nodes lose theirs first.
+        ranked_nodes = sorted((-position, option) for option, count in enumerate(self.best) for position in range(count))
+        droppable = [option for _, option in ranked_nodes]
+        batch_size = len(droppable)
+        while droppable and self.calls_left > 0:
+            dropped = Counter(droppable[:batch_size])
+            if self._try_choice(tuple(count - dropped[option] for option, count in enumerate(self.best))):
+                droppable = droppable[batch_size:]
+                batch_size *= 2
+            elif batch_size > 1:
+                batch_size //= 2
+            else:  # not even one node of this option can be dropped
+                droppable = [option for option in droppable if option != droppable[0]]
 
     def _exchanges(self) -> Iterator[Counts]:
-        """Yield choices in which one node is replaced by as many cheaper nodes as together still cost less."""
-        for removed in (index for index, count in enumerate(self.best) if count and self.calls_left > 0):
-            for added in np.flatnonzero(self._prices < self._prices[removed] - EPSILON).tolist():
-                if more := min(int((self._prices[removed] - EPSILON) // self._prices[added]), self._limits[added] - self.best[added]):
-                    yield tuple(count - (index == removed) + more * (index == added) for index, count in enumerate(self.best))
+        """Yield choices in which one node is replaced by as many nodes of a cheaper option as together still cost less."""
+        for removed in (option for option, count in enumerate(self.best) if count and self.calls_left > 0):
+            price_max = self._prices[removed] - EPSILON
+            for added in np.flatnonzero(self._prices < price_max).tolist():
+                added_count = min(int(price_max // self._prices[added]), self._limits[added] - self.best[added])
+                if added_count:
+                    choice = list(self.best)
+                    choice[removed] -= 1
+                    choice[added] += added_count
+                    yield tuple(choice)
 
     def _try_in_order(self, choices: list[Counts]) -> bool:
         """Accept the cheapest choice that works. Return False, without testing any, if the budget does not cover them all."""
@@ -137,31 +157,43 @@ class Search:
         return True
 
     def _cheaper_choices(self) -> list[Counts] | None:
-        """Return all cheaper choices that supply enough, the most evenly spread first, or None if there are too many to list."""
-        most = np.cumsum((self._shares * self._limits)[:, ::-1], axis=1)[:, ::-1]  # [need, i]: the most that options i.. supply
-        rate = np.maximum.accumulate((self._shares / self._prices)[:, ::-1], axis=1)[:, ::-1]  # their best supply per price
+        """Return all cheaper choices that supply enough, the most evenly spread first, or None if there are too many to list.
+
+        This is a depth-first search that fixes the count of one option after the other. It abandons a partial choice when the
+        remaining options cannot meet the needs, either at all or for the price that is left.
+        """
+        # [need, i]: the most that options i and later can supply together, and the best supply per price among them
+        supply_max = np.cumsum((self._shares * self._limits)[:, ::-1], axis=1)[:, ::-1]
+        supply_per_price = np.maximum.accumulate((self._shares / self._prices)[:, ::-1], axis=1)[:, ::-1]
         found: list[Counts] = []
+        # An entry is (the counts of the first options, the price that is left to spend, the unmet fraction of each need).
         stack: list[tuple[Counts, float, np.ndarray]] = [((), self.cost(self.best) - EPSILON, np.full(len(self._shares), 1 - EPSILON))]
         visits = 0
-        while stack and visits < (VISITS_MAX if len(self._pools) <= OPTIONS_MAX else VISITS_MAX // 25):
-            counts, price_left, lacking = stack.pop()
-            index = len(counts)
-            if index == len(self._pools):
-                found += [counts] if price_left > 0 and self.is_possible(counts) else []
-            elif (lacking <= np.minimum(most[:, index], price_left * rate[:, index])).all():
-                for count in range(min(self._limits[index], int(price_left // self._prices[index])) + 1):
-                    stack.append(((*counts, count), price_left - count * self._prices[index], lacking - count * self._shares[:, index]))
+        visits_max = VISITS_MAX if len(self._pools) <= OPTIONS_MAX else VISITS_MAX // 25
+        while stack and visits < visits_max:
+            counts, price_left, unmet = stack.pop()
+            option = len(counts)
+            if option == len(self._pools):
+                if price_left > 0 and self.is_possible(counts):
+                    found.append(counts)
+            elif (unmet <= np.minimum(supply_max[:, option], price_left * supply_per_price[:, option])).all():
+                for count in range(min(self._limits[option], int(price_left // self._prices[option])) + 1):
+                    stack.append(((*counts, count), price_left - count * self._prices[option], unmet - count * self._shares[:, option]))
                     visits += 1
-        return None if stack else sorted(found, key=lambda counts: (sum(count * count for count in counts), counts))
+        if stack:
+            return None
+        return sorted(found, key=lambda counts: (sum(count * count for count in counts), counts))
 
-    def _relaxed_bound(self) -> float:
+    def _fractional_lower_bound(self) -> float:
         """Return a lower bound on the cost: meet each need separately with fractional nodes, and take the highest price."""
         costs = [0.0]
         for shares in self._shares:
-            cost, lacking = 0.0, 1.0
-            for index in sorted(np.flatnonzero(shares), key=(self._prices / np.maximum(shares, EPSILON)).__getitem__):
-                count = min(self._limits[index], lacking / shares[index])
-                cost, lacking = cost + count * self._prices[index], lacking - count * shares[index]
+            cost, unmet = 0.0, 1.0
+            price_per_share = self._prices / np.maximum(shares, EPSILON)
+            for option in sorted(np.flatnonzero(shares), key=price_per_share.__getitem__):  # the best value first
+                count = min(self._limits[option], unmet / shares[option])
+                cost += count * self._prices[option]
+                unmet -= count * shares[option]
             costs.append(float(cost))
         if len(set(self._prices)) == 1:  # with a single price, round up to whole nodes
             return float(np.ceil(max(costs) / self._prices[0] - EPSILON) * self._prices[0])

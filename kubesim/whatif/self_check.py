@@ -1,6 +1,6 @@
-"""Check the simulated scheduler against a cluster dump: its filters should accept each running Pod on its current node.
+"""Check the simulated scheduler against a dump of a real cluster: its filters should accept each running Pod on its current node.
 
-A rejection means that a what-if answer may be wrong about that Pod's replacement, so it becomes a warning.
+If they reject a Pod, a what-if simulation may be wrong about where that Pod's replacement can run. The user gets a warning in that case.
 """
 
 from collections import defaultdict
@@ -24,14 +24,17 @@ def placement_warnings(cluster: Cluster, pods: Iterable[Object]) -> list[str]:
     """Return one warning for each reason why the filters reject some of these Pods on the node where they run."""
     if cluster.config.snapshot is None:
         return []
-    nodes = {key_of(node) for node in cluster.objects("nodes") if is_true(node, "Ready") and not node["spec"].get("unschedulable")}
-    found = defaultdict(list)
+    usable_nodes = {key_of(node) for node in cluster.objects("nodes") if is_true(node, "Ready") and not node["spec"].get("unschedulable")}
+    pod_keys_by_reason = defaultdict(list)
     for pod in pods:
-        is_running = is_active(pod) and node_of(pod) in nodes and not stays_with_node(pod)
-        if is_running and has_scheduler(cluster, pod) and (reason := _rejection(cluster.parts.scheduler.engine, pod)):
-            found[reason].append(key_of(pod))
+        is_running = is_active(pod) and node_of(pod) in usable_nodes
+        # DaemonSet and mirror Pods stay with their node, and are never rescheduled.
+        if is_running and not stays_with_node(pod) and has_scheduler(cluster, pod):
+            reason = _rejection(cluster.parts.scheduler.engine, pod)
+            if reason:
+                pod_keys_by_reason[reason].append(key_of(pod))
     text = "the simulated scheduler would refuse Pods the node where they run ({}), so it may misjudge their replacements: {}"
-    return [text.format(reason, some(keys)) for reason, keys in found.items()]
+    return [text.format(reason, some(keys)) for reason, keys in pod_keys_by_reason.items()]  # ``some`` lists the first few keys
 
 
 def _rejection(engine: SchedulingEngine, pod: Object) -> str:
@@ -43,10 +46,14 @@ def _rejection(engine: SchedulingEngine, pod: Object) -> str:
     if cached is None:
         return ""
     pinned = with_field(pod, ("spec", "affinity"), {**(value_at(pod, "spec.affinity") or {}), **pinned_to(node)})
-    info = engine.memo.info({**pinned, "spec": {key: value for key, value in pinned["spec"].items() if key != "nodeName"}})
+    unbound = {**pinned, "spec": {key: value for key, value in pinned["spec"].items() if key != "nodeName"}}
+    parsed_pod = engine.memo.info(unbound)
+    # First a quick test, with the Pod taken off its node for the duration of the block. Only a rejection needs the full explanation.
     with engine.table.trial(cached.row):
         engine.table.remove_pod(cached)
-        if engine.frameworks[info.facts.scheduler_name].only_row(info) >= 0:
+        framework = engine.frameworks[parsed_pod.facts.scheduler_name]
+        passes_filters = framework.only_row(parsed_pod) >= 0  # the index of the pinned node, or -1 if a filter rejects it
+        if passes_filters:
             return ""
     rejections = [(plugin, rejection) for name, plugin, rejection in engine.explanation(pinned).rejected() if name == node]
     return ", ".join(reason for plugin, rejection in rejections if plugin not in WARNED_ON_LOADING for reason in rejection.reasons)

@@ -1,7 +1,10 @@
 """The compiled base classes of a node autoscaler's records of nodes and Pods, and Cluster Autoscaler's node utilization.
 
-The subclasses in ``kubesim.autoscaler.records`` document the fields. A *movable* Pod is one that would have to run elsewhere without its
-node. The reference implementation is in tests/autoscaler/test_search.py. Dimension key: N rows (nodes) of the node table, R resources.
+records.pxd documents the fields, and ``kubesim.autoscaler.records`` has the subclasses. A *movable* Pod is one that would need another node
+if its node were removed. A *row* is a node's index in the scheduler's node table, and its *phase* is its state, such as READY.
+
+Array suffixes give the dimensions: N rows, R resource columns (column 0 is CPU, and column 1 is memory). The reference implementation is in
+tests/autoscaler/test_search.py.
 """
 
 cimport cython
@@ -19,7 +22,10 @@ cdef class NodeBase:
     """One node and its Pods. This is the base class of ``Node``."""
 
     def __init__(self, name, Py_ssize_t row):
-        self.name, self.row, self.pods, self.movable, self.expected = name, row, {}, {}, []
+        self.name, self.row = name, row
+        self.pods = {}
+        self.movable = {}
+        self.expected = []  # placeholders for the DaemonSet and static Pods that a starting node will get
 
     cdef list largest_first(self):
         """Return the movable Pods, the largest first. The list is cached, and ``ColumnsBase.count`` keeps it up to date."""
@@ -32,10 +38,15 @@ cdef class PodBase:
     """One Pod. This is the base class of ``Pod``. ``hint`` is the row on which the Pod last fitted, or -1."""
 
     def __init__(self, PodInfo info not None, Demand demand not None, created_ns, number):
-        self.info, self.facts, self.uid, self.demand, self.created_ns = info, info.facts, info.uid, demand, created_ns
+        self.info, self.uid, self.created_ns = info, info.uid, created_ns
+        self.facts = info.facts  # the parsed spec
+        self.demand = demand  # the requests by resource column
         self.cpu, self.memory = demand.amount_of(0), demand.amount_of(1)
-        self.order = (-self.cpu, -self.memory, created_ns, number)
-        self.hint, self.moves, self.is_unguarded, self.cost = -1, True, True, eviction_cost(info.facts.priority, 0)
+        self.order = (-self.cpu, -self.memory, created_ns, number)  # the largest first, then the oldest, then by sequence number
+        self.hint = -1
+        self.moves = True  # it is movable
+        self.is_unguarded = True  # nothing but a PodDisruptionBudget could block its eviction
+        self.cost = eviction_cost(info.facts.priority, 0)
 
 
 cpdef double eviction_cost(double priority, double deletion_cost) noexcept:
@@ -48,9 +59,16 @@ cdef class ColumnsBase:
 
     def bind(self):
         """Refresh the views. Call this after replacing any of the ``*_N`` arrays."""
-        self.phase, self.group, self.type, self.price, self.cost = self.phase_N, self.group_N, self.type_N, self.price_N, self.cost_N
-        self.movable_count, self.non_simple_count = self.movable_count_N, self.intricate_count_N
-        self.changed_ns, self.held_ns, self.is_spot = self.changed_ns_N, self.held_ns_N, self.is_spot_N
+        self.phase = self.phase_N
+        self.group = self.group_N  # the node group or NodePool, or -1
+        self.type = self.type_N  # the machine type, or -1
+        self.price = self.price_N
+        self.cost = self.cost_N  # the sum of the movable Pods' eviction costs
+        self.movable_count = self.movable_count_N
+        self.non_simple_count = self.intricate_count_N  # the movable Pods that need the scheduler's full filters to be placed
+        self.changed_ns = self.changed_ns_N  # when a movable Pod was last added or removed
+        self.held_ns = self.held_ns_N  # the time until which the node is not considered for removal
+        self.is_spot = self.is_spot_N
 
     cdef int count(self, NodeBase node, PodBase pod, int sign, int64_t now_ns) except -1:
         """Update a node's columns after a movable Pod was added to it (``sign=1``) or removed from it (``sign=-1``)."""
@@ -99,7 +117,9 @@ cdef class Utilization:
         if not 0 <= row < self.used_NR.shape[0]:
             raise IndexError(f"row {row} of {self.used_NR.shape[0]}")
         cdef double gpu_share = self.gpu_share(row)
-        return (gpu_share, self.gpu_threshold) if gpu_share >= 0 else (max(self.share(row, 0), self.share(row, 1)), self.threshold)
+        if gpu_share >= 0:
+            return gpu_share, self.gpu_threshold
+        return max(self.share(row, 0), self.share(row, 1)), self.threshold
 
     def low_rows(self, ColumnsBase columns not None, bint takes_ready, bint takes_unready):
         """Return, in ascending order, the rows that belong to a node group and whose utilization is at most their threshold.

@@ -1,10 +1,15 @@
-"""Run a batch queue in front of the scheduler: track the jobs of a replay, and start or suspend them as a ``Strategy`` decides.
+"""A batch queue in front of the scheduler, like Slurm's or Kueue's, for the replay of a recorded trace of jobs.
 
-A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. It is identified by the index of its first Pod.
-A *decision* is one pass over the queue, and runs after all other events of its simulated instant. It releases one unit at a time, and
-lets the scheduler place that unit before it considers the next. Pods that end during a decision are accounted for in the next one.
-In a *warm start*, the trace begins with jobs that are already running. The first decision then has only those jobs, so that no other
-job can take their nodes.
+The ``Dispatcher`` tracks the jobs, and starts or suspends them as a ``Strategy`` decides. Jobs and Pods are identified by their indexes in
+the trace. Array suffixes give the dimensions: J jobs, P Pods, N nodes, C resource columns.
+
+- A *unit* is a set of Pods that start together: a whole gang, or one Pod of a job of independent Pods. It is identified by its first Pod.
+- To *release* a unit is to create its Pods, so that the scheduler can place them. Its state goes from WAITING to SUBMITTED, and to RUNNING
+  once all of its Pods are bound.
+- A *decision* is one pass over the queue. It runs after all other events of the same simulated time. It releases one unit at a time, and
+  lets the scheduler place that unit before it considers the next. Pods that end during a decision are accounted for in the next one.
+- In a *warm start*, the trace begins with jobs that are already running. The first decision then has only those jobs, so that no other
+  job can take their nodes.
 """
 
 cimport cython
@@ -23,7 +28,9 @@ from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT
 import numpy as np
 
 cdef enum:
-    LAST = 2000               # an event priority after that of deadlines; the event loop runs it although it counts as a background timer
+    # An event priority that runs after the other events of the same time, including deadlines. It is in the range of background timers,
+    # but the event loop still runs such an event.
+    LAST = 2000
     NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
 
 PRIORITY_LAST = LAST
@@ -36,29 +43,35 @@ cdef class Dispatcher:
     Args:
         player: The ``Player`` that submits the jobs of the trace.
         strategy: Decides which units start or are suspended.
-        quota: The owners' quotas, or None. Jobs are charged here, except with a ``SuspendingStrategy``, which charges them itself.
+        quota: The resource quotas of the jobs' owners, or None. The dispatcher charges jobs to them, unless the strategy is a
+            ``SuspendingStrategy``, which does that itself.
         nodes: Maps node names to rows (node indexes), and Pods to their GPUs.
         timing: A ``Timing`` with the latencies and the interval between decisions.
 
     Attributes:
-        pauses: If true, the simulation stops at each decision at which a job can start, until ``resume`` or ``skip``.
+        pauses: If true, the user makes the decisions: the simulation stops whenever a job can start, until ``resume`` or ``skip``.
         is_paused: Whether the simulation is stopped at such a decision.
     """
 
-    cdef object player, nodes, timing, step_call, alarm_call
-    cdef EventQueue kernel
-    cdef int64_t origin_ns, latency_ns, cycle_ns, interval_ns
+    cdef object player, nodes, timing
+    cdef object step_call, alarm_call  # the bound methods ``_step`` and ``_alarm``, created once
+    cdef EventQueue kernel             # the simulation's event loop and clock
+    cdef int64_t origin_ns             # the kernel's time at which the trace begins; ``now_ns`` counts from here
+    cdef int64_t latency_ns            # the delay until the scheduler sees a write
+    cdef int64_t cycle_ns              # the duration of one scheduling cycle
+    cdef int64_t interval_ns           # the time between decisions; 0 for a decision at each arrival and completion
     cdef Strategy strategy
-    cdef InOrderStrategy in_order                 # the same object as ``strategy``, or None if the strategy suspends jobs
+    cdef InOrderStrategy in_order      # the same object as ``strategy``, or None if the strategy suspends jobs
     cdef readonly Jobs jobs
-    cdef NodeResources resources
-    cdef Order order
+    cdef NodeResources resources       # the queue's own record of what is free on each node
+    cdef Order order                   # the queued jobs, in the order in which they are considered
     cdef Quota quota
-    cdef Timeline timeline             # None without backfilling
+    cdef Timeline timeline             # when the running Pods are expected to end; None without backfilling
     cdef list ended                    # the Pods that have ended since the last decision, and ~unit for each unit that must be queued again
     cdef list deferred                 # in a warm start, the jobs that wait for the first decision to end; otherwise None
     cdef bint is_due                   # something has happened since the last decision began
-    cdef bint is_deciding, is_step_scheduled, nodes_may_change, has_one_row
+    cdef bint is_deciding, is_step_scheduled, nodes_may_change
+    cdef bint has_one_row              # ``resources`` has a single, fixed row, so a Pod's node need not be looked up
     cdef int64_t alarm_ns              # the time of the last timer that ``wake`` has set
     cdef Py_ssize_t released           # the unit that the scheduler is placing, or -1
     cdef int64_t stuck_ns              # since when a unit has been blocked although no running unit will ever end, or -1
@@ -100,26 +113,30 @@ cdef class Dispatcher:
     # ---- callbacks of the replay ---------------------------------------------------------------------------------------------
 
     def _arrived(self, Py_ssize_t job):
+        """Queue the units of a job that has arrived, and request a decision."""
         cdef Py_ssize_t unit, first = self.jobs.first_pod_J[job]
         cdef UnitRequest request
-        if self.deferred is not None and not self.jobs.done_ns_J[job]:
+        if self.deferred is not None and not self.jobs.done_ns_J[job]:  # a warm start, and this job was not running at its beginning
             self.deferred.append(job)
             self.wake(0)
             return
-        if self.quota is not None and not self.quota.is_possible(job):
+        if self.quota is not None and not self.quota.is_possible(job):  # the job can never fit its owner's quota
             return
         for unit in range(first, first + (1 if self.jobs.gang_J[job] else self.jobs.size_J[job])):
-            request = self.resources.lower_request(unit)
+            request = self.resources.lower_request(unit)  # a lower bound: each Pod counts as the unit's smallest
             self.set_state(unit, WAITING)
+            # Give up at once if the unit would not even fit on the empty cluster.
             if not self.nodes_may_change and self.resources.count(self.resources.size_NC, &request) < request.count:
                 self.give_up(unit)
         self.wake(0)
 
     def _bound(self, Py_ssize_t pod, node_name):
+        """Record that the scheduler has bound a Pod. Its unit is running once all of the unit's Pods are bound."""
         cdef Py_ssize_t unit = self.jobs.unit_of(pod), job = self.jobs.job_P[pod]
-        if self.resources.row_P[pod] >= 0:
+        if self.resources.row_P[pod] >= 0:  # it is already recorded on a node
             return
         cdef Py_ssize_t row = 0 if self.has_one_row else self.nodes.row_of(node_name)
+        # Columns beyond ``resource_count`` are individual GPUs. The Pod's GPUs are needed only if there are such columns.
         self.resources.add_pod(pod, row, self.nodes.devices_of(pod, row) if self.resources.width > self.resources.resource_count else ())
         if self.timeline is not None:
             self.timeline.add_pod(pod, min(self.now_ns() + self.jobs.estimate_ns_J[job], ENDLESS))
@@ -132,6 +149,7 @@ cdef class Dispatcher:
                 self.wake(0)
 
     def _ended(self, Py_ssize_t pod, int state):
+        """Note that a Pod has ended. ``process_ends`` frees its resources later."""
         self.ended.append(pod)
         if state == COMPLETED or state == TIMED_OUT:
             self.jobs.left_ns_P[pod] = self.no_progress_count = 0
@@ -175,6 +193,7 @@ cdef class Dispatcher:
         return 0
 
     def _alarm(self, bint is_new_decision):
+        """The timer callback, which either requests a new decision or continues the current one."""
         if is_new_decision:
             self.is_due = True
         else:
@@ -209,7 +228,7 @@ cdef class Dispatcher:
         if not self.is_deciding:
             if not self.is_due or not self.begin():
                 return
-        cdef Py_ssize_t unit = self.strategy.next_start()
+        cdef Py_ssize_t unit = self.strategy.next_start()  # a unit, or one of the codes FINISHED and SUSPEND
         if unit == FINISHED:
             self.finish()
         elif unit == SUSPEND:
@@ -217,6 +236,7 @@ cdef class Dispatcher:
         else:
             self.release(unit, self.resources.limit_N if self.strategy.is_limited else None)
             self.released = unit
+            # Allow for two writes (creation and binding) to be seen, and for one scheduling cycle per Pod.
             self.step_after(2 * self.latency_ns + self.cycle_ns * self.jobs.unit_size(self.jobs.job_P[unit]))
 
     cdef bint begin(self) except -1:
@@ -234,6 +254,7 @@ cdef class Dispatcher:
         return True
 
     cdef int admit_deferred(self) except -1:
+        """End a warm start by queueing the jobs that it has deferred."""
         deferred, self.deferred = self.deferred, None
         for job in deferred or ():
             self._arrived(job)
@@ -248,6 +269,7 @@ cdef class Dispatcher:
         return 0
 
     cdef int suspend(self) except -1:
+        """Suspend the running units that the strategy has chosen as victims, and save their progress."""
         cdef Py_ssize_t unit, job
         cdef int64_t cost_ns = self.timing.resume_cost_ns
         for unit in self.strategy.victims:
@@ -259,7 +281,9 @@ cdef class Dispatcher:
         return self.step_after(2 * self.latency_ns)
 
     cdef int finish(self) except -1:
+        """End the current decision, and request the next one if it is needed."""
         self.is_deciding = False
+        # If the decision was limited to the jobs of a warm start, or to the job that the user chose, decide again for the others.
         if self.deferred is not None or (self.in_order is not None and self.in_order.is_chosen_only):
             self.admit_deferred()
             self.is_due = True
@@ -267,6 +291,7 @@ cdef class Dispatcher:
             return self.step_now()
         if self.strategy.first_blocked >= 0:
             self.handle_blocked(self.strategy.first_blocked)
+        # If the order of the queue changes with time (``is_ranked``), decide again at the next interval, as long as some unit will end.
         if self.interval_ns and self.timing.is_ranked and self.jobs.queued_count and self.jobs.ending_count:
             self.wake(1)
         return 0
@@ -306,11 +331,11 @@ cdef class Dispatcher:
     cdef bint has_choice(self) except -1:
         """Return whether any queued job can start now."""
         cdef Py_ssize_t job
-        self.order.job_filter.reset(False, False)
+        self.order.job_filter.reset(False, False)  # visit every queued job
         job = self.order.take()
         while job >= 0 and not self.can_start(job):
             job = self.order.take()
-        self.in_order.start_over(-1)
+        self.in_order.start_over(-1)  # rewind the queue; -1 means that the user has chosen no job
         return job >= 0
 
     def choices(self):

@@ -1,7 +1,10 @@
 """Build the "0/N nodes are available: ..." message of an unschedulable Pod, for the compiled scheduling cycle.
 
-The input is a ``NodeFits``, which counts the nodes per reason for rejection. The reference implementations are ``Diagnosis.message`` and
-``DefaultPreemption``.
+The input is a ``NodeFits``, whose ``counts[bit]`` is the number of nodes that reject the Pod for the reason with that bit number. Each bit
+below ``TOO_MANY_PODS_BIT`` is a shortage of one requested resource. The first ``REASON_BITS`` counts are the filters' reasons, and the
+next ``REASON_BITS`` are the same reasons as they remain after preemption.
+
+The reference implementations in Python are ``Diagnosis.message`` and ``DefaultPreemption``.
 """
 
 cimport cython
@@ -27,10 +30,12 @@ cdef class FailureMessages:
     """
 
     def __init__(self, table, dict histogram not None, plugins, str fit, str gpu_devices, tuple reasons not None):
-        self.columns, self.shortages, self.node_count = table.columns, [], table.node_count
+        self.columns, self.node_count = table.columns, table.node_count
+        self.shortages = []  # "Insufficient <resource>" by column, filled on demand
         self.prefix = f"0/{self.node_count} nodes are available:"
         self.rule_reasons = tuple(histogram)
         self.counted_rule_reasons = [f"{count} {reason}" for reason, count in histogram.items()]
+        # The four possible sets of rejecting plugins: ``plugins`` alone, with NodeResourcesFit, with GpuDevices, and with both.
         self.plugin_sets = tuple([tuple(sorted((*plugins, *more))) for more in ((), (fit,), (gpu_devices,), (fit, gpu_devices))])
         self.no_gpu, self.no_victims, self.not_helpful = reasons
 

@@ -1,4 +1,5 @@
-# Declarations for reprieve.pyx, which selects the victims of a preemption. Dimension key: W resource columns.
+# Declarations for reprieve.pyx, which selects the victims of a preemption: it removes all Pods of lower priority from a node, and then
+# spares as many as possible. A row is a node's index in the node table. An array named ``*_W`` has one entry per resource column.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -22,18 +23,18 @@ cdef class EvictablePods:
     cdef Py_ssize_t row
     cdef Py_ssize_t violating_count  # this many Pods at the start of ``pods`` cannot be evicted without violating a PodDisruptionBudget
     cdef int64_t priority            # the preemptor's priority; all of ``pods`` have a lower one
-    cdef int64_t built_at            # the clock of ``EvictablePodsCache.changes`` when this was built
-    cdef Py_ssize_t width
+    cdef int64_t built_at            # the change counter of ``EvictablePodsCache.changes`` when this was built
+    cdef Py_ssize_t width            # the number of resource columns
     cdef int64_t *pod_fields         # for each Pod: its priority, its start time, and its ``width`` requests
 
 
 @cython.final
 cdef class EvictablePodsCache:
-    cdef readonly AvailabilityCache availability
+    cdef readonly AvailabilityCache availability  # the resources that each node has available to Pods of each priority
     cdef object budgets          # the PodDisruptionBudgets; has ``version()``, ``exist()`` and ``order(pods)``
     cdef object budgets_version
     cdef bint has_budgets
-    cdef RowChanges changes      # also tracks changes of the Pods' start times
+    cdef RowChanges changes      # when each row last changed, including the start times of its Pods
     cdef dict by_priority        # preemptor's priority -> a list with the ``EvictablePods`` (or None) of each row
     cdef int64_t layout_version  # the value of ``AvailabilityCache.layout_version`` for which ``by_priority`` is valid
 
@@ -44,8 +45,8 @@ cdef class EvictablePodsCache:
 @cython.final
 cdef class VictimSelector:
     cdef AvailabilityCache availability
-    cdef Demand demand
-    cdef int64_t gpu_need
+    cdef Demand demand     # the preemptor's resource requests
+    cdef int64_t gpu_need  # its GPU request in thousandths of a GPU, or 0 if individual GPUs need not be checked
 
     cdef int select(self, EvictablePods node_pods, const int64_t *available_W, VictimStats *stats, list victims) except -1
     cdef tuple victims_in(self, EvictablePods node_pods, const int64_t *available_W)

@@ -4,7 +4,8 @@ As upstream does, this first removes all Pods of lower priority from the node. I
 first, if the preemptor still fits. The remaining Pods are the victims. The reference implementation is ``dry_runs.try_on_table``.
 Upstream: plugins/defaultpreemption/default_preemption.go (SelectVictimsOnNode).
 
-Dimension key: K rows (nodes) of the node table, W resource columns (as in ``AvailabilityCache``).
+A *row* is a node's index in the node table, and a ``Demand`` is a Pod's requests as (column, amount) pairs. Array suffixes give the
+dimensions: K rows, and W resource columns. The column at ``width - SLOTS_FROM_END`` counts *slots*, which is how many more Pods fit.
 """
 
 cimport cython
@@ -25,8 +26,8 @@ cdef enum:  # the offsets within one Pod's part of ``EvictablePods.pod_fields``
     PRIORITY, START, REQUESTS
 
 cdef enum:
-    PRIORITIES_MAX = 16
-    INSERTION_SORT_MAX = 48
+    PRIORITIES_MAX = 16      # how many preemptor priorities are cached
+    INSERTION_SORT_MAX = 48  # longer lists of Pods are sorted with ``list.sort``
 
 cdef int64_t PRIORITY_OFFSET = 2147483648LL  # 2^31, which makes every int32 priority non-negative
 
@@ -81,7 +82,7 @@ cdef class EvictablePodsCache:
             self.changes.mark_all()
         cdef list pods_by_row = self.by_priority.get(priority)
         if pods_by_row is None:
-            make_room(self.by_priority, PRIORITIES_MAX)
+            make_room(self.by_priority, PRIORITIES_MAX)  # evicts entries if the cache is full
             pods_by_row = self.by_priority[priority] = [None] * self.availability.capacity
         return pods_by_row
 
@@ -124,10 +125,11 @@ cdef class VictimSelector:
         ``available_W`` is what the node has available without its Pods of lower priority. The preemptor must fit into it.
         """
         cdef Demand demand = self.demand
-        cdef int64_t spare[COLUMNS_MAX]
+        cdef int64_t spare[COLUMNS_MAX]  # what is left of each requested resource, with the preemptor and the reprieved Pods on the node
         cdef int64_t spare_slots = available_W[node_pods.width - SLOTS_FROM_END] - 1
         cdef const int64_t *pod = node_pods.pod_fields
         cdef Py_ssize_t index, position
+        # The Pods that stay on the node. They are tracked only if individual GPUs must be checked.
         cdef list kept = self.availability.unpreemptable_on(node_pods.row, node_pods.priority) if self.gpu_need else None
         for index in range(demand.size):
             spare[index] = available_W[demand.columns[index]] - demand.amounts[index]
@@ -157,7 +159,9 @@ cdef class VictimSelector:
         return self.victims_in(node_pods, &available_W[0])
 
     def measure(self, list pods_by_node not None, const int64_t[:, :] room_KW not None):
-        """Return the five fields of ``VictimStats`` for each node, as int64 (K, 5). ``room_KW`` is what is available after preemption.
+        """Return the five fields of ``VictimStats`` for each node, as int64 (K, 5).
+
+        ``room_KW`` has the resources that each node has available without its Pods of lower priority.
 
         A victim count of 0 means that the node is not a candidate. The first field is then -1 if the node has no Pod of lower priority, and
         otherwise has a bit set for each resource that would still be insufficient.
@@ -200,12 +204,12 @@ cdef inline bint fits(const int64_t *requests_W, Demand demand, const int64_t *s
     return True
 
 
-cdef bint spare_if_gpus_fit(VictimSelector reprieve, EvictablePods node_pods, Py_ssize_t position, list kept) except -1:
+cdef bint spare_if_gpus_fit(VictimSelector selector, EvictablePods node_pods, Py_ssize_t position, list kept) except -1:
     """Return whether the preemptor's GPUs still fit if the Pod at ``position`` is spared. If so, append that Pod to ``kept``."""
-    cdef AvailabilityCache availability = reprieve.availability
+    cdef AvailabilityCache availability = selector.availability
     kept.append(node_pods.pods[position])
     cdef list nominated = availability.nominated_on(node_pods.row, node_pods.priority)
-    if availability.gpus.largest_with_pods(node_pods.row, kept + nominated if nominated else kept) >= reprieve.gpu_need:
+    if availability.gpus.largest_with_pods(node_pods.row, kept + nominated if nominated else kept) >= selector.gpu_need:
         return True
     kept.pop()
     return False

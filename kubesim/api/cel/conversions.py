@@ -1,4 +1,6 @@
-"""CEL's type conversion functions, such as ``int()`` and ``string()``.
+"""The type conversion functions of the Common Expression Language (CEL), such as ``int()`` and ``string()``.
+
+``@function(name)`` registers each under its CEL name. ``require_types`` raises CEL's "no such overload" error if its argument is false.
 
 Upstream: cel-spec langdef.md.
 """
@@ -41,7 +43,7 @@ def _int(value: Any) -> int:
     require_types(is_number(value))
     if isinstance(value, float) and not INT_MIN <= value < INT_MAX:
         raise CelError("integer overflow")
-    return int(check_overflow(int(value), 0))  # the 0 selects the range of a signed int
+    return int(check_overflow(int(value), 0))  # the type of the second argument selects the range: here that of a signed int
 
 
 @function("uint")
@@ -77,7 +79,8 @@ def text_of(value: Any) -> str:
     if isinstance(value, bytes):
         return value.decode()
     if isinstance(value, Timestamp):
-        return format_time(value.ns)[:-1] + f".{value.ns % SECOND:09}".rstrip("0").rstrip(".") + "Z"
+        fraction = f".{value.ns % SECOND:09}".rstrip("0").rstrip(".")  # empty for whole seconds
+        return format_time(value.ns).removesuffix("Z") + fraction + "Z"
     if isinstance(value, Duration):
         return f"{_float_text(value.ns / SECOND)}s"
     if isinstance(value, Address | Network | Type):

@@ -1,6 +1,7 @@
-"""Render Go templates. Each syntax node is compiled once into a closure, because a template in a kwok Stage is rendered for every Pod.
+"""Render Go templates. Each syntax node is compiled once into a closure, because one template may be rendered for every Pod.
 
-A missing map key is nil and prints as ``<no value>``. Nil, zero and empty values are false. ``parser.Node`` lists the kinds of nodes.
+A node (``parser.Node``) is (kind, line, parts), where the parts are its children and operands. A missing map key is nil and prints as ``<no
+value>``. Nil, zero and empty values are false.
 
 Upstream: Go's text/template/exec.go.
 """
@@ -9,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.go_template.errors import TemplateError
-from kubesim.api.go_template.functions import FUNCTIONS, SIZE_MAX, check_size, is_true, shown
+from kubesim.api.go_template.functions import FUNCTIONS, SIZE_MAX, check_size, format_value, is_true
 from kubesim.api.go_template.parser import (
     ASSIGN,
     BREAK,
@@ -59,8 +60,8 @@ class Template:
             nodes, definitions = parse(source)
             self._defined: dict[str, Statement] = dict.fromkeys(definitions, _do_nothing)
             for name, body in definitions.items():
-                self._defined[name] = self._block(body)
-            self._run = self._block(nodes)
+                self._defined[name] = self._compile_block(body)
+            self._run = self._compile_block(nodes)
         except RecursionError:
             raise TemplateError(1, "the template is nested too deeply") from None
 
@@ -77,9 +78,9 @@ class Template:
 
     # -- actions --
 
-    def _block(self, nodes: Sequence[Node]) -> Statement:
+    def _compile_block(self, nodes: Sequence[Node]) -> Statement:
         """Compile a sequence of nodes. Variables declared in it go out of scope at its end."""
-        steps = [self._statement(node) for node in nodes]
+        steps = [self._compile_statement(node) for node in nodes]
 
         def run(frame: Frame) -> str | None:
             frame.out.append("")  # the length of ``out`` counts steps, so that the limit also ends loops without output
@@ -97,27 +98,27 @@ class Template:
 
         return run
 
-    def _statement(self, node: Node) -> Statement:
+    def _compile_statement(self, node: Node) -> Statement:
         kind, line, parts = node
         if kind == TEXT:
             return _write_text(parts[0])
         if kind == OUTPUT:
-            value = self._value(parts[0])
-            return lambda frame: frame.out.append(shown(value(frame)))
+            value = self._compile_value(parts[0])
+            return lambda frame: frame.out.append(format_value(value(frame)))
         if kind in (DECLARE, ASSIGN):
-            return _set_variable(line, parts[0], self._value(parts[1]), kind == DECLARE)
+            return _set_variable(line, parts[0], self._compile_value(parts[1]), kind == DECLARE)
         if kind == CALL:
-            return self._call(line, *parts)
+            return self._compile_template_call(line, *parts)
         if kind in (BREAK, CONTINUE):
             return lambda frame: kind
-        names, value, body, otherwise = parts
-        compiled = names, self._value(value), self._block(body), self._block(otherwise)
+        names, value, body, otherwise = parts  # an if, with or range action
+        compiled = (names, self._compile_value(value), self._compile_block(body), self._compile_block(otherwise))
         return _loop(line, *compiled) if kind == RANGE else _branch(*compiled, sets_dot=kind == WITH)
 
-    def _call(self, line: int, name: str, argument: Node | None) -> Statement:
+    def _compile_template_call(self, line: int, name: str, argument: Node | None) -> Statement:
         if name not in self._defined:
             raise TemplateError(line, f'template "{name}" is not defined')
-        value = None if argument is None else self._value(argument)
+        value = None if argument is None else self._compile_value(argument)
 
         def run(frame: Frame) -> None:
             if frame.depth >= CALL_DEPTH_MAX:
@@ -128,33 +129,33 @@ class Template:
 
     # -- values --
 
-    def _value(self, node: Node) -> Value:
+    def _compile_value(self, node: Node) -> Value:
         kind, line, parts = node
         if kind == CONSTANT:
             return lambda frame: parts[0]
         if kind == DOT:
             return lambda frame: frame.dot
         if kind == FIELD:
-            return _field(line, self._value(parts[0]), parts[1])
+            return _field(line, self._compile_value(parts[0]), parts[1])
         if kind == VARIABLE:
             return _variable(line, parts[0])
         if kind == FUNCTION:
-            return self._function(line, parts[0], (), None)
+            return self._compile_function_call(line, parts[0], (), None)
         assert kind == PIPE
-        found: Value | None = None
+        pipeline: Value | None = None
         for command in parts:
             head, *arguments = command
             if head.kind == FUNCTION:
-                found = self._function(head.line, head.parts[0], arguments, found)
+                pipeline = self._compile_function_call(head.line, head.parts[0], arguments, pipeline)
             else:
-                found = self._value(head)
-        assert found is not None
-        return found
+                pipeline = self._compile_value(head)
+        assert pipeline is not None
+        return pipeline
 
-    def _function(self, line: int, name: str, arguments: Iterable[Node], piped: Value | None) -> Value:
+    def _compile_function_call(self, line: int, name: str, arguments: Iterable[Node], piped: Value | None) -> Value:
         """Compile a function call. ``piped`` is the previous command of the pipeline, whose result is the final argument."""
         function = self._functions.get(name)
-        values = [*map(self._value, arguments), *([piped] if piped is not None else [])]
+        values = [*map(self._compile_value, arguments), *([piped] if piped is not None else [])]
         if name in SHORT_CIRCUITS:
             if not values:
                 raise TemplateError(line, f'"{name}" needs an argument')
@@ -199,14 +200,14 @@ def _set_variable(line: int, name: str, value: Value, declares: bool) -> Stateme
     return run
 
 
-def _short_circuit(values: Sequence[Value], truth: bool) -> Value:
+def _short_circuit(values: Sequence[Value], stops_at: bool) -> Value:
     """Short-circuit ``or`` and ``and``: return the first true (``or``) or false (``and``) argument, else the last."""
 
     def run(frame: Frame) -> Any:
         found = None
         for value in values:
             found = value(frame)
-            if is_true(found) is truth:
+            if is_true(found) is stops_at:
                 break
         return found
 
@@ -229,7 +230,7 @@ def _field(line: int, operand: Value, name: str) -> Value:
         if value is None:
             return None
         if not isinstance(value, dict):
-            raise TemplateError(line, f"can't evaluate field {name} in {shown(value)!r:.60}")
+            raise TemplateError(line, f"can't evaluate field {name} in {format_value(value)!r:.60}")
         return value.get(name)
 
     return run
@@ -264,7 +265,7 @@ def _range_pairs(line: int, value: Any) -> Iterator[tuple[Any, Any]]:
         return iter(enumerate(value))
     if isinstance(value, int) and not isinstance(value, bool):
         return enumerate(range(min(value, SIZE_MAX + 1)))  # the limit on steps ends a longer loop
-    raise TemplateError(line, f"range can't iterate over {shown(value)}")
+    raise TemplateError(line, f"range can't iterate over {format_value(value)}")
 
 
 def _loop(line: int, names: Sequence[str], value: Value, body: Statement, otherwise: Statement) -> Statement:

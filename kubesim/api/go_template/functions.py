@@ -1,4 +1,4 @@
-"""Template functions: Go's built-ins and the pure functions of Masterminds/sprig.
+"""The functions that a Go template can call: Go's built-ins and the pure functions of Masterminds/sprig.
 
 Functions that use time, randomness, files or the network, or that mutate their arguments, must be supplied by the caller.
 
@@ -25,21 +25,23 @@ def is_true(value: Any) -> bool:
     return bool(value)
 
 
-def shown(value: Any) -> str:
+def format_value(value: Any) -> str:
     """A value as Go's ``%v`` prints it; nil is ``<no value>``."""
     if value is None:
         return "<no value>"
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, dict):
-        return f"map[{' '.join(f'{key}:{shown(value[key])}' for key in sorted(value))}]".replace("<no value>", "<nil>")
+        return f"map[{' '.join(f'{key}:{format_value(value[key])}' for key in sorted(value))}]".replace("<no value>", "<nil>")
     if isinstance(value, list | tuple):
-        return f"[{' '.join(shown(each) for each in value)}]".replace("<no value>", "<nil>")
+        return f"[{' '.join(format_value(each) for each in value)}]".replace("<no value>", "<nil>")
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
 def _comparison_kind(value: Any) -> str:
-    return "bool" if isinstance(value, bool) else "number" if isinstance(value, int | float) else type(value).__name__
+    if isinstance(value, bool):
+        return "bool"
+    return "number" if isinstance(value, int | float) else type(value).__name__
 
 
 def _equal(value: Any, *others: Any) -> bool:
@@ -88,7 +90,7 @@ def _printf(pattern: str, *values: Any) -> str:
         if verb == "q":
             text = json.dumps(value)
         else:
-            text = "<nil>" if value is None else shown(value)
+            text = "<nil>" if value is None else format_value(value)
         return f"%{flags}s" % text
 
     return re.sub(r"%([-+ 0#]*\d*(?:\.\d+)?)([vsdqtfx%])", replace, pattern)
@@ -103,11 +105,11 @@ def _integer(value: Any) -> int:
 
 
 def _dictionary(*pairs: Any) -> dict[str, Any]:
-    return {shown(pairs[index]): pairs[index + 1] if index + 1 < len(pairs) else "" for index in range(0, len(pairs), 2)}
+    return {format_value(pairs[index]): pairs[index + 1] if index + 1 < len(pairs) else "" for index in range(0, len(pairs), 2)}
 
 
 def _to_string(value: Any) -> str:
-    return "" if value is None else shown(value)
+    return "" if value is None else format_value(value)
 
 
 def _replace(old: str, new: str, text: str) -> str:
@@ -120,6 +122,7 @@ def _indent(count: int, text: str) -> str:
 
 
 def _divide(value: Any, other: Any) -> int:
+    """Divide integers as Go does, rounding toward zero."""
     quotient = abs(_integer(value)) // abs(_integer(other))
     return quotient if (_integer(value) < 0) == (_integer(other) < 0) else -quotient
 

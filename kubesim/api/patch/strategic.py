@@ -11,6 +11,9 @@ $deleteFromPrimitiveList/<list>    values to remove from a list of scalars
 $retainKeys                        the only fields to keep, for a union such as a volume's source
 =================================  ==================================================================================
 
+The *live* object is the one that is being patched. A ``Field`` is a value's schema. Its ``code`` is "@" for the struct named by ``ref``,
+"m" for a map of ``item``, and "*" for anything.
+
 Merging a map costs O(fields of the patch), merging a list O(items of the object + items of the patch).
 """
 
@@ -183,7 +186,7 @@ def _check_order(patch_list: Sequence[Any], order: Sequence[Any], merge_key: str
     position = 0
     for item in kept:
         is_directive = isinstance(item, dict) and DIRECTIVE in item
-        is_found = is_directive and position < len(order)
+        is_found = is_directive and position < len(order)  # a directive needs no entry, as long as the order list is not used up
         while not is_found and position < len(order):
             is_found = _key_of(item, merge_key) == _key_of(order[position], merge_key)
             position += 1

@@ -53,4 +53,6 @@ class Requirements(dict[str, tuple[Requirement, ...]]):
         if key not in self:
             return requirement.matches(None)
         values = self.plus([requirement]).listed_values(key)
-        return requirement.operator != "DoesNotExist" if values is None else bool(values)
+        if values is None:  # the label is not restricted to a list, so it can have a value that matches
+            return requirement.operator != "DoesNotExist"
+        return bool(values)

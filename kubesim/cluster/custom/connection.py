@@ -19,14 +19,20 @@ class Crashed(BaseException):
 
 
 class Connection:
-    """Synchronous requests and informers for one user, until ``close``. ``life`` is the number of times that the controller has started.
+    """Sends a controller's requests synchronously, and runs its informers, until ``close``.
+
+    Args:
+        supervisor: Runs the user's controllers. It supplies the control plane and the active API faults.
+        user: The Kubernetes user name of the controller.
+        life: How many times the controller has started. Each start gets its own client on the simulated network.
 
     Attributes:
+        plane: The control plane.
         is_remote: Whether requests cross the simulated network of a multi-host control plane.
         transient_error_count: How many requests have failed with an error that a retry may fix.
-        delivered_count: How many changes have reached the caches. Timestamp-only writes after the last real change do not count.
+        delivered_count: How many changes have reached the caches. A controller's write that changes only timestamps is not counted,
+            unless a real change has followed it.
     """
-
     def __init__(self, supervisor: Supervisor, user: str, life: int) -> None:
         self.plane = supervisor.plane
         self.is_remote = self.plane.hosts is not None
@@ -34,9 +40,9 @@ class Connection:
         self.user = user
         self.transient_error_count = self.delivered_count = 0
         self._faults = supervisor.faults
-        self._progress = supervisor.progress
+        self._progress = supervisor.progress  # tracks the last write that changed more than timestamps
         self._on_response = supervisor.on_response
-        self._link: Any = self.plane.link(f"{user}/{life}" if self.is_remote else user)
+        self._client: Any = self.plane.link(f"{user}/{life}" if self.is_remote else user)
         self._caches: dict[str, Cache] = {}
 
     def informer(self, resource: str) -> Informer:
@@ -53,10 +59,10 @@ class Connection:
         listing = self.call(Request("list", resource), version="0")
         cache.on_list(listing["items"], int(listing["metadata"]["resourceVersion"]))
         _, lag_ns = self._faults.lag_of(self.user)
-        if lag_ns:
+        if lag_ns:  # a fault has connected the controller to a lagging apiserver, so its watch events are delayed
             cache.hold(lag_ns)
         cache.informer.add_handler(self._count_delivery)
-        self._link.subscribe(resource, cache)
+        self._client.subscribe(resource, cache)
         return cache
 
     def _count_delivery(self, old: Object | None, new: Object | None) -> None:
@@ -64,7 +70,10 @@ class Connection:
             self.delivered_count += 1
 
     def call(self, request: Request, version: str = "") -> Any:
-        """Send a request and return the response. Raises ApiError, or Crashed if the controller is dead by then."""
+        """Send a request and return the response. ``version`` is its resourceVersion parameter, which faults can match.
+
+        Raises ApiError, or Crashed if the controller has been killed by the time of the response.
+        """
         try:
             return self._call(request, version)
         except ApiError as error:
@@ -81,7 +90,7 @@ class Connection:
         if hit.read_at and request.verb == "list":  # a stale read at an older revision
             request.options = {"resourceVersion": str(hit.read_at), "resourceVersionMatch": "Exact"}
         outcome = hit.error
-        if outcome is None and not hit.breaks_before:  # the request reaches the apiserver
+        if outcome is None and not hit.breaks_before:  # no injected error or lost request, so the request reaches the apiserver
             if hit.delay_ns or self.is_closed:  # the request is still on its way when the client gives up or dies
                 self.plane.kernel.after(hit.delay_ns, self.plane.send, request)
             else:
@@ -90,7 +99,7 @@ class Connection:
                     self._on_response(attempt, outcome if isinstance(outcome, ApiError) else None)
         if self.is_closed:
             raise Crashed
-        if outcome is None or hit.breaks_after:
+        if outcome is None or hit.breaks_after:  # no response was sent, or a fault has dropped it
             raise ApiError(504, "Timeout", "no response arrived; the request may or may not have been handled")
         if isinstance(outcome, ApiError):
             raise outcome
@@ -100,18 +109,18 @@ class Connection:
         """Send a request and return its response or error. Return None if the connection is paused or closed before one arrives."""
         responses: list[Any] = []
         if self.is_remote:
-            self._link.send_once(request, responses.append)
+            self._client.send_once(request, responses.append)
             self.plane.wait(lambda: bool(responses) or self.is_closed)
-        elif not self._link.is_halted:
-            self._link.send(request, responses.append)
+        elif not self._client.is_halted:
+            self._client.send(request, responses.append)
         return responses[0] if responses else None
 
     def close(self) -> None:
         """Send and receive nothing more."""
         self.is_closed = True
         if self.is_remote:
-            self._link.close()
+            self._client.close()
         else:
-            self._link.cut()
+            self._client.cut()
         for cache in self._caches.values():
             cache.close()

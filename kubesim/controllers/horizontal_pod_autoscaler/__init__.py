@@ -7,6 +7,9 @@ Upstream evaluates each HPA in full every 15 s. Here a full ``Evaluation`` runs 
 only the simulated load on the Pods can change. A ``SteadyState`` keeps the last evaluation's sums over the Pods, and uses them to
 decide cheaply whether a new full evaluation is needed.
 
+Two decorators let the informers skip calls: ``@looks_at`` lists the fields that a function reads, and ``@only_while_any`` names a resource
+that must have objects for the function to matter. A ``View`` is the controller's read access to the informer caches.
+
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go).
 """
 
@@ -55,13 +58,14 @@ class HorizontalController(ControllerBase):
     resource = RESOURCE
     activated_by = (resource,)
     watches: Mapping[str, Mapper] = {}
+    # The index "rivalled" finds, by namespace, the HPAs that select the same Pods as another HPA.
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": namespace_if_ambiguous}}
     batch_period_ns = PERIOD_NS
 
     def __init__(self) -> None:
         self.usage = Usage()
         self.steady: dict[str, SteadyState] = {}  # by HPA key; dropped when one of its Pods changes
-        self.histories: dict[str, History] = {}
+        self.histories: dict[str, History] = {}  # by HPA key: the time of its last evaluation, and what stabilization needs
         self.targets: SelectorIndex[str] = SelectorIndex()  # HPA key -> its target's selector, once metrics were fetched
         self.batched_watches = {
             RESOURCE: self._on_autoscaler,
@@ -73,6 +77,7 @@ class HorizontalController(ControllerBase):
         """Set the metrics source. ``queue`` enqueues a key after one sync period."""
 
         def on_change(pod: Object | None) -> None:
+            """Handle a change of one Pod's metrics, or with None, of those of any Pod."""
             if not self.histories:
                 return
             keys = list(self.histories) if pod is None else self.selecting([pod])
@@ -97,9 +102,9 @@ class HorizontalController(ControllerBase):
             return DONE
         steady_state = self.steady.get(key)
         if key in self.histories:
-            left_ns = self.histories[key].now_ns + PERIOD_NS - now_ns
-            if left_ns > 0:
-                return Result((), left_ns, is_background=steady_state is not None and steady_state.is_idle)
+            until_next_sync_ns = self.histories[key].now_ns + PERIOD_NS - now_ns
+            if until_next_sync_ns > 0:  # too early: requeue without any action
+                return Result((), until_next_sync_ns, is_background=steady_state is not None and steady_state.is_idle)
         if steady_state is not None:
             result = steady_state.result(autoscaler, view, now_ns)
             if result is not None:
@@ -119,9 +124,9 @@ class HorizontalController(ControllerBase):
         (key,) = enqueue_own_key(view, old, new)
         selector = self.targets.selectors.get(key)
         namespace = key.partition("/")[0]
-        if selector is None or (
-            old and new and by_target(old) == by_target(new) and namespace_if_ambiguous(old) == namespace_if_ambiguous(new)
-        ):
+        if selector is None:
+            return (key,)
+        if old and new and by_target(old) == by_target(new) and namespace_if_ambiguous(old) == namespace_if_ambiguous(new):
             return (key,)
         overlapping = self.selecting(view.selected("pods", namespace, selector).values())
         return self._invalidate([key, *overlapping, *view.indexed(RESOURCE, "rivalled", namespace)])

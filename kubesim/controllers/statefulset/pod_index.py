@@ -18,8 +18,8 @@ class PodIndex:
     """A StatefulSet's Pods by ordinal. Pods that are not named ``<set>-<ordinal>`` are left out."""
 
     __slots__ = (
-        "_parent",
         "_selector",
+        "_set_name",
         "_uid",
         "by_revision",
         "created",
@@ -32,7 +32,7 @@ class PodIndex:
     )
 
     def __init__(self, stateful_set: Object) -> None:
-        self._parent: str = stateful_set["metadata"]["name"]
+        self._set_name: str = stateful_set["metadata"]["name"]
         self._uid: str = stateful_set["metadata"]["uid"]
         self._selector = from_object(stateful_set["spec"]["selector"])
         self.mismatched: dict[str, None] = {}  # keys of owned Pods that no longer match the (immutable) selector
@@ -49,13 +49,13 @@ class PodIndex:
         for key in keys:
             pod = view.get("pods", key)
             if pod is not None and controller_uid_of(pod) != self._uid:
-                pod = None  # it was released
+                pod = None  # the StatefulSet no longer owns it
             if pod is None or self._selector.matches(pod["metadata"].get("labels") or {}):
                 self.mismatched.pop(key, None)
             else:
                 self.mismatched[key] = None
-            parent, ordinal = ordinal_in(key.rpartition("/")[2])
-            if parent != self._parent or ordinal < 0:
+            set_name, ordinal = ordinal_in(key.rpartition("/")[2])
+            if set_name != self._set_name or ordinal < 0:
                 continue
             old_pod = self.pods.pop(ordinal, None)
             if old_pod is not None:

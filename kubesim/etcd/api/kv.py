@@ -1,6 +1,8 @@
 """The handlers of etcd's KV service. Each takes a request message as a dict (``Fields``) and returns the response message.
 
 Reads are executed on this member. Writes are validated here, proposed to Raft, and executed by ``replicated.py`` once they are committed.
+``records`` converts between messages and named tuples. A proposal has its named tuple under the key ``RECORD``, to save parsing it again.
+
 Upstream: etcd ``server/etcdserver/api/v3rpc/key.go``, ``quota.go``, ``v3_server.go``.
 """
 
@@ -16,7 +18,7 @@ from kubesim.etcd.wire.codec import Fields
 
 
 def fits_quota(context: Context, kind: str, message: Fields) -> bool:
-    """Whether a request fits into the quota."""
+    """Whether the backend stays within its storage quota after a request of this ``kind``, such as "put" or "txn"."""
     return context.state.backend.fits_quota(COSTS[kind](message))
 
 
@@ -29,7 +31,7 @@ async def refuse_for_space(context: Context, call: Call) -> None:
 
 
 async def range_(context: Context, call: Call, message: Fields) -> Fields:
-    """Read a range: after a round of ReadIndex, or at once when it is serializable."""
+    """Read a range of keys. Unless the read is serializable, first wait until this member is up to date (Raft's ReadIndex)."""
     request = records.range_record(message)
     kv.check_range(request)
     if not message.get("serializable"):
@@ -69,7 +71,7 @@ async def txn(context: Context, call: Call, message: Fields) -> Fields:
     caller = context.caller(call)
     rules.check_txn(state.auth, state.leases, caller, message)
     response = records.txn_message(execute_txn(state, request), message)
-    if caller.revision and caller.revision != state.auth.revision:
+    if caller.revision and caller.revision != state.auth.revision:  # users or roles have changed since the caller was authenticated
         raise OldAuthRevision
     return context.with_header(response)
 

@@ -1,4 +1,4 @@
-"""The user-facing etcd methods that ``Store`` and the client of a ``Quorum`` share.
+"""The etcd methods for users, shared by ``Store`` (a single in-process etcd) and the client of a ``Quorum`` (a simulated etcd cluster).
 
 Each method validates its arguments and builds a request tuple (see ``etcd/requests.py``), which the subclass executes. The helpers ``span``
 and ``selection`` turn a key, two bounds or a prefix into etcd's (key, range_end).

@@ -73,7 +73,7 @@ def schema(messages_text: str, enums_text: str = "") -> dict[str, Message]:
 
 
 def _add_field(message: Message, text: str, messages: dict[str, Message], enums: dict[str, tuple[str, ...]]) -> None:
-    """Parse one field, such as ``kvs=2 KeyValue*``, and add it to the message."""
+    """Parse one field, such as ``kvs=2 KeyValue*``, and add it to the message. ``Type*`` is repeated, and ``?Type`` is in a oneof."""
     label, kind = text.split(" ")
     name, number = label.split("=")
     in_union, is_repeated = kind.startswith("?"), kind.endswith("*")
@@ -91,7 +91,7 @@ def _add_field(message: Message, text: str, messages: dict[str, Message], enums:
     message.fields.append(field)
     message.by_tag[tag] = field
     if wire_type == VARINT and is_repeated:
-        message.by_tag[field.number << 3 | BYTES] = field  # packed
+        message.by_tag[field.number << 3 | BYTES] = field  # repeated integers may also arrive packed
     message.by_name[name] = field
     if in_union:
         message.union.append(name)
@@ -101,7 +101,7 @@ def _parse_methods() -> list[Method]:
     methods = []
     for line in table.METHODS.split("\n"):
         if line:
-            service, name, request, response, *paths = line.split()
+            service, name, request, response, *paths = line.split()  # a "*" before a message type marks a stream
             methods.append(
                 Method(
                     name,

@@ -21,7 +21,7 @@ from kubesim.kubelet.eviction.ranking import Candidate, Usage
 from kubesim.kubelet.eviction.thresholds import RESOURCES, Observation, Threshold
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, NodeUsage, TrackedContainer
 
-HARD_GRACE_NS = SECOND
+HARD_GRACE_NS = SECOND  # the termination grace period of a Pod that is evicted for a hard threshold or a storage limit
 # After an eviction, the manager polls until the Pod has terminated, for at most 30 s, before it checks the thresholds again.
 CLEANUP_NS_MAX = 30 * SECOND
 CLEANUP_POLL_NS = SECOND
@@ -29,7 +29,7 @@ GC_FAILED = "Failed to garbage collect required amount of images. Attempted to f
 
 
 class NodeMonitor:
-    """Tracks the memory and disk usage of one node, and acts on it."""
+    """Tracks the memory and disk usage of one node, and acts on it. ``agent`` is the node's kubelet, and a ``Worker`` runs one Pod."""
 
     def __init__(self, agent: Node) -> None:
         self.agent = agent
@@ -44,8 +44,8 @@ class NodeMonitor:
         self._last_observed_ns: dict[str, int] = {}  # by condition: when one of its thresholds was last met
         self._evicted: Worker | None = None  # the Pod whose termination the next check waits for
         self._evicted_ns = 0
-        self._check_timer = self._oom_timer = self._collect_timer = 0  # timer handles; 0 if no timer is set
-        self._collect_failed = False
+        self._check_timer = self._oom_timer = self._image_gc_timer = 0  # timer handles; 0 if no timer is set
+        self._image_gc_failed = False
 
     # Changes of usage
 
@@ -67,14 +67,14 @@ class NodeMonitor:
     def on_pod_terminated(self, worker: Worker) -> None:
         """Handle a Pod's termination. If it is the evicted Pod, check the thresholds again at the next cleanup poll."""
         if worker is self._evicted:
-            polls = -(-(self.kernel.now_ns - self._evicted_ns) // CLEANUP_POLL_NS)
+            polls = -(-(self.kernel.now_ns - self._evicted_ns) // CLEANUP_POLL_NS)  # rounded up
             self._check_at(self._evicted_ns + max(polls, 1) * CLEANUP_POLL_NS)
 
     def reset(self) -> None:
         """Drop all state and timers, because the node has lost power."""
-        for handle in (self._check_timer, self._oom_timer, self._collect_timer):
+        for handle in (self._check_timer, self._oom_timer, self._image_gc_timer):
             self.kernel.cancel(handle)
-        self._check_timer = self._oom_timer = self._collect_timer = 0
+        self._check_timer = self._oom_timer = self._image_gc_timer = 0
         self.usage.running.clear()
         self._met_since = {}
         self._due_thresholds = []
@@ -165,6 +165,7 @@ class NodeMonitor:
         observations = self.observe(now_ns)
         applicable = self._applicable_thresholds()
         current = thresholds.met(applicable, observations)
+        # A threshold that is being acted on stays met until its minimum reclaim has been freed too.
         current += [each for each in thresholds.met(self._due_thresholds, observations, enforce_reclaim=True) if each not in current]
         self._met_since = thresholds.met_since(current, self._met_since, now_ns)
         self._update_conditions({thresholds.CONDITIONS[each.signal] for each in current}, now_ns)
@@ -192,7 +193,7 @@ class NodeMonitor:
         self.ever_true_conditions.update(active)
         if changed and self.agent.connected:
             for name in changed:
-                when_true, when_false = REPORTS[name]
+                when_true, when_false = REPORTS[name]  # each ends with the reason of the Event to record
                 _, _, event = when_true if name in active else when_false
                 self.agent.recorder.event(self.agent.node, "Normal", event, f"Node {self.agent.name} status is now: {event}")
             self.agent.write_conditions({name: condition_of(name, name in active, now_ns) for name in changed})
@@ -203,7 +204,7 @@ class NodeMonitor:
         resource = RESOURCES[threshold.signal]
         self.agent.event("Warning", "EvictionThresholdMet", f"Attempting to reclaim {resource}")
         if resource == DISK:
-            self._remove_images(None, now_ns)
+            self._remove_images(None, now_ns)  # None removes all that may be removed
             observations = self.observe(now_ns)
             if not thresholds.met(self._applicable_thresholds(), observations, enforce_reclaim=True):
                 return None
@@ -238,6 +239,7 @@ class NodeMonitor:
     # Limits of local storage
 
     def _evict_by_limit(self, now_ns: int) -> Worker | None:
+        """Evict the first Pod that exceeds a limit on its ephemeral storage, and return it; None if there is none."""
         for uid in self._tracked_pod_uids():
             running = self.usage.of_pod(uid)
             worker = running[0].worker
@@ -254,26 +256,28 @@ class NodeMonitor:
         if worker.state.terminating or worker.is_static or not has_limits(worker):
             return NEVER_NS
         breaks = self.usage.breaks(DISK, now_ns)
+        # Search for the first time at which the test, as 0 or 1, reaches 1. ``breaks`` are the times at which a curve changes its slope.
         return first_at_least(lambda time_ns: int(bool(over_limit(worker, running, time_ns))), breaks, now_ns, 1)
 
     # Images
 
     def _schedule_image_gc(self, now_ns: int) -> None:
-        self.kernel.cancel(self._collect_timer)
-        self._collect_timer = 0
+        self.kernel.cancel(self._image_gc_timer)
+        self._image_gc_timer = 0
         capacity = self.capacity(DISK)
         if not capacity:
             return
         high_threshold_bytes = -(-capacity * self.config.image_gc_high_percent // 100)  # rounded up
         full_ns = self.usage.reaches(DISK, now_ns, high_threshold_bytes)
-        would_fail_again = self._collect_failed and full_ns == now_ns and not self._unused_images()
+        would_fail_again = self._image_gc_failed and full_ns == now_ns and not self._unused_images()
         if full_ns < NEVER_NS and not would_fail_again:
             start_ns, period_ns = self.agent.registered_ns, self.config.image_gc_period_ns
+            # The first tick of the collection period that is at or after ``full_ns``, and later than now.
             time_ns = start_ns + ((max(full_ns - 1, now_ns) - start_ns) // period_ns + 1) * period_ns
-            self._collect_timer = self.kernel.at(time_ns, self._collect_images)
+            self._image_gc_timer = self.kernel.at(time_ns, self._collect_images)
 
     def _collect_images(self) -> None:
-        self._collect_timer = 0
+        self._image_gc_timer = 0
         now_ns = self.kernel.now_ns
         capacity, config = self.capacity(DISK), self.config
         available = capacity - self.usage.total(DISK, now_ns)
@@ -282,9 +286,9 @@ class NodeMonitor:
         failed = freed < wanted
         if failed:
             self.agent.event("Warning", "FreeDiskSpaceFailed", GC_FAILED % (wanted, freed))
-            if self._collect_failed:
+            if self._image_gc_failed:
                 self.agent.event("Warning", "ImageGCFailed", GC_FAILED % (wanted, freed))
-        self._collect_failed = failed
+        self._image_gc_failed = failed
         self.reschedule()
 
     def _unused_images(self) -> list[image_gc.UnusedImage]:

@@ -28,6 +28,7 @@ from kubesim.kubelet.models.settings import SETTINGS, apply_setting
 from kubesim.types import Object
 
 FIELDS = {re.sub("-(.)", lambda match: match[1].upper(), setting): setting for setting in SETTINGS}  # "runFor" -> "run-for"
+# The CRD. In its schema, TEXTS is a list of strings, and TEXT_BY_TEXT is a map from string to string.
 SELECTOR = mapping(namespaces=TEXTS, matchLabels=TEXT_BY_TEXT, matchExpressions=listing(LABEL_REQUIREMENT))
 DEFINITION = definition(
     "Behavior",
@@ -40,7 +41,7 @@ RESOURCE: str = DEFINITION["metadata"]["name"]
 
 
 def check(behavior: Object) -> Iterator[tuple[str, str]]:
-    """The (field path, message) of each setting with an invalid value, which the CRD's schema cannot detect."""
+    """Yield (field path, message) for each setting with an invalid value. The CRD's schema cannot detect these."""
     for field, value in (behavior.get("spec") or {}).items():
         if field in FIELDS:
             try:
@@ -64,13 +65,13 @@ class _Rule(NamedTuple):
 def _rule_of(behavior: Object) -> _Rule:
     spec = behavior.get("spec") or {}
     selector = spec.get("selector") or {}
-    suffixes = [f".{name}" for name in spec.get("containers") or ()] or [""]
-    texts = {f"{PREFIX}{FIELDS[field]}": str(value) for field, value in spec.items() if field in FIELDS}
+    suffixes = [f".{name}" for name in spec.get("containers") or ()] or [""]  # an annotation without a suffix applies to all containers
+    values_by_annotation = {f"{PREFIX}{FIELDS[field]}": str(value) for field, value in spec.items() if field in FIELDS}
     labels = {key: selector[key] for key in ("matchLabels", "matchExpressions") if key in selector}
     return _Rule(
         from_object(labels),
         tuple(selector.get("namespaces") or ()),
-        {f"{setting}{suffix}": text for setting, text in texts.items() for suffix in suffixes},
+        {f"{setting}{suffix}": text for setting, text in values_by_annotation.items() for suffix in suffixes},
     )
 
 

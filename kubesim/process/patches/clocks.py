@@ -22,7 +22,7 @@ from kubesim.process.patches.redirect import Function, Replacement, assigned, re
 from kubesim.process.process_loop import ProcessLoop
 from kubesim.process.thread import ProcessThread
 
-# Only uuid's os.urandom is seeded, so that keys and nonces that other libraries draw stay random.
+# A copy of the module ``os`` for ``uuid`` to use. Only this copy's ``urandom`` is seeded, so that other libraries' keys stay random.
 _os_of_uuid = SimpleNamespace(**vars(os))
 
 
@@ -52,7 +52,7 @@ def _redirect_wall_clock(stack: ExitStack) -> None:
 
 def _sleep(seconds: float) -> Any:
     thread = current.thread
-    if thread is None or not seconds >= 0:  # the real function raises the error
+    if thread is None or not seconds >= 0:  # for a negative or NaN argument, let the real function raise its error
         return NotImplemented
     return thread.block(deadline_ns=thread.runtime.clock.deadline_ns(seconds))
 
@@ -77,6 +77,7 @@ def _monotonic_ns() -> Any:
 
 
 def _new_event_loop(thread: ProcessThread, real: Function) -> Any:
+    """Return an event loop that runs in virtual time, unless the process lets its threads run freely in real time."""
     return ProcessLoop(thread.runtime) if thread.runtime.adopts_threads else real()
 
 

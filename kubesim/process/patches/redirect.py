@@ -64,14 +64,17 @@ def assigned(values: Iterable[tuple[Any, str, object]]) -> Iterator[None]:
 
 
 def redirected(replacements: Iterable[Replacement], runtime_type: type = object) -> AbstractContextManager[None]:
-    """Return a context manager that installs replacements for the processes whose runtime is an instance of ``runtime_type``."""
+    """Return a context manager that installs the replacements.
+
+    They apply only to the threads whose ``runtime``, the object that schedules a simulated process, is an instance of ``runtime_type``.
+    """
     return assigned((owner, name, _dispatcher(getattr(owner, name), function, runtime_type)) for owner, name, function in replacements)
 
 
 def _dispatcher(real: Function, replacement: Function, runtime_type: type) -> Function:
     @wraps(real)
     def dispatch(*arguments: Any, **options: Any) -> Any:
-        thread = current.thread
+        thread = current.thread  # None outside of simulated processes
         if thread is None or not isinstance(thread.runtime, runtime_type):
             return real(*arguments, **options)
         return replacement(thread, real, *arguments, **options)

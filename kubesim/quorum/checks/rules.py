@@ -1,6 +1,7 @@
-"""The codes and names of the rules that ``Quorum.check`` verifies, and the error that reports a violation.
+"""The codes and names of the rules that ``Quorum.check`` verifies on a simulated etcd cluster, and the error that reports a violation.
 
-A code begins with S for Raft's safety, K for keys and values, L for leases, or W for watches. docs/reference/rules.md explains each rule.
+A code begins with S for Raft's safety, K for keys and values, L for leases, or W for watches. An error message shows both the code and the
+name. docs/reference/rules.md explains each rule.
 """
 
 from kubesim.errors import PicklableError

@@ -45,7 +45,10 @@ def scheduler_config(source: SchedulerSource | None, plugins: Iterable[type[Plug
 def configure_scheduler(
     source: SchedulerSource | None, plugins: Sequence[type[Plugin]] = (), tie_break: str | None = None, backlog: str | None = None
 ) -> SchedulerConfig:
-    """Return the configuration of ``source``, or else the default profile plus ``plugins``. Apply ``tie_break`` and ``backlog`` if given.
+    """Return the configuration in ``source``, or without one the default profile plus ``plugins``.
+
+    The other arguments override it if they are given. ``tie_break`` selects among equally good nodes ("seeded" or "first"). ``backlog``
+    says whether retries that are certain to fail are skipped ("screened") or made ("upstream").
     """
     for plugin in plugins:
         if not (isinstance(plugin, type) and issubclass(plugin, Plugin)):
@@ -57,14 +60,14 @@ def configure_scheduler(
 
 
 def scheduler_warnings(config: SchedulerConfig, plugins: Sequence[type[Plugin]], transport: Transport | None) -> list[Problem]:
-    """Return a warning for each of these arguments that has no effect."""
+    """Return warnings for plugins that never run, for extenders without a ``transport``, and for a transport without extenders."""
     advice = "does not run, because the scheduler configuration does not enable it; add it to plugins.multiPoint.enabled"
-    found = [Problem(f"plugin {plugin.name}", advice) for plugin in plugins if not config.enables(plugin.name)]
-    found += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in never_called_warnings(plugin)]
+    warnings = [Problem(f"plugin {plugin.name}", advice) for plugin in plugins if not config.enables(plugin.name)]
+    warnings += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in never_called_warnings(plugin)]
     if bool(config.extenders) != (transport not in (None, no_transport)):
         text = "is missing, so every call to an extender fails" if config.extenders else "has no effect, because there is no extender"
-        found.append(Problem("extender_transport", text))
-    return found
+        warnings.append(Problem("extender_transport", text))
+    return warnings
 
 
 def with_plugin(config: SchedulerConfig, plugin: type[Plugin]) -> SchedulerConfig:
@@ -73,7 +76,8 @@ def with_plugin(config: SchedulerConfig, plugin: type[Plugin]) -> SchedulerConfi
 
 
 def _with_plugin(profile: Profile, plugin: type[Plugin]) -> Profile:
-    points, names = dict(profile.points), [each.name for each in profile.plugins]
+    points = dict(profile.points)  # extension point -> the names of its plugins, in order; a missing point has all plugins
+    names = [each.name for each in profile.plugins]
     for point in sorted(plugin.extends):
         others = [name for name in points.get(point, names) if name != plugin.name]
         # At queueSort and bind the first plugin wins, so the new one goes first.

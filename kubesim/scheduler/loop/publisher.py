@@ -36,7 +36,7 @@ class ApiPublisher(Publisher):
         self._recorder(info).event(info.obj, "Warning", "FailedScheduling", f"skip schedule deleting pod: {info.key}", "Scheduling")
 
     def failed(self, info: PodInfo, failure: Failure, is_queued: bool) -> None:
-        """Record an Event, and patch the Pod's status if it changes."""
+        """Record the Event FailedScheduling. If the Pod is back in the scheduling queue, also bring its status up to date."""
         self._recorder(info).event(info.obj, "Warning", "FailedScheduling", truncated(failure.message), "Scheduling")
         if is_queued:
             self._patch_status(info, failure)
@@ -46,7 +46,7 @@ class ApiPublisher(Publisher):
         self._client.send(clear_nomination_request(info))
 
     def evict(self, preemptor: PodInfo, victim: PodInfo, node_name: str) -> None:
-        """Mark and delete a victim, and record the Event Preempted."""
+        """Mark a victim of preemption as disrupted, delete it, and record the Event Preempted."""
         for request in eviction_requests(preemptor, victim, self._kernel.now_ns):
             self._client.send(request)
         self._recorder(preemptor).event(victim.obj, "Normal", "Preempted", preempted_message(preemptor, node_name), "Preempting")

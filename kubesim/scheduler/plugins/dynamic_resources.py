@@ -4,8 +4,11 @@ PreFilter finds the claims, and Filter tries to allocate those that have no devi
 ``firstAvailable``. Reserve takes the devices, and PreBind writes the allocation and the reservation into the claims. An invalid claim or
 class, such as one whose CEL expression fails, ends the cycle with an error.
 
-A row is a node's index in the node table, and ``_K`` arrays have one entry per requested row. Upstream:
-plugins/dynamicresources/dynamicresources.go.
+A row is a node's index in the node table. ``filter`` and ``score`` handle many rows at once from cached results, in arrays (``_K``) with
+one entry per requested row. ``filter_row`` and ``score_row`` compute the same for one row without a cache. A filter returns a reason code,
+which is 0 if the Pod fits. ``pod.facts`` is the parsed Pod spec.
+
+Upstream: plugins/dynamicresources/dynamicresources.go.
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
@@ -82,14 +85,14 @@ class DynamicResources(Plugin):
 
     name = "DynamicResources"
     extends = frozenset({"preEnqueue", "preFilter", "filter", "preScore", "score", "postFilter", "reserve", "preBind"})
-    feature = DEVICES
+    feature = DEVICES  # the plugin is not called for Pods without this feature bit
     score_scope = Scope.NODE
     normalization = Normalization.BY_MAX
-    needs_pre_filter = True
-    may_fail = True
-    repeats_errors = True
-    post_filter_is_shared = True
-    gated_by = "resourceClaims"
+    needs_pre_filter = True  # PostFilter fails if PreFilter did not run
+    may_fail = True  # Filter may return an error, which ends the cycle even if other nodes fit
+    repeats_errors = True  # after such an error, the Pod waits for one of ``events`` instead of a back-off
+    post_filter_is_shared = True  # Pods with an equal signature may share one PostFilter result
+    gated_by = "resourceClaims"  # PreEnqueue is skipped for Pods without this spec field
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
@@ -101,8 +104,8 @@ class DynamicResources(Plugin):
         return UNSIGNABLE if pod.facts.spec.get("resourceClaims") else None
 
     def pre_enqueue(self, pod: PodInfo) -> str | None:
-        found = self._claims_of(pod) if pod.facts.spec.get("resourceClaims") else ()
-        return found if isinstance(found, str) else None
+        claims_or_reason = self._claims_of(pod) if pod.facts.spec.get("resourceClaims") else ()
+        return claims_or_reason if isinstance(claims_or_reason, str) else None
 
     # ---- filter --------------------------------------------------------------------------------------------------------------
 
@@ -123,7 +126,7 @@ class DynamicResources(Plugin):
 
     def _claims_of(self, pod: PodInfo) -> list[Object] | str:
         """The Pod's claims, or why one of them cannot be used."""
-        found = []
+        claims = []
         statuses = {entry["name"]: entry for entry in (pod.obj.get("status") or {}).get("resourceClaimStatuses") or ()}
         for entry in pod.facts.spec["resourceClaims"]:
             name, is_generated = entry.get("resourceClaimName"), False
@@ -140,8 +143,8 @@ class DynamicResources(Plugin):
                 return f'resourceclaim "{name}" is being deleted'
             if is_generated and not any(owner.get("uid") == pod.uid for owner in claim["metadata"].get("ownerReferences") or ()):
                 return f"ResourceClaim {pod.namespace}/{name} was not created for pod {pod.key} (pod is not owner)"
-            found.append(claim)
-        return found
+            claims.append(claim)
+        return claims
 
     def _claim_problem(self, pod: PodInfo, claim: Object) -> str:
         """Return why the claim rules out every node, or ""."""
@@ -149,9 +152,9 @@ class DynamicResources(Plugin):
             reservations = (claim.get("status") or {}).get("reservedFor") or ()
             return "resourceclaim in use" if len(reservations) >= RESERVATIONS_MAX and not _is_reserved(claim, pod) else ""
         for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
-            bodies = [(f"{request['name']}/{sub['name']}", sub) for sub in request.get("firstAvailable") or ()]
-            for name, body in bodies or [(request["name"], request.get("exactly") or {})]:
-                class_name = body.get("deviceClassName")
+            subrequests = [(f"{request['name']}/{sub['name']}", sub) for sub in request.get("firstAvailable") or ()]
+            for name, details in subrequests or [(request["name"], request.get("exactly") or {})]:
+                class_name = details.get("deviceClassName")
                 if not class_name:
                     return f"request {name}: unsupported request type"
                 if self.objects.get("deviceclasses", class_name) is None:
@@ -164,6 +167,7 @@ class DynamicResources(Plugin):
 
     def filter(self, state: ClaimState, rows: RowsOrAll) -> Ints:
         table, index = self.table, self.table.index(rows)
+        # A negative score means that the claims cannot be allocated on that row; FAILED means that the search raised an error.
         scores_K = self._inventory.scores(state.unallocated)[index] if state.unallocated else np.zeros(len(index), np.int64)
         codes_K = np.where(scores_K < 0, NO_DEVICES, 0)
         for terms in state.node_terms:
@@ -171,8 +175,9 @@ class DynamicResources(Plugin):
             codes_K[~matches_K] = ALLOCATED_ELSEWHERE
         is_node_K = table.alive_N[index] != 0
         codes_K[~is_node_K] = NO_DEVICES
-        for at in np.flatnonzero((scores_K == FAILED) & (codes_K == NO_DEVICES) & is_node_K).tolist():
-            codes_K[at] = self._code(state, self._inventory.allocate, int(index[at]))  # search again for the error message
+        for position in np.flatnonzero((scores_K == FAILED) & (codes_K == NO_DEVICES) & is_node_K).tolist():
+            # Search again, to get the error message.
+            codes_K[position] = self._allocation_code(state, self._inventory.allocate, int(index[position]))
         return codes_K
 
     def filter_row(self, state: ClaimState, row: int) -> int:
@@ -181,13 +186,14 @@ class DynamicResources(Plugin):
         labels, name = self.table.labels[row], self.table.names[row] or ""
         if not all(any(term_matches(term, labels, name) for term in terms) for terms in state.node_terms):
             return ALLOCATED_ELSEWHERE
-        return self._code(state, self._allocate_uncached, row) if state.unallocated else 0
+        return self._allocation_code(state, self._allocate_uncached, row) if state.unallocated else 0
 
     def _allocate_uncached(self, claims: Sequence[Object], row: int) -> list[Object] | None:
         pools = pools_of(self.objects.all("resourceslices"), self.table.labels[row], self.table.names[row] or "")
         return Allocator(pools, devices_in_use(self.objects.all("resourceclaims")), classes_of(self.objects)).allocate(claims)
 
-    def _code(self, state: ClaimState, allocate: Callable[[Sequence[Object], int], list[Object] | None], row: int) -> int:
+    def _allocation_code(self, state: ClaimState, allocate: Callable[[Sequence[Object], int], list[Object] | None], row: int) -> int:
+        """Try ``allocate`` on a row and return the reason code. An allocation error is added to ``state.errors``."""
         try:
             return NO_DEVICES if allocate(state.unallocated, row) is None else 0
         except DeviceError as error:
@@ -223,6 +229,7 @@ class DynamicResources(Plugin):
     # ---- PostFilter ----------------------------------------------------------------------------------------------------------
 
     def post_filter(self, pod: PodInfo, diagnosis: Any, state: Any) -> PostFilterResult:
+        """Deallocate one claim that restricts the Pod to some nodes and that no other Pod uses, so that it can be allocated anew."""
         claim_state = next((claim_state for plugin, claim_state in state.filters if plugin is self), None)
         if not isinstance(claim_state, ClaimState):
             return PostFilterResult(NOTHING_TO_DEALLOCATE)

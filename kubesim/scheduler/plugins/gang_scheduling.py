@@ -20,14 +20,14 @@ GROUP_ADD, GROUP_UPDATE = ClusterEvent(GROUPS, "Add"), ClusterEvent(GROUPS, "Upd
 
 
 class GangScheduling(Plugin):
-    """Gates and holds the Pods of a gang until ``minCount`` of them can be bound."""
+    """Delays the Pods of a gang, at PreEnqueue and at Permit, until ``minCount`` of them can be bound."""
 
     name = "GangScheduling"
     extends = frozenset({"preEnqueue", "reserve", "permit"})
-    gated_by = "schedulingGroup"
+    gated_by = "schedulingGroup"  # PreEnqueue is skipped for Pods without this spec field
 
     def concerns(self, pod: PodInfo) -> bool:
-        return bool(pod.facts.group)
+        return bool(pod.facts.group)  # ``facts`` is the parsed Pod spec, and ``group`` the name of its PodGroup
 
     def min_count(self, pod: PodInfo) -> int | None:
         """Return the ``minCount`` of the Pod's group: 0 if the group has no gang policy, and None if it does not exist."""
@@ -59,7 +59,7 @@ class GangScheduling(Plugin):
             key = f"{pod.namespace}/{pod.facts.group}"
             return Rejection(ERROR, (f'failed to get podGroup {key}: podgroup.scheduling.k8s.io "{pod.facts.group}" not found',))
         gang = self.handle.gangs.of(pod)
-        if len(gang.placed) < required_count:
+        if len(gang.placed) < required_count:  # ``placed`` has the members that have a node; move the others to the active queue
             self.handle.gangs.activate([uid for uid in gang.members if uid not in gang.placed])
             return Wait(PERMIT_TIMEOUT_NS)
         for uid in list(gang.placed):

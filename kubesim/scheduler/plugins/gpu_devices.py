@@ -1,8 +1,10 @@
 """GpuDevices: assign Pods to individual GPUs, so that a Pod which requests a fraction of a GPU gets it on a single device.
 
-Kubernetes has no such plugin. A trace replay enables it if the trace has fractional GPU requests (shares). Amounts are thousandths of a
-GPU. The filter reads the GPU columns of the node table; ``free_row`` and ``reserve`` are the reference implementation for those columns and
-for the compiled cycle.
+Kubernetes has no such plugin. kubesim enables it to replay a recorded trace of jobs that has fractional GPU requests (*shares*). Amounts
+are thousandths of a GPU, and ``WHOLE`` is one full GPU. A Pod's request is a pair: (whole GPUs, thousandths of one shared GPU).
+
+The scheduler's node table keeps the free amounts in arrays (``table.gpus``), which ``filter`` reads. ``free_row`` and ``reserve`` compute
+the same in plain Python, as the reference for those arrays and for the Cython version of the scheduling cycle.
 
 A row is a node's index in the node table. Array shapes: K requested rows, G GPUs of the largest node.
 """
@@ -51,15 +53,17 @@ class GpuDevices(Plugin):
         for pod in self.table.pods[row].values():
             if pod.uid == without:
                 continue
-            devices, amount = pod.gpus or _annotated_gpus(pod)
+            devices, amount = pod.gpus or _annotated_gpus(pod)  # the indexes of its GPUs, and the thousandths that it takes of each
             for device in devices:
                 if device < len(free):  # the node may have lost GPUs, or be gone
                     free[device] -= amount
             if amount and not devices:
-                unassigned += [amount] * (demand(pod)[0] or 1)
+                whole, _ = demand(pod)
+                unassigned += [amount] * (whole or 1)
         if not free:
             return free
         for amount in unassigned:
+            # Charge the fullest GPU that has enough free, or the emptiest one if none has.
             device = free.index(min((remaining for remaining in free if remaining >= amount), default=max(free)))
             free[device] = max(free[device] - amount, 0)
         return free
@@ -71,11 +75,14 @@ class GpuDevices(Plugin):
         return Prepared(self.table.gpus.request(pod)) if self.concerns(pod) else SKIP
 
     def filter(self, state: tuple[int, int], rows: RowsOrAll) -> Ints:
+        """Return 1 for each row on which the request does not fit, and 0 for the others."""
         whole, milli = state
-        return (self.table.take(self.table.gpus.largest(), rows) < (whole * WHOLE or milli)).astype(np.int64)
+        largest_request_K = self.table.take(self.table.gpus.largest(), rows)
+        return (largest_request_K < (whole * WHOLE or milli)).astype(np.int64)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
-        need = self.table.gpus.need(pod)
+        """Return the same filter as a step for the Cython scheduling code."""
+        need = self.table.gpus.need(pod)  # in thousandths
         return (MinimumFilter(self.table.gpus.largest(), need),) if need else ()
 
     def filter_row(self, state: tuple[int, int], row: int) -> int:
@@ -89,12 +96,12 @@ class GpuDevices(Plugin):
         return self.table.gpus.need(pod) > 0
 
     def choose_shared(self, pod: PodInfo, row: int, free: list[int]) -> int:
-        """Return the GPU for a share: the fullest one that has room. The node table already counts the Pod; ``free`` does not."""
+        """Return the fullest GPU on which a share fits. The node table already counts the Pod, but ``free`` does not."""
         milli = self.table.gpus.share(pod)
         return free.index(min(remaining for remaining in free if remaining >= milli))
 
     def reserve(self, pod: PodInfo, row: int) -> Rejection | None:
-        if not self.table.alive_N[row]:  # Reserve is repeated for the Pods of a copied engine, also on a node that is gone
+        if not self.table.alive_N[row]:  # copying the scheduler repeats Reserve for its Pods, even if their node has been deleted
             return None
         whole, milli = self.table.gpus.request(pod)
         free = self.free_row(row, without=pod.uid)

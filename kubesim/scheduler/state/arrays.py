@@ -1,4 +1,7 @@
-"""Array types, and arrays that grow with the node table. A variable's suffix gives its shape: ``_N`` has one entry per row."""
+"""The numpy array types of the scheduler, and a helper that enlarges an array.
+
+The scheduler keeps its nodes in a table of arrays, with one row per node. A name that ends in ``_N`` is an array with one entry per row.
+"""
 
 from typing import TypeVar
 
@@ -7,7 +10,7 @@ from numpy.typing import NDArray
 
 Bools = NDArray[np.bool_]
 Flags = NDArray[np.uint8]  # 0 or 1, for compiled code
-Ids = NDArray[np.int32]  # interned values
+Ids = NDArray[np.int32]  # numbers that stand for values, such as label strings
 Ints = NDArray[np.int64]
 Floats = NDArray[np.float64]
 RowsOrAll = Ints | None  # row numbers of the node table; None stands for all rows

@@ -1,10 +1,13 @@
-"""The nodes of a cluster as numpy arrays, one row per node: allocatable and used amounts, taints, labels and Pods.
+"""The scheduler's table of nodes, as numpy arrays with one row per node: allocatable and used amounts, taints, labels and Pods.
 
 A node name has a row while its Node or any of its Pods exists; a new name gets the lowest free row. As in upstream's cache, a Pod can
 arrive before its Node (``alive_N`` is 0 then). ``node_log`` and ``pod_log`` record the rows that change, so that caches update only those.
+``undo_log`` reverts the changes of a *trial*, which is a tentative change such as a dry run of preemption.
 
-Dimension key: N rows (``capacity``, of which ``row_count`` were ever used), R resource columns. int64 except where said. cpu in
-millicores, everything else in units. Upstream: pkg/scheduler/framework/types.go (NodeInfo), backend/cache/cache.go.
+Array suffixes give the dimensions: N rows (``capacity``, of which ``row_count`` were ever used), and R resource columns. CPU is in
+millicores, and other resources are in their base units. A Pod's ``facts`` are its parsed spec.
+
+Upstream: pkg/scheduler/framework/types.go (NodeInfo), backend/cache/cache.go.
 """
 
 import heapq
@@ -34,7 +37,7 @@ from kubesim.types import Object
 
 Taint = tuple[str, str, str]  # (key, value, effect)
 INITIAL_CAPACITY = 64
-GROWTH_SHARE = 8  # a full table grows by only 1/8, because every cached mask and score array is as long as the table
+GROWTH_DIVISOR = 8  # a full table grows by only 1/8, because every cached mask and score array is as long as the table
 INITIAL_COLUMNS = 8
 NO_LABELS: Mapping[str, str] = {}
 FIXED_COLUMNS = (CPU, MEMORY, EPHEMERAL_STORAGE)
@@ -49,10 +52,11 @@ class NodeTable:
         self.capacity = _whole_blocks(max(1, capacity))
         self.row_count = 0
         self.node_count = 0
-        self.node_epoch = 0  # grows with each change of a node that plugins read
-        self.label_epoch = 0  # grows when a node is added, removed or relabelled
-        self.layout = 0  # grows when the arrays are replaced by longer ones
-        self.columns: Interner[str] = Interner(FIXED_COLUMNS)
+        # Three version counters, by which caches detect that they are stale:
+        self.node_epoch = 0  # incremented by each change to a node that can matter to plugins
+        self.label_epoch = 0  # incremented when a node is added, removed or relabelled
+        self.layout = 0  # incremented when the arrays are replaced by longer ones
+        self.columns: Interner[str] = Interner(FIXED_COLUMNS)  # numbers the resource names
         self.alive_N = np.zeros(self.capacity, np.uint8)
         self.allocatable_NR = np.zeros((self.capacity, INITIAL_COLUMNS), np.int64)
         self.used_NR = np.zeros((self.capacity, INITIAL_COLUMNS), np.int64)
@@ -69,15 +73,16 @@ class NodeTable:
         self.nodes: list[Object | None] = []
         self.labels: list[Mapping[str, str]] = []
         self.pods: list[dict[str, PodInfo]] = []  # by uid, in the order of their arrival
-        self.ports = PortTable()
-        self.index_of_pods = PodIndex()
-        self.claims = ClaimTable()
+        self.ports = PortTable()  # the host ports in use
+        self.index_of_pods = PodIndex()  # counts Pods by their labels, for inter-Pod affinity and topology spread
+        self.claims = ClaimTable()  # the PersistentVolumeClaims in use
         self.priorities: dict[int, int] = {}  # priority -> how many Pods
         self.images = ImageTable()
         self.has_images = False  # a node has reported an image, now or earlier
         self.node_log = ChangeLog()
         self.pod_log = ChangeLog()
         self.start_log = ChangeLog()  # the rows where a Pod's start time became known; only preemption reads it
+        # A Cython view of the arrays. ``rows.touch(row)`` tells it that a row has changed.
         self.rows = Rows(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
         self.rows.column_count = len(self.columns)
         self.residents = Residents(self)  # the compiled part of ``add_pod`` and ``remove_pod``
@@ -151,7 +156,7 @@ class NodeTable:
     def demand(self, facts: PodFacts) -> Demand:
         """Return the requests of a parsed Pod spec by column: cpu, memory, ephemeral storage, then others by name. Cached in ``facts``."""
         demand = facts.demand
-        if demand is None and facts.like is not None:
+        if demand is None and facts.like is not None:  # ``like`` is another parsed spec with the same containers
             demand = facts.demand = self.demand(facts.like)
         if demand is None:
             real, (cpu, memory), (scored_cpu, scored_memory) = facts.requests
@@ -257,10 +262,11 @@ class NodeTable:
 
     def _set_allocatable(self, row: int, node: Object, old: Object | None) -> bool:
         allocatable = (node.get("status") or {}).get("allocatable") or {}
-        known = ((old.get("status") or {}).get("allocatable") or {}) if old is not None else None
-        if allocatable is known or allocatable == known:
+        old_allocatable = ((old.get("status") or {}).get("allocatable") or {}) if old is not None else None
+        if allocatable is old_allocatable or allocatable == old_allocatable:
             return False
-        if allocatable is not self._last_allocatable[0] or len(self._last_allocatable[1]) != self.allocatable_NR.shape[1]:
+        last_parsed, last_size_R, _ = self._last_allocatable
+        if allocatable is not last_parsed or len(last_size_R) != self.allocatable_NR.shape[1]:
             amounts = node_amounts(allocatable)
             columns = {self.column(name): amount for name, amount in amounts.items() if name != PODS}  # it may widen the arrays
             size_R = np.array([columns.get(column, 0) for column in range(self.allocatable_NR.shape[1])], np.int64)
@@ -270,8 +276,8 @@ class NodeTable:
 
     def _set_images(self, row: int, node: Object, old: Object | None) -> None:
         images = (node.get("status") or {}).get("images")
-        known = (old.get("status") or {}).get("images") if old is not None else None
-        if images is not known:
+        old_images = (old.get("status") or {}).get("images") if old is not None else None
+        if images is not old_images:
             self.images.set(row, images)
             self.has_images |= bool(images)
             self.node_epoch += 1
@@ -298,7 +304,7 @@ class NodeTable:
     def update_pod_index(self, info: PodInfo) -> None:
         """Update the Pod index after a Pod's labels or deletion timestamp changed."""
         key = info.group_key()
-        if info.counted_as is not None and key != info.counted_as:
+        if info.counted_as is not None and key != info.counted_as:  # ``counted_as`` is the key under which the index has the Pod
             self.index_of_pods.add(info.row, info.counted_as, NO_TERMS, -1)
             self.index_of_pods.add(info.row, key, NO_TERMS)
             info.counted_as = key
@@ -322,7 +328,7 @@ class NodeTable:
     def trial(self, row: int) -> Iterator[None]:
         """Restore a row's Pods at the end of the block, and drop the changes from ``pod_log``, so that no cache is invalidated.
 
-        No cache that follows ``pod_log`` may be refreshed inside the block, except through ``changed_rows``.
+        Inside the block, ``pod_log`` may be read only through ``changed_rows``. Any other reader would keep changes that are then dropped.
         """
         self.undo_log.complete()
         mark = self.undo_log.mark()
@@ -404,7 +410,7 @@ class NodeTable:
             heapq.heappush(self._free_rows, row)
 
     def _grow(self) -> None:
-        self.capacity += _whole_blocks(self.capacity // GROWTH_SHARE)
+        self.capacity += _whole_blocks(self.capacity // GROWTH_DIVISOR)
         for name in (
             "alive_N",
             "allocatable_NR",

@@ -1,8 +1,11 @@
 """A Pod's resource requests as the scheduler counts them. ``api.resources`` has the rules.
 
-Filters use the real requests. Scores use nominal ones (upstream's NonZeroRequested), where a container without a cpu or memory request gets
-a default. With pod-level requests there are two nominal values: one that a bound Pod adds to its node, in which a default applies only if
-neither the Pod nor any container requests the resource, and one for the Pod being scored.
+Filters use the *real* requests. Scores use *nominal* ones (upstream's NonZeroRequested), in which a container without a cpu or memory
+request gets a default.
+
+Upstream computes nominal requests in two places: for the Pod that is being scored, and for the Pods that are already on a node. The results
+differ only with pod-level requests (``spec.resources``). A Pod on a node then gets a default only if neither the Pod nor any of its
+containers requests that resource.
 
 Upstream: pkg/scheduler/framework/types.go (calculateResource), plugins/noderesources/resource_allocation.go.
 """
@@ -56,6 +59,7 @@ def requests_of(spec: Object) -> PodRequests:
 
 
 def _used_with_pod_level(spec: Object, pod_level: Amounts) -> Amounts:
+    """Return the nominal requests that a Pod with the pod-level requests ``pod_level`` adds to its node."""
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     requested_names = {name for container in containers for name in _container_requests(container)}
     missing = {name: amount for name, amount in DEFAULTS.items() if name not in requested_names and name not in pod_level}

@@ -1,7 +1,7 @@
 """The Pods that wait at the Permit extension point, between Reserve and Bind. They stay assumed on their node meanwhile.
 
 A Pod is bound once every plugin that returned ``Wait`` for it has called ``allow``, and fails when one calls ``reject``. The binding cycle,
-or a user of the engine, sets the callback ``on_decided`` to be notified of either outcome.
+or a library user, sets the callback ``on_decided`` to be notified of either outcome.
 
 Upstream: pkg/scheduler/framework/runtime/waiting_pods_map.go.
 """
@@ -34,13 +34,13 @@ class WaitingPod:
 
 
 class WaitingPods:
-    """Waiting Pods by uid, in the order they came. O(1) each."""
+    """The waiting Pods by uid, in the order of their arrival."""
 
     __slots__ = ("_pods", "on_decided")
 
     def __init__(self) -> None:
         self._pods: dict[str, WaitingPod] = {}
-        self.on_decided: Callable[[WaitingPod], object] = lambda pod: None  # allowed, or rejected (``refusal``)
+        self.on_decided: Callable[[WaitingPod], object] = lambda pod: None  # the Pod's ``refusal`` is None if it was allowed
 
     def __len__(self) -> int:
         return len(self._pods)

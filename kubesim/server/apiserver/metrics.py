@@ -42,7 +42,7 @@ DURATION_BUCKETS_SECONDS = (
     45.0,
     60.0,
 )
-PENDING_MAX = 64
+PENDING_MAX = 64  # how many completed requests are buffered before they are added to the Prometheus series
 VERB_LABELS = {"create": "POST", "update": "PUT"}
 APPLY_CONTENT_TYPE = "application/apply-patch"
 LabelValues = tuple[str, ...]  # a value for each label in LABEL_NAMES
@@ -54,7 +54,8 @@ class RequestMetrics:
 
     def __init__(self) -> None:
         self.completed_count = 0
-        # (labels, status code, seconds) of the requests not yet in ``registry``. Series are costly, and test servers are rarely scraped.
+        # (labels, status code, seconds) of the requests that are not yet in ``registry``.
+        # They are buffered because creating a Prometheus series is slow, and a test server is rarely scraped.
         self._pending: list[tuple[LabelValues, int, float]] = []
         self.registry = registry = CollectorRegistry()
         names = (*LABEL_NAMES, "dry_run")

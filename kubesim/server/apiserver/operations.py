@@ -3,8 +3,10 @@
 ``kubesim.apiserver`` implements the verbs; this module handles status codes, request options and response formats.
 
 A resource that is requested in another version than the stored one has a ``View``: ``view.shown`` converts an object to the requested
-version, and ``view.stored`` converts it back. A handler restarts after it has waited for a webhook, so each step that must not be repeated
-goes through ``call.run_once``.
+version, and ``view.stored`` converts it back.
+
+After a handler has waited for a webhook, it is run again from its start. Each step that must not be repeated therefore goes through
+``call.run_once``, which returns the step's earlier result in that case.
 
 Upstream: apiserver/pkg/endpoints/handlers/{create,get,update,patch,delete}.go.
 """
@@ -77,7 +79,7 @@ class Operations:
         """Read one object."""
         resource, view = self.resource_of(call)
         target = call.target
-        if call.read_at:  # an injected fault makes this a stale read
+        if call.read_at:  # an injected fault makes this a stale read, at that older revision
             found = self.server.store.get(resource.key(_namespace(resource, target), target.name), call.read_at)
             if found is None:
                 raise not_found(resource.name, target.name)
@@ -103,7 +105,7 @@ class Operations:
         stored = result
         if view is not None:
             result = view.list_to_served(result)
-        if not fmt.transform:
+        if not fmt.transform:  # the client wants the objects themselves, not a Table or only their metadata
             if fmt.media == JSON and view is None:
                 return Response(200, self.encoder.list_json(result, kind))
             return self._untransformed_list_response(call, result, kind)
@@ -125,20 +127,20 @@ class Operations:
 
     def component_statuses(self, call: Call) -> Response:
         """Serve the deprecated componentstatuses resource. Raises ApiError 404."""
-        found = [component_status(name, self.components) for name in COMPONENT_PORTS]
+        statuses = [component_status(name, self.components) for name in COMPONENT_PORTS]
         fmt = call.response_format
         if call.target.name:
-            chosen = [each for each in found if each["metadata"]["name"] == call.target.name]
+            chosen = [each for each in statuses if each["metadata"]["name"] == call.target.name]
             if not chosen:
                 raise not_found("componentstatuses", call.target.name)
             if fmt.transform != TABLE:
                 return Response(200, self.encoder.encode_object(chosen[0], fmt.media), fmt.media)
-            found = chosen
+            statuses = chosen
         if fmt.transform == TABLE:
             include = call.query.get("includeObject", "")
-            table = representations.table_with_columns(found, {}, COMPONENT_COLUMNS, self.server.kernel.now_ns, include, fmt)
+            table = representations.table_with_columns(statuses, {}, COMPONENT_COLUMNS, self.server.kernel.now_ns, include, fmt)
             return Response(200, self.encoder.encode_object(table, fmt.media), fmt.media)
-        items = [{key: value for key, value in each.items() if key not in ("kind", "apiVersion")} for each in found]
+        items = [{key: value for key, value in each.items() if key not in ("kind", "apiVersion")} for each in statuses]
         result = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
         return Response(200, self.encoder.encode_object(result, fmt.media), fmt.media)
 
@@ -157,8 +159,8 @@ class Operations:
             body = bodies.decode_object(call, view.kind if view else resource.kind)
         if view is not None:
             body = view.stored(body)
-        bodies.check_micro_times(resource.kind, call.decoded, None)
-        self.writes.check_content(call, resource.name, lambda: body, None)
+        bodies.check_micro_times(resource.kind, call.decoded, None)  # the fields of type metav1.MicroTime
+        self.writes.check_content(call, resource.name, lambda: body, None)  # the permission checks that depend on the object
         obj = call.run_once(self.server.call, self._request(call, resource, "create", body, options))
         if target.subresource:
             return self.subresource_response(call, obj, 201)
@@ -184,13 +186,13 @@ class Operations:
             body = bodies.decode_subresource_body(call, *_subresource_body_type(call))
         if view is not None:
             body = view.stored(body)
-        old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)
+        old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)  # the stored object, or None
         existed = old is not None
         bodies.check_micro_times(resource.kind, call.decoded, old)
         if old is None and resource.kind.allow_create_on_update and not target.subresource:
             self.writes.check_create(call, resource.name)
         elif old is not None and takes_whole_object and body.get("kind", old["kind"]) == old["kind"]:
-            body = unchanged_from(body, old, resource.kind.schema)  # keep the stored spelling of values that are equivalent
+            body = unchanged_from(body, old, resource.kind.schema)  # where a value is equivalent to the stored one, keep that one
         self.writes.check_content(call, resource.name, lambda: body, old)
         obj = call.run_once(self.server.call, self._request(call, resource, "update", body, options))
         if not takes_whole_object:
@@ -199,23 +201,24 @@ class Operations:
 
     def patch(self, call: Call) -> Response:
         """Patch an object or one of its subresources."""
-        type_ = bodies.patch_type(call)
+        patch_type = bodies.patch_type(call)
         resource, view = self.resource_of(call)
         target = call.target
-        options = {**self._write_options(call, "patch", type_), "patchType": type_}
-        decoded = bodies.decode_patch(call, type_)
+        options = {**self._write_options(call, "patch", patch_type), "patchType": patch_type}
+        decoded = bodies.decode_patch(call, patch_type)
         body = decoded.value
         options["duplicates"] = decoded.duplicates
-        if view is not None and view.accepts_patch(type_) and isinstance(body, dict) and body.get("apiVersion") == view.kind.api_version:
-            body = view.stored(body)
+        if view is not None and view.accepts_patch(patch_type):
+            is_in_requested_version = isinstance(body, dict) and body.get("apiVersion") == view.kind.api_version
+            body = view.stored(body) if is_in_requested_version else body
         old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)
         existed = old is not None
-        if old is None and type_ == "apply" and not target.subresource:
+        if old is None and patch_type == "apply" and not target.subresource:
             self.writes.check_create(call, resource.name)
         # Some permission checks need the patched object. If so, a dry run computes it.
         dry_run = self._request(call, resource, "patch", body, {**options, "dryRun": True})
         self.writes.check_content(call, resource.name, lambda: call.run_once(self.server.call, dry_run), old)
-        if view is not None and old is not None and not view.accepts_patch(type_):
+        if view is not None and old is not None and not view.accepts_patch(patch_type):
             # The patch does not apply to the stored version: patch the object in the requested version, and update it with the result.
             patch_request = self._request(call, resource, "patch", body, dict(options))
             body = view.stored(patched(Resource(view.kind, ""), patch_request, view.shown(old)))
@@ -253,10 +256,10 @@ class Operations:
         if "sendInitialEvents" in call.query:
             problem = field.forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list")
             raise invalid("ListOptions", "", [problem], "meta.k8s.io")
-        found = request_options.list_options(call.query) | self._context_options(call)
-        if view is not None and "fieldSelector" in found:
-            found["fieldSelector"] = view.field_selector(found["fieldSelector"])
-        return found
+        options = request_options.list_options(call.query) | self._context_options(call)
+        if view is not None and "fieldSelector" in options:
+            options["fieldSelector"] = view.field_selector(options["fieldSelector"])
+        return options
 
     def _request(self, call: Call, resource: Resource, verb: str, body: Any, options: Any) -> Request:
         target = call.target
@@ -300,11 +303,11 @@ class Operations:
         metadata_only = representations.partial_response(stored, kind, fmt, is_list=False)
         return Response(status, self.encoder.encode_object(metadata_only, fmt.media), fmt.media)
 
-    def _table(self, stored: Objects, shown: Objects, metadata: Object, kind: Kind, include: str, fmt: ResponseFormat) -> Object:
+    def _table(self, stored: Objects, served: Objects, metadata: Object, kind: Kind, include: str, fmt: ResponseFormat) -> Object:
         """A Table whose cells come from the stored objects and whose embedded objects are in the requested version."""
         table = representations.table(stored, metadata, kind, self.server.kernel.now_ns, include, fmt)
         if include == "Object":
-            for row, obj in zip(table["rows"] or (), shown):
+            for row, obj in zip(table["rows"] or (), served):
                 row["object"] = self.encoder.with_empty_fields(obj)
         return table
 

@@ -21,10 +21,10 @@ from kubesim.etcd.api.server import BY_GATEWAY_PATH
 from kubesim.etcd.wire.schema import Method
 from kubesim.server.etcd import gateway, pages
 
-HEAD_BYTES_MAX = 64 << 10
+HEAD_BYTES_MAX = 64 << 10  # the request line and the headers
 BODY_BYTES_MAX = 64 << 20
-AHEAD_BYTES_MAX = 1 << 20  # the connection stops reading when more than this is waiting behind the current request
-CLOSE_NORMAL, CLOSE_TOO_LARGE = 1000, 1009
+AHEAD_BYTES_MAX = 1 << 20  # reading pauses while more bytes than this of pipelined requests are buffered
+CLOSE_NORMAL, CLOSE_TOO_LARGE = 1000, 1009  # WebSocket close codes
 
 
 class Transport(Protocol):
@@ -44,7 +44,14 @@ class Transport(Protocol):
 
 
 class Http1:
-    """Serves one request after the other. ``soon(function, *arguments)`` schedules a call in the event loop."""
+    """Serves the requests of one connection, one after the other.
+
+    Args:
+        transport: The client's connection.
+        context: The etcd member and its state, as the API handlers see them.
+        monitor: Ends the streaming calls that require a leader, once the member has had none for too long.
+        soon: ``soon(function, *arguments)`` schedules a call in the event loop.
+    """
 
     def __init__(self, transport: Transport, context: Context, monitor: LeaderMonitor, soon: Callable[..., object]) -> None:
         self._transport = transport
@@ -54,7 +61,7 @@ class Http1:
         self._http = h11.Connection(h11.SERVER, HEAD_BYTES_MAX)
         self._websocket: WebSocket | None = None
         self._call: gateway.UnaryCall | gateway.StreamingCall | None = None
-        self._verb = b""
+        self._http_method = b""
         self._url = urlsplit("")
         self._headers: dict[str, str] = {}
         self._body = bytearray()  # of the request, or of the current WebSocket message
@@ -72,17 +79,18 @@ class Http1:
             self._handle_events()
         except h11.RemoteProtocolError as error:
             if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
+                # The gateway's error format; 3 is gRPC's INVALID_ARGUMENT.
                 self._respond(error.error_status_hint, orjson.dumps({"code": 3, "message": str(error), "details": []}))
             self._close()
 
     def lost(self) -> None:
-        """Drop the current call, because the connection is gone."""
+        """Handle the loss of the connection by cancelling the current call."""
         self._is_closed = True
         if self._call is not None:
             self._call.close()
 
     def writable(self) -> None:
-        """Resume a streamed response."""
+        """Resume a streamed response, because the transport accepts data again."""
         if isinstance(self._call, gateway.StreamingCall):
             self._call.resume()
 
@@ -104,7 +112,7 @@ class Http1:
                 return
 
     def _begin_request(self, request: h11.Request) -> None:
-        self._verb, self._body, self._body_bytes = request.method, bytearray(), 0
+        self._http_method, self._body, self._body_bytes = request.method, bytearray(), 0
         headers = self._headers = {name.decode(): value.decode("latin-1") for name, value in request.headers}
         try:
             self._url = urlsplit(request.target.decode())
@@ -115,11 +123,11 @@ class Http1:
         _check_size(int(headers.get("content-length", 0)))
         if self._http.they_are_waiting_for_100_continue:
             self._send(h11.InformationalResponse(status_code=100, reason="Continue", headers=[]))
-        method = BY_GATEWAY_PATH.get(self._url.path)
+        method = BY_GATEWAY_PATH.get(self._url.path)  # the gRPC method that this URL stands for, if any
         if method is not None and headers.get("upgrade", "").lower() == "websocket":
             self._upgrade(method)
-        elif method is not None and self._verb == b"POST" and method.has_response_stream:
-            self._start_streaming_call(method, lambda status, line: self._send_part(status, line + b"\n"), self._finish)
+        elif method is not None and self._http_method == b"POST" and method.has_response_stream:
+            self._start_streaming_call(method, lambda status, line: self._send_body_chunk(status, line + b"\n"), self._finish)
 
     def _receive_body(self, data: bytes) -> None:
         self._body_bytes += len(data)
@@ -133,11 +141,11 @@ class Http1:
         path = self._url.path
         if isinstance(self._call, gateway.StreamingCall):
             self._call.half_close()
-        elif path in pages.PAGES and self._verb in (b"GET", b"HEAD"):
+        elif path in pages.PAGES and self._http_method in (b"GET", b"HEAD"):
             pages.PAGES[path](self._context, self._url.query, self._respond)
         elif path not in BY_GATEWAY_PATH:
             self._respond(404, gateway.NOT_FOUND if path.startswith("/v3/") else b"404 page not found\n")
-        elif self._verb != b"POST":
+        elif self._http_method != b"POST":
             self._respond(501, gateway.NOT_ALLOWED)
         else:
             self._call = gateway.UnaryCall(self._context, BY_GATEWAY_PATH[path], self._headers, self._respond)
@@ -151,27 +159,27 @@ class Http1:
         if not self._is_closed:
             self._transport.write(self._http.send(event) or b"")
 
-    def _send_part(self, status: int, data: bytes, headers: list[tuple[str, str]] | None = None) -> None:
+    def _send_body_chunk(self, status: int, data: bytes, headers: list[tuple[str, str]] | None = None) -> None:
         """Send a piece of the response body, preceded by the status line and the headers if those are not sent yet."""
         if self._http.our_state is not h11.SEND_BODY:
             self._send(
                 h11.Response(status_code=status, reason=responses.get(status, ""), headers=headers or [("Content-Type", pages.JSON)])
             )
-        if data and self._verb != b"HEAD":
+        if data and self._http_method != b"HEAD":
             self._send(h11.Data(data))
 
     def _respond(self, status: int, body: bytes, content_type: str = pages.JSON) -> None:
-        self._send_part(status, body, [("Content-Type", content_type), ("Content-Length", str(len(body)))])
+        self._send_body_chunk(status, body, [("Content-Type", content_type), ("Content-Length", str(len(body)))])
         self._finish()
 
     def _finish(self) -> None:
         """End the response, then go on with the next request or close."""
-        self._send_part(200, b"")
+        self._send_body_chunk(200, b"")  # sends the headers of a stream that has produced no output
         self._send(h11.EndOfMessage())
         if self._http.our_state is not h11.DONE or self._http.their_state is not h11.DONE:
             self._close()
             return
-        self._call, self._verb = None, b""
+        self._call, self._http_method = None, b""
         self._http.start_next_cycle()
         if self._http.trailing_data[0]:
             self._soon(self.receive, b"")

@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 VERSION = 3
-SYN_STREAM, SYN_REPLY, RST_STREAM, PING, GOAWAY, HEADERS = 1, 2, 3, 6, 7, 8
-FIN = 1
+SYN_STREAM, SYN_REPLY, RST_STREAM, PING, GOAWAY, HEADERS = 1, 2, 3, 6, 7, 8  # the types of control frames
+FIN = 1  # the flag on a stream's last frame
 CONTROL_BIT = 0x80
-HEAD_BYTES = 8
+FRAME_HEADER_BYTES = 8
 FRAME_BYTES_MAX = 1 << 20
 HEADER_BLOCK_BYTES_MAX = 1 << 16
 # The two parts of the standard's zlib dictionary for header blocks. In a word, "_" stands for a space.
@@ -76,16 +76,16 @@ class Frames:
     def receive(self, data: bytes) -> Iterator[Opened | Received | Pinged]:
         """Consume input and produce an event for each complete frame. Raises BadFrame."""
         self._buffer += data
-        while len(self._buffer) >= HEAD_BYTES:
+        while len(self._buffer) >= FRAME_HEADER_BYTES:
             head = self._buffer[:4]  # the stream id of a data frame, or the version and type of a control frame
-            size = int.from_bytes(self._buffer[5:HEAD_BYTES])
+            size = int.from_bytes(self._buffer[5:FRAME_HEADER_BYTES])
             if size > FRAME_BYTES_MAX:
                 raise BadFrame(f"a frame of {size} bytes; expected at most {FRAME_BYTES_MAX}")
-            end = HEAD_BYTES + size
+            end = FRAME_HEADER_BYTES + size
             if len(self._buffer) < end:
                 return
             flags = self._buffer[4]
-            body = self._buffer[HEAD_BYTES:end]
+            body = self._buffer[FRAME_HEADER_BYTES:end]
             self._buffer = self._buffer[end:]
             if not head[0] & CONTROL_BIT:
                 yield Received(int.from_bytes(head), body, bool(flags & FIN))
@@ -95,7 +95,7 @@ class Frames:
     def _parse_control_frame(self, kind: int, flags: int, body: bytes) -> Iterator[Opened | Received | Pinged]:
         if kind == SYN_STREAM and len(body) >= 10:
             stream = int.from_bytes(body[:4])
-            yield Opened(stream, self._parse_headers(body[10:]))
+            yield Opened(stream, self._parse_headers(body[10:]))  # bytes 4 to 9 (associated stream, priority, slot) are unused
             if flags & FIN:
                 yield Received(stream, b"", True)
         elif kind == HEADERS:
@@ -121,7 +121,7 @@ class Frames:
 
     def reply(self, stream: int) -> bytes:
         """Return the SYN_REPLY frame that accepts a stream."""
-        block = self._deflate.compress(bytes(4)) + self._deflate.flush(zlib.Z_SYNC_FLUSH)
+        block = self._deflate.compress(bytes(4)) + self._deflate.flush(zlib.Z_SYNC_FLUSH)  # a header count of zero
         return _control_frame(SYN_REPLY, struct.pack(">I", stream) + block)
 
 

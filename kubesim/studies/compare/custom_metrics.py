@@ -16,24 +16,25 @@ from kubesim.results.metrics import HIGHER, LOWER, METRICS, NEITHER, RESOURCE_ME
 Measure = Callable[[Results], float | None]
 CustomMetric = Measure | tuple[Measure, Literal["lower", "higher"]]
 CustomMetrics = dict[str, tuple[Measure, int]]  # name -> (function, direction: LOWER, HIGHER or NEITHER)
-DIRECTIONS = "directions"  # the column of the table of runs that stores each custom metric's direction
-RESERVED = ("variant", "seed", "error", "mode", "mode_reason", "details", "warnings", "owners", DIRECTIONS)  # columns of that table
+# ``compare`` builds a table with one row per run and one column per metric. No metric may have the name of one of its other columns:
+DIRECTIONS = "directions"  # stores each custom metric's direction
+RESERVED_COLUMNS = ("variant", "seed", "error", "mode", "mode_reason", "details", "warnings", "owners", DIRECTIONS)
 
 
 def read_metrics(metrics: Mapping[str, CustomMetric] | None) -> CustomMetrics:
     """Return each metric's function and direction. Raises ValueError for an invalid name, function or direction."""
     if not isinstance(metrics, Mapping | None):
         raise ValueError(f"metrics is {metrics!r}; expected a dict from name to a function of a run's Results")
-    found = {}
+    parsed = {}
     for name, given in (metrics or {}).items():
-        if not isinstance(name, str) or name in (*METRICS, *RESERVED) or name.rpartition("_")[2] in RESOURCE_METRICS:
+        if not isinstance(name, str) or name in (*METRICS, *RESERVED_COLUMNS) or name.rpartition("_")[2] in RESOURCE_METRICS:
             raise ValueError(f"metrics: the name {name!r} is taken, or ends like a built-in one; expected another")
         function, better = given if isinstance(given, tuple) and len(given) == 2 else (given, None)
-        check_plain(f"the metric {name}", function)
+        check_plain(f"the metric {name}", function)  # it must be callable, and neither async nor a generator
         if better not in (None, "lower", "higher"):
             raise ValueError(f'the metric {name} is better if {better!r}; expected "lower" or "higher"')
-        found[name] = function, {None: NEITHER, "lower": LOWER, "higher": HIGHER}[better]
-    return found
+        parsed[name] = function, {None: NEITHER, "lower": LOWER, "higher": HIGHER}[better]
+    return parsed
 
 
 def measure(metrics: CustomMetrics, results: Results) -> dict[str, object]:
@@ -47,4 +48,6 @@ def measure(metrics: CustomMetrics, results: Results) -> dict[str, object]:
             values[name] = None
         else:
             values[name] = int(value) if isinstance(value, Integral) else float(value)
-    return values | ({DIRECTIONS: {name: better for name, (_, better) in metrics.items()}} if metrics else {})
+    if metrics:
+        values[DIRECTIONS] = {name: direction for name, (_, direction) in metrics.items()}
+    return values

@@ -1,6 +1,8 @@
-"""Track the total time that the Pods of a trace replay have waited for a node. ``SteppedReplay`` reports it, for example as a reward.
+"""Track the total time that Pods have waited for a node during the replay of a recorded trace of jobs.
 
-Pods and jobs are identified by their indices in the trace. Dimension key: J jobs, P Pods.
+``SteppedReplay``, which lets user code make the scheduling decisions, reports this total, for example as a reinforcement learning reward.
+Pods and jobs are identified by their indices in the trace. An array whose name ends in ``_J`` has one entry per job, and ``_P`` one per
+Pod.
 """
 
 import numpy as np
@@ -29,7 +31,8 @@ class WaitTracker:
         self._arrival_ns_P = memoryview(trace.arrival_ns_P)  # indexing gives Python ints, not numpy scalars
         self._weight_J = np.where(trace.gang_J & counts_gangs_once, 1, trace.size_J)  # how many Pods each job counts as
         self._counts_all = not counts_gangs_once
-        self._since_ns: dict[int, int | None] = {}  # a Pod that has been bound -> when it was interrupted, or None while it runs
+        # For each Pod that has been bound at least once: when it was interrupted, or None while it runs.
+        self._interrupted_ns: dict[int, int | None] = {}
         self._arrived_count = 0  # how many job arrivals ``_waiting_count`` and ``_offset_ns`` include
         self._waiting_count = 0  # how many Pods are waiting
         self._offset_ns = 0  # the total wait is ``_waiting_count * now_ns + _offset_ns``
@@ -49,24 +52,27 @@ class WaitTracker:
         return (self._waiting_count * player.now_ns + self._offset_ns) / SECOND
 
     def _adjust_waiting(self, pod: int, delta: int, now_ns: int) -> None:
-        if self._counts_all or self._player.unit_pods(pod)[0] == pod:
+        """Record that a Pod starts (``delta=1``) or stops (``delta=-1``) waiting now."""
+        if self._counts_all or self._player.unit_pods(pod)[0] == pod:  # it is the first Pod of its gang, or belongs to none
             self._waiting_count += delta
             self._offset_ns -= delta * now_ns
 
     def _on_bind(self, pod: int, node_name: str) -> None:
-        now_ns, since_ns = self._player.now_ns, self._since_ns.get(pod)
-        self.bound_seconds += (now_ns - (self._arrival_ns_P[pod] if since_ns is None else since_ns)) / SECOND
-        self._since_ns[pod] = None
+        now_ns = self._player.now_ns
+        interrupted_ns = self._interrupted_ns.get(pod)
+        wait_start_ns = self._arrival_ns_P[pod] if interrupted_ns is None else interrupted_ns
+        self.bound_seconds += (now_ns - wait_start_ns) / SECOND
+        self._interrupted_ns[pod] = None
         self._adjust_waiting(pod, -1, now_ns)
 
     def _on_end(self, pod: int, state: int) -> None:
         now_ns = self._player.now_ns
-        was_bound = self._since_ns.get(pod, 0) is None
+        was_bound = pod in self._interrupted_ns and self._interrupted_ns[pod] is None
         # The Pod is not created again if it has finished, or if the trace records deletion times.
         if state in FINAL_STATES or self._player.trace.gone_ns_P is not None:
-            self._since_ns.pop(pod, None)
+            self._interrupted_ns.pop(pod, None)
             if not was_bound:
                 self._adjust_waiting(pod, -1, now_ns)
         elif was_bound:
-            self._since_ns[pod] = now_ns
+            self._interrupted_ns[pod] = now_ns
             self._adjust_waiting(pod, 1, now_ns)

@@ -1,4 +1,8 @@
-"""The schema of a workload file of scheduler_perf, upstream's scheduler benchmark. A ``Record`` has field types, then the required fields.
+"""The schema against which kubesim checks a workload file of scheduler_perf, upstream's scheduler benchmark.
+
+A file is a list of test cases (``CASE``). Each has a sequence of operations (``OPERATIONS``), and workloads (``WORKLOAD``) that give them
+parameters. ``Record(types, required)`` describes a mapping by the type of each field and the names of the required ones. A tuple of strings
+in place of a type lists the allowed values.
 
 In addition to upstream's ``...TemplatePath`` fields, a template may be written inline (``podTemplate``, ``nodeTemplate``, ``templates``).
 In an operation, a scalar field ``x`` may be given as ``xParam: $name`` instead.
@@ -12,7 +16,7 @@ from kubesim.api.checker import Record, mapping_of, whole
 from kubesim.kernel.time import HOUR, read_duration
 
 COUNT_MAX = 1_000_000
-COUNT = whole(0, COUNT_MAX)
+COUNT = whole(0, COUNT_MAX)  # an integer in this range
 
 
 def duration(value: Any) -> int:
@@ -23,12 +27,12 @@ def duration(value: Any) -> int:
 
 
 LABELS = dict[str, str]
-TEMPLATED = {"count": COUNT, "countMultiplier": COUNT, "templateParams": dict}
-ANY_OBJECT = {**TEMPLATED, "namespace": str, "templatePath": str}
+TEMPLATE_FIELDS = {"count": COUNT, "countMultiplier": COUNT, "templateParams": dict}
+GENERIC_OBJECT_FIELDS = {**TEMPLATE_FIELDS, "namespace": str, "templatePath": str}
 OPERATIONS = {
     "createNodes": Record(
         {
-            **TEMPLATED,
+            **TEMPLATE_FIELDS,
             "nodeTemplate": dict,
             "nodeTemplatePath": str,
             "labelNodePrepareStrategy": Record({"labelKey": str, "labelValues": list[str]}, ("labelKey", "labelValues")),
@@ -42,7 +46,7 @@ OPERATIONS = {
     "createNamespaces": Record({"count": COUNT, "prefix": str, "labels": LABELS, "namespaceTemplatePath": str}, ("count",)),
     "createPods": Record(
         {
-            **TEMPLATED,
+            **TEMPLATE_FIELDS,
             "podTemplate": dict,
             "podTemplatePath": str,
             "namespace": str,
@@ -58,10 +62,10 @@ OPERATIONS = {
     ),
     "createPodSets": Record({"count": COUNT, "namespacePrefix": str, "createPodsOp": dict}, ("count", "namespacePrefix", "createPodsOp")),
     "deletePods": Record({"namespace": str, "labelSelector": LABELS, "skipWaitToCompletion": bool, "deletePodsPerSecond": COUNT}),
-    "createAny": Record(ANY_OBJECT, ("templatePath",)),
-    "updateAny": Record({**ANY_OBJECT, "updatePerSecond": COUNT, "subresources": list[str]}, ("templatePath",)),
-    "createResourceClaims": Record(ANY_OBJECT, ("count", "namespace", "templatePath")),
-    "createPodGroups": Record(ANY_OBJECT, ("count", "namespace", "templatePath")),
+    "createAny": Record(GENERIC_OBJECT_FIELDS, ("templatePath",)),
+    "updateAny": Record({**GENERIC_OBJECT_FIELDS, "updatePerSecond": COUNT, "subresources": list[str]}, ("templatePath",)),
+    "createResourceClaims": Record(GENERIC_OBJECT_FIELDS, ("count", "namespace", "templatePath")),
+    "createPodGroups": Record(GENERIC_OBJECT_FIELDS, ("count", "namespace", "templatePath")),
     "createResourceDriver": Record(
         {"driverName": str, "nodes": str, "maxClaimsPerNode": COUNT, "structuredParameters": bool},
         ("driverName", "nodes", "maxClaimsPerNode"),

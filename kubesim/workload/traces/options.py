@@ -23,7 +23,8 @@ from kubesim.workload.traces.trace import memory_text
 
 MACHINE = "machine"  # the unit of an amount that is a fraction of a machine
 Pairs = Mapping[str, Any] | Iterable[str] | str  # a dict, or KEY=VALUE texts
-# The nodes that the trace will run on: a function that returns them, a count of the trace's nodes or of default nodes, or None.
+# The nodes that the trace will run on. A function returns the user's nodes. A number asks for that many nodes, either from the trace or of
+# the default size. None means that the user has given no nodes.
 Target = Callable[[], Sequence[Object]] | int | None
 _UNIT = re.compile(r"([\d.]+(?:e-?\d+)?)?\s*([a-zA-Zµ%]*)")
 _UNITS = {
@@ -35,6 +36,7 @@ _UNITS = {
 
 
 def _pairs(given: Pairs, what: str, example: str) -> list[tuple[str, Any]]:
+    """Return (key, value) pairs. A list in a dict gives one pair per item. ``what`` and ``example`` go into the error message."""
     if isinstance(given, Mapping):
         return [(str(key), each) for key, value in given.items() for each in (value if isinstance(value, list | tuple) else [value])]
     texts = re.split(r",(?=\s*[\w./-]+=)", given if isinstance(given, str) else ",".join(given))
@@ -53,9 +55,9 @@ def read_mapping(columns: Pairs) -> tuple[ColumnMapping, bool | None]:
             ignored.append(text)
         elif name == "gang" and text.lower() in ("true", "false"):
             gang = text.lower() == "true"
-        elif name in POD_FIELDS or "/" in name:
-            title, _, unit = text.rpartition(":") if ":" in text else (text, "", "")
-            mapping.append((title, _column(name, unit)))
+        elif name in POD_FIELDS or "/" in name:  # a standard field, or a qualified name such as that of an extended resource
+            header, _, unit = text.rpartition(":") if ":" in text else (text, "", "")
+            mapping.append((header, _column(name, unit)))
         else:
             raise ValueError(f"the column mapping has the field {name!r}; expected FIELD=HEADER with ignore, {', '.join(POD_FIELDS)}")
     return ColumnMapping(mapping, ignored), gang
@@ -65,8 +67,9 @@ def _column(name: str, text: str) -> Column:
     """Parse the ``UNIT`` of the field ``name``: an optional factor and an optional unit, such as ``0.01``, ``ms`` or ``%``."""
     units = _UNITS.get(name, ())
     parts = _UNIT.fullmatch(text)
-    if parts is not None and (parts[1] or "1").count(".") <= 1 and parts[1] != ".":
-        factor, unit = float(parts[1] or 1), parts[2]
+    factor_text, unit = parts.groups("1") if parts is not None else ("", "")
+    if parts is not None and factor_text.count(".") <= 1 and factor_text != ".":
+        factor = float(factor_text)
         if unit == "%" and MACHINE in units:
             return Column(name, MACHINE, factor / 100)
         if factor > 0 and unit.lower() in ("", *map(str.lower, units)):
@@ -74,11 +77,16 @@ def _column(name: str, text: str) -> Column:
     raise ValueError(f"the unit of {name} is {text!r}; expected a factor such as 0.01{''.join(f', {unit}' for unit in units)}")
 
 
+def _as_row(option: str, texts: dict[str, str]) -> Row:
+    """Wrap the values of an option in a table row, so that the parsers for the cells of a trace can read them."""
+    return Row(option, texts, headers={name: (name, "") for name in texts}, decimal_mark=".", point_may_group=False)
+
+
 def read_machine(machine: Pairs) -> dict[str, int]:
     """Return a machine's cpu (millicores), memory (bytes), gpu and id, as far as they are given."""
     found = {}
     for name, value in _pairs(machine, "machine", "cpu=64,memory=256Gi"):
-        row = Row("machine", {name: str(value)}, {name: (name, "")}, ".", False)
+        row = _as_row("machine", {name: str(value)})
         if name in ("cpu", "memory"):
             found[name] = (quantity.milli_value if name == "cpu" else quantity.value)(cells.amount(row, name))
         elif name in ("gpu", "id"):
@@ -96,7 +104,7 @@ def read_window(window: str | Sequence[Any]) -> tuple[int | None, int | None]:
     if not isinstance(ends, Sequence) or len(ends) != 2:
         raise ValueError(f"window is {window!r}; expected FROM..TO, such as 2d..3d, ..12h or 2024-05-01..2024-05-08")
     texts = {name: str(end).strip() for name, end in zip(("from", "to"), ends) if end not in (None, "")}
-    row = Row("window", texts, {name: (name, "") for name in texts}, ".", False)
+    row = _as_row("window", texts)
     from_ns, to_ns = cells.time_ns(row, "from"), cells.time_ns(row, "to")
     if to_ns is not None and to_ns <= (from_ns or 0):
         raise row.error("to", "a time after the window's start")
@@ -129,7 +137,7 @@ class ReadContext:
         if resource in self.machine:
             return [self.machine[resource]]
         nodes = self.target() if callable(self.target) else from_count(0 if self.target is None else 1)
-        statuses = {id(node["status"]): node["status"] for node in nodes}.values()
+        statuses = {id(node["status"]): node["status"] for node in nodes}.values()  # a status that nodes share is parsed only once
         return sorted({amounts_of(status.get("allocatable")).get(GPU if resource == "gpu" else resource, 0) for status in statuses} - {0})
 
     def size(self, resource: str, where: str, what: str) -> int:
@@ -137,7 +145,8 @@ class ReadContext:
 
         ``where`` and ``what`` go into messages: they are the file, and the reason why the size is needed.
         """
-        if len(sizes := self.sizes(resource)) != 1:
+        sizes = self.sizes(resource)
+        if len(sizes) != 1:
             example = {"cpu": "cpu=64", "memory": "memory=256Gi", "gpu": "gpu=8"}[resource]
             raise ValueError(f"{where}: {what}; expected its size, such as --machine {example} (machine= in Python), or nodes of one size")
         if resource not in self.machine:

@@ -26,17 +26,17 @@ def parse(text: str, completions: int) -> list[Interval]:
 
 
 def _interval(text: str, completions: int) -> Interval:
-    limits = text.split("-")
-    if len(limits) > 2:
+    bounds = text.split("-")
+    if len(bounds) > 2:
         rule = "the requirement that an index interval can have at most two parts separated by '-'"
         raise ValueError(f"the fragment {quote(text)} violates {rule}")
     numbers = []
-    for limit in limits:
-        if not _NUMBER.match(limit):
-            raise ValueError(f"cannot convert string to integer for index: {quote(limit)}")
-        if int(limit) >= completions:
-            raise ValueError(f"too large index: {quote(limit)}")
-        numbers.append(int(limit))
+    for bound in bounds:
+        if not _NUMBER.match(bound):
+            raise ValueError(f"cannot convert string to integer for index: {quote(bound)}")
+        if int(bound) >= completions:
+            raise ValueError(f"too large index: {quote(bound)}")
+        numbers.append(int(bound))
     if len(numbers) > 1 and numbers[0] >= numbers[1]:
         raise ValueError(f"non-increasing order, previous: {numbers[0]}, current: {numbers[1]}")
     return numbers[0], numbers[-1]

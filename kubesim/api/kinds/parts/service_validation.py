@@ -129,6 +129,7 @@ def _repeated_port_errors(spec: Object) -> list[FieldError]:
         key = (port.get("protocol"), port.get("port"))
         if key in seen:
             protocol, number = key
+            # The message shows upstream's Go struct ServicePort, with only the protocol and the port set.
             error_value = {"Name": "", "Protocol": protocol, "AppProtocol": None, "Port": number, "TargetPort": 0, "NodePort": 0}
             errs.append(field.duplicate(f"spec.ports[{index}]", error_value))
         seen.add(key)
@@ -271,6 +272,7 @@ def _dual_stack_update_errors(name: str, singular: str, new: Object, old: Object
     at = f"spec.{name}"
     if len(after) == len(before):
         pairs = enumerate(zip(after, before))
+        # The error of a cluster IP names its own index, but that of an IP family always names index 0.
         return [
             field.invalid(f"{at}[{i if singular == 'clusterIP' else 0}]", after, _IMMUTABLE_MESSAGE)
             for i, (new_value, old_value) in pairs

@@ -10,7 +10,7 @@ from kubesim.api.schema import Field
 from kubesim.types import Object
 
 GROUP = "authorization.k8s.io"
-METADATA_SCHEMA = Field("@", ref="io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta")  # "@" is a reference to a definition
+METADATA_SCHEMA = Field("@", ref="io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta")  # the type code "@" means the struct named by ``ref``
 # A review's metadata must be empty, except for these fields.
 IGNORED_METADATA_FIELDS = (
     "managedFields",
@@ -54,6 +54,7 @@ def check_review(body: Object, has_user: bool, namespace: str = "") -> None:
 
 
 def _with_go_field_names(attributes: Object) -> Object:
+    """Return nonResourceAttributes as upstream prints them in an error message: with the field names of the Go struct."""
     return {key.capitalize(): attributes.get(key, "") for key in ("path", "verb")}
 
 

@@ -1,7 +1,7 @@
 """Serve exec and attach over SPDY, for kubectl before 1.31 and for clients that fall back from WebSockets.
 
 The session presents itself to the ASGI application as a WebSocket, so that one handler serves both. In the WebSocket protocol, each message
-starts with a channel number (stdin, stdout and so on). Each SPDY stream maps to one channel, and its end to that channel's close message.
+starts with a channel number (stdin, stdout and so on). Each SPDY stream is one channel. The end of a stream becomes a close message.
 
 Upstream: kubelet/pkg/cri/streaming/remotecommand/httpstream.go.
 """
@@ -143,4 +143,6 @@ def _requested_channels(query: str) -> set[int]:
     options = {name: is_true(values[-1]) for name, values in parse_qs(query).items()}
     has_terminal = options.get("tty", False)
     channels = {ERROR} | {CHANNELS[name] for name in ("stdin", "stdout", "stderr") if options.get(name)}
-    return (channels - {STDERR}) | {RESIZE} if has_terminal else channels
+    if has_terminal:  # a terminal merges stderr into stdout, and can be resized
+        return (channels - {STDERR}) | {RESIZE}
+    return channels

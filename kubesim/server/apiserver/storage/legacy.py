@@ -20,7 +20,7 @@ NUMBER_GLOB = "[0-9]" * 8
 def upgrade(directory: Directory, save: Callable[[list[Any], int, int], object]) -> None:
     """If the directory has the old format, call ``save(records, revision, time_ns)`` and rename the old files to ``*.bak``.
 
-    A current snapshot takes precedence over the old files, so a crash at any point is safe. Raises BadDataDir, OSError.
+    A snapshot in the current format takes precedence over the old files, so a crash at any point is safe. Raises BadDataDir, OSError.
     """
     snapshots = sorted(directory.path.glob(f"{NUMBER_GLOB}.snapshot"))
     if not snapshots or directory.snapshots():
@@ -64,9 +64,9 @@ def _read(path: Path) -> tuple[list[Any], int]:
 
 
 def _latest_timestamp_ns(value: Any) -> int:
-    """The latest server-written timestamp in a value. The old format did not store the clock."""
+    """Return the latest time that the server wrote into an object. The clock resumes from it, since the old format has no clock."""
     metadata = value.get("metadata", {}) if isinstance(value, dict) else {}
     times = [metadata.get("creationTimestamp")]
-    if "apiserver.kubernetes.io/identity" in metadata.get("labels", ()):
+    if "apiserver.kubernetes.io/identity" in metadata.get("labels", ()):  # the apiserver's own Lease
         times.append(value.get("spec", {}).get("renewTime"))
     return max((parse_time(text) for text in times if text), default=0)

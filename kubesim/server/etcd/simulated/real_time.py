@@ -42,12 +42,12 @@ class RealTimeDriver(Driver):
         poll.register(vars(self._loop)["_selector"].fileno(), select.POLLIN)  # readable when one of the loop's sockets is
         while not self._is_stopped:
             with self._locked():
-                self._serve()
+                self._run_due_work()
                 next_ns = self.kernel.next_time()
             wait_ms = SLEEP_MILLISECONDS_MAX if next_ns < 0 else (next_ns - self._now_ns()) / MILLISECOND
             poll.poll(min(max(wait_ms, 0), SLEEP_MILLISECONDS_MAX))
 
-    def _serve(self) -> None:
+    def _run_due_work(self) -> None:
         try:
             self._catch_up()
             self._loop.run_until_idle()
@@ -74,7 +74,7 @@ class RealTimeDriver(Driver):
     # -- other threads
 
     def _has_kernel_access(self) -> bool:
-        """Return whether the caller holds the lock, or is a spawned function, which runs on behalf of the lock's owner."""
+        """Return whether the caller holds the lock, or is user code started with ``spawn``, which the lock's owner is running."""
         return self._lock_owner == threading.get_ident() or in_process(self.kernel)
 
     @contextmanager
@@ -99,7 +99,7 @@ class RealTimeDriver(Driver):
     def _wake(self) -> None:
         """Interrupt the background thread's poll by scheduling a no-op."""
         if not self._loop.is_closed():
-            self._loop.call_soon_threadsafe(bool)
+            self._loop.call_soon_threadsafe(lambda: None)
 
     def wait(self, start: Callable[[Callable[[Result], None]], object], timeout_ns: int | None = None) -> Result:
         """Call ``start(done)``, wait in real time, and return the argument of ``done``. Raises TimeoutError."""
@@ -148,7 +148,7 @@ class RealTimeDriver(Driver):
             time.sleep(min(POLL_SECONDS, timeout_ns / SECOND))
 
     def skip(self, duration_ns: int) -> None:
-        """Let time pass at once, and follow the wall clock from there."""
+        """Advance the simulation by ``duration_ns`` without waiting, and follow the wall clock from there."""
         with self.exclusive():
             try:
                 super().run_for(duration_ns)

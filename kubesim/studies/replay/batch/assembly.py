@@ -3,7 +3,7 @@
 A batch queue delays jobs before they reach the scheduler, as Slurm or Kueue do. Its ``Dispatcher`` reacts to arrivals and completions,
 an ``Order`` sorts the waiting jobs, and a ``Strategy`` picks the jobs that start. With quotas but no queue, a ``QuotaGate`` is used.
 
-Dimension key: J jobs, R resources, T Pod templates, X columns of a job's size (see ``_sizes``).
+Array suffixes give the dimensions: J jobs, P Pods, R resources, T Pod templates, X columns of a job's size (see ``_job_sizes``).
 """
 
 from typing import NamedTuple
@@ -56,9 +56,10 @@ class Timing(NamedTuple):
 def attach_gate(player: Player, columns: JobColumns, quota: Quota) -> None:
     """Delay jobs only until they fit their owner's quota. They are released by priority, and then by arrival."""
     job_filter = JobFilter(np.zeros((player.trace.job_count, 0), np.int64), 0, quota)
-    rank_J = SortKeys(BatchQueue(), columns).rank_J
+    rank_J = SortKeys(BatchQueue(), columns).rank_J  # each job's position in the default order
     assert rank_J is not None
-    QuotaGate(player, IndexedOrder(job_filter, rank_J, np.lexsort((rank_J, player.trace.owner_J))))
+    jobs_by_owner = np.lexsort((rank_J, player.trace.owner_J))
+    QuotaGate(player, IndexedOrder(job_filter, rank_J, jobs_by_owner))  # the gate registers itself on the player
 
 
 def attach_queue(
@@ -67,22 +68,25 @@ def attach_queue(
     """Put a batch queue in front of the scheduler. Raises ValueError if the queue suspends jobs and the trace has no durations."""
     if queue.suspend and player.trace.gone_ns_P is not None:
         raise ValueError("suspend needs durations, and the Pods of this trace are deleted at recorded times; read it with read_trace")
-    # If set, resource amounts alone do not determine whether a job fits, so the queue must dry-run the scheduler (a trial).
+    # If resource amounts alone do not determine whether a job fits, the queue must dry-run the scheduler. That is called a trial.
     needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
     may_change = any(interference) or config.autoscaler is not None
     nodes = QueueNodes(player, columns, may_change=may_change, has_other_pods=interference.has_other_pods, may_pool=not needs_scheduler)
     keys = SortKeys(queue, columns)
-    # Otherwise, only a gang whose Pods have different requests may need a trial.
-    trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * (nodes.is_uneven_J & player.trace.gang_J)).astype(np.uint8)
-    order = _build_order(queue, keys, _sizes(queue, columns, nodes), nodes.least_JR.shape[1], quota, player.trace.owner_J)
+    # Without ``needs_scheduler``, only a gang whose Pods have different requests may need a trial. The other jobs get 0, for never.
+    is_uneven_gang_J = nodes.is_uneven_J & player.trace.gang_J
+    trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
+    resource_count = nodes.least_JR.shape[1]  # ``least_JR`` has the requests of each job's smallest Pod
+    order = _build_order(queue, keys, _job_sizes(queue, columns, nodes), resource_count, quota, player.trace.owner_J)
+    node_resources = nodes.room
     strategy: Strategy
     if queue.suspend:
-        strategy = SuspendingStrategy(nodes.room, order, SchedulerTrials(player), trial_J, queue.blocking, quota)
+        strategy = SuspendingStrategy(node_resources, order, SchedulerTrials(player), trial_J, queue.blocking, quota)
     else:
         timeline = nodes.add_timeline() if queue.backfill else None
         reserves_for_all = queue.backfill == CONSERVATIVE
         strategy = InOrderStrategy(
-            nodes.room, order, SchedulerTrials(player), trial_J, queue.blocking, timeline, reserves_for_all, _may_preempt(player)
+            node_resources, order, SchedulerTrials(player), trial_J, queue.blocking, timeline, reserves_for_all, _may_preempt(player)
         )
     dispatcher = Dispatcher(player, strategy, quota, nodes, _timing(player, queue, config, keys, may_change))
     if may_change:
@@ -104,7 +108,7 @@ def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: Sort
     )
 
 
-def _sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Ints:
+def _job_sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Ints:
     """Return the size of each job, which the ``JobFilter`` uses to skip jobs that cannot start.
 
     The columns are the estimated run time, the requests of the job's smallest Pod and, if there are gangs, those requests times the gang's
@@ -123,18 +127,20 @@ def _build_order(queue: BatchQueue, keys: SortKeys, size_JX: Ints, resource_coun
     job_filter = JobFilter(size_JX, resource_count, None if queue.suspend else quota)
     if keys.rank_J is None or queue.suspend or queue.backfill == CONSERVATIVE:  # these queues visit all jobs in each pass
         return RankedOrder(job_filter, keys)
+    # Group the jobs by owner (if there are quotas) and then by size, so that the index can skip whole groups that cannot start.
     owners = () if quota is None else (owner_J,)
     return IndexedOrder(job_filter, keys.rank_J, np.lexsort((keys.rank_J, _z_order(size_JX), *owners)))
 
 
 def _z_order(size_JX: Ints) -> Ints:
     """Return a Z-order (Morton) key, under which jobs of similar size sort together. It interleaves the bits of each column's quantile."""
+    # Use only the columns whose values differ, and no more of them than fit into an int64.
     varied = [column_J for column_J in size_JX.T[::-1] if (column_J != column_J[0]).any()][: 63 // Z_BITS]
     quantiles = [(np.searchsorted(np.sort(column_J), column_J) << Z_BITS) // len(column_J) for column_J in varied]
     key_J = np.zeros(len(size_JX), np.int64)
     for bit in reversed(range(Z_BITS)):
         for quantile_J in quantiles:
-            key_J = key_J << 1 | quantile_J >> bit & 1
+            key_J = (key_J << 1) | ((quantile_J >> bit) & 1)
     return key_J
 
 
@@ -147,9 +153,9 @@ def _has_other_filters(player: Player, config: ClusterConfig) -> bool:
 
 def _has_complex_constraints(pod: Object) -> bool:
     spec = pod["spec"]
-    has_terms = bool((spec.get("affinity") or {}).keys() - {"nodeAffinity"})
+    has_pod_affinity = bool((spec.get("affinity") or {}).keys() - {"nodeAffinity"})
     has_ports = any(container.get("ports") for container in spec.get("containers") or ())
-    return has_terms or has_ports or any(spec.get(field) for field in ("topologySpreadConstraints", "volumes", "resourceClaims"))
+    return has_pod_affinity or has_ports or any(spec.get(field) for field in ("topologySpreadConstraints", "volumes", "resourceClaims"))
 
 
 def _may_preempt(player: Player) -> Bools:
@@ -173,6 +179,6 @@ def _watch_nodes(player: Player, nodes: QueueNodes, dispatcher: Dispatcher, late
         nonlocal due_ns
         if due_ns != player.kernel.now_ns + latency_ns:
             due_ns = player.kernel.now_ns + latency_ns
-            player.kernel.at(due_ns, check, priority=PRIORITY_LAST - 1)
+            player.kernel.at(due_ns, check, priority=PRIORITY_LAST - 1)  # just before the dispatcher's own event of that time
 
     player.on_nodes_change.append(changed)
