@@ -1,4 +1,7 @@
-"""The one decompressor, for manifests, dumps and traces. The first bytes of the data decide the codec, not the name of a file."""
+"""Decompress input files: manifests, cluster dumps and workload traces.
+
+The codec (gzip, bzip2, xz or zstd) is detected from the first bytes of the data, not from the file name.
+"""
 
 import io
 import zlib

@@ -1,8 +1,8 @@
 """Convert the values that users pass to kubesim's Python API into interned copies made only of JSON types.
 
-Inside kubesim, objects are read-only and share their nested dicts and lists, which caches recognise by identity. Interning makes equal
-content identical, so those caches also work for Pods that were read from a file or built in a loop. In the other direction, ``copy`` makes
-a deep copy of a result, which the user is free to modify.
+Inside kubesim, objects are read-only and share their nested dicts and lists, and many caches are keyed by the identity of those.
+*Interning* replaces equal dicts or lists with one shared object, so that the caches also work for Pods that were read from a file or built
+in a loop. In the other direction, ``copy`` makes a deep copy of a result, which the user is free to modify.
 """
 
 from collections.abc import Mapping, Sequence
@@ -58,7 +58,7 @@ def _convert(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, str):
-        return str.__str__(value)
+        return str.__str__(value)  # the content as a plain str, even if a subclass overrides __str__
     if isinstance(value, int):
         return int(value) if -(2**63) <= value < 2**63 else float(Decimal(value))  # as Go decodes a number beyond int64
     if isinstance(value, float | Decimal):

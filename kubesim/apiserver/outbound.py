@@ -1,8 +1,10 @@
 """The apiserver's outbound HTTP calls, to admission webhooks, conversion webhooks and aggregated APIs.
 
-Request handlers are generators and use no sockets. A handler yields ``("ask", OutboundRequest)``, and the apiserver sends that request
-through its ``OutboundClient``. For a cluster that is served over HTTP, this is a real HTTP client. In process it is ``FunctionWebhooks``,
-which calls Python functions in virtual time. A slow response suspends the handler: ``ApiServer.call`` then raises ``Suspended``.
+The apiserver's request handlers are generators and use no sockets. To make a call, a handler yields ``("ask", OutboundRequest)``, and the
+apiserver sends that request through its ``OutboundClient``. If the cluster is served over HTTP, this is a real HTTP client. Otherwise it is
+``FunctionWebhooks``, which calls Python functions that the user has registered, in virtual time.
+
+If a response is not available at once, the handler is suspended, and ``ApiServer.call`` raises ``Suspended``.
 
 Upstream: apiserver/pkg/util/webhook (client.go, serviceresolver.go).
 """
@@ -47,7 +49,7 @@ class OutboundRequest(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """An HTTP response, or the ``failure`` of the connection with Go's message."""
+    """An HTTP response. If the connection failed, ``failure`` has the error message that Go's HTTP client would give."""
 
     status: int = 200
     body: bytes = b""
@@ -55,7 +57,8 @@ class Reply(NamedTuple):
 
 
 Done = Callable[[Reply], object]
-RequestOrBatch = OutboundRequest | list[OutboundRequest | Reply]  # a list is sent in parallel; its replies keep the order
+# The requests in a list are sent in parallel, and each is replaced by its reply when that arrives.
+RequestOrBatch = OutboundRequest | list[OutboundRequest | Reply]
 DEADLINE = "context deadline exceeded"
 
 
@@ -77,7 +80,11 @@ class OutboundClient(Protocol):
 
 
 def is_skipped(client: OutboundClient, cluster: ClusterReader, request: OutboundRequest) -> bool:
-    """Whether a webhook is skipped: no Python function or local program serves it, and only simulated Pods back its Service."""
+    """Return whether to skip a webhook because its server is not really running.
+
+    That is the case if the webhook's Service is backed only by simulated Pods, which run no code, and the user has registered neither a
+    Python function nor a local program to serve it.
+    """
     if request.service is None or client.functions.knows(request) or client.functions.simulated.has_program(request):
         return False
     return client.functions.simulated.skips(cluster, *request.service[:2])
@@ -103,13 +110,13 @@ def send_async(client: OutboundClient, requests: RequestOrBatch, done: Callable[
         client.ask_later(requests, done)
         return
     pending = [index for index, request in enumerate(requests) if isinstance(request, OutboundRequest)]
-    count = len(pending)
+    outstanding_count = len(pending)
 
     def on_reply(index: int, reply: Reply) -> None:
-        nonlocal count
+        nonlocal outstanding_count
         requests[index] = reply
-        count -= 1
-        if not count:
+        outstanding_count -= 1
+        if not outstanding_count:
             done(requests)
 
     for index in pending:
@@ -158,7 +165,7 @@ class FunctionWebhooks:
         A function for a Service takes precedence over one for a path. A cluster with one control plane handles requests synchronously, so
         there ``latency_ns`` is only compared with the webhook's timeout. Raises ValueError for a negative latency or too many functions.
         """
-        check_plain("the function", function)
+        check_plain("the function", function)  # refuses async and generator functions
         if latency_ns < 0:
             raise ValueError(f"latency_ns is {latency_ns}; expected 0 or more")
         if len(self._handlers) >= HANDLERS_MAX:
@@ -174,7 +181,8 @@ class FunctionWebhooks:
         target = request.url
         if request.service is not None:
             found = self._handlers.get("/".join(request.service[:2]))
-            if found is not None or request.user is None:
+            is_for_webhook = request.user is None  # only requests to aggregated APIs have a user
+            if found is not None or is_for_webhook:
                 return found
             target = urlsplit(target).path
         prefixes = [where for where in self._handlers if target.startswith(where)]

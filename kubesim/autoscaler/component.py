@@ -1,7 +1,8 @@
 """Run a node autoscaler as a component of a simulated cluster.
 
-``start_autoscaler`` feeds it changes from informers. ``ApiEnvironment`` turns its actions into API requests, and starts and stops a kubelet
-for each machine.
+The autoscaler is Cluster Autoscaler or Karpenter. ``start_autoscaler`` feeds it changes from informers. ``ApiEnvironment`` turns its
+actions into API requests, and starts and stops a kubelet for each machine. ``Node`` and ``Pod`` are the autoscaler's own records, whose
+attribute ``obj`` is the API object. A *budget* is a PodDisruptionBudget.
 """
 
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
@@ -40,7 +41,8 @@ CONTROLLERS = {
     "StatefulSet": "statefulsets.apps",
     "Job": "jobs.batch",
 }
-# The fields that the handlers declare with ``looks_at``, so that updates of other fields can be skipped.
+# The fields that the handlers read. ``looks_at`` makes an informer skip a handler if an update changes none of them. With "=VALUE", the
+# handler is called only if the field gets or loses that value.
 WATCHED_POD_FIELDS = (
     "spec", "metadata.labels", "metadata.annotations", "metadata.ownerReferences", "metadata.deletionTimestamp",
     "status.phase=Succeeded|Failed", "status.conditions.PodScheduled=False", "status.nominatedNodeName", "status.startTime",
@@ -91,10 +93,11 @@ class ApiEnvironment:
 
         def on_read(stored: Any) -> None:
             if not isinstance(stored, ApiError):
-                removed_keys = [*remove, UNSCHEDULABLE_TAINT[0]] if cordoned is False else remove
-                spec = {"taints": with_taints(stored["spec"], add, removed_keys) or None} | (
-                    {} if cordoned is None else {"unschedulable": cordoned or None}
-                )
+                unschedulable_key = UNSCHEDULABLE_TAINT[0]
+                removed_keys = [*remove, unschedulable_key] if cordoned is False else remove
+                spec: Object = {"taints": with_taints(stored["spec"], add, removed_keys) or None}  # in a patch, None removes the field
+                if cordoned is not None:
+                    spec["unschedulable"] = cordoned or None
                 body = {"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "spec": spec}
                 self._link.send(patch("nodes", "", node.name, body), on_patched)
 
@@ -108,7 +111,7 @@ class ApiEnvironment:
         """Stop the kubelet, and delete the Node and its Pods."""
         if node.name in self._kubelets.nodes:
             self._kubelets.remove(node.name, delete_object=False)
-        if body := release_patch(node.obj):
+        if body := release_patch(node.obj):  # removes Karpenter's finalizer
             self._link.send(patch("nodes", "", node.name, body))
         self._link.send(delete("nodes", "", node.name))
         for pod in [pod for pod in node.pods.values() if pod.obj["spec"].get("nodeName")]:
@@ -116,7 +119,7 @@ class ApiEnvironment:
 
     def _delete(self, pod: Pod, grace_seconds: int | None, done: Callable[[Any], None] | None = None) -> None:
         namespace, name = namespace_of(pod.obj), name_of(pod.obj)
-        if pod.moves:
+        if pod.moves:  # it will need another node, unlike a DaemonSet Pod or a static Pod
             condition = {"type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC"}
             self._link.send(
                 patch("pods", namespace, name, {"metadata": {"uid": pod.uid}, "status": {"conditions": [condition]}}, "strategic", "status")
@@ -205,8 +208,12 @@ def _on_node(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> 
 def _on_pod(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> None:
     """Report a Pod to the autoscaler from the time it is bound, nominated or found unschedulable until it ends."""
     if old is not None and (new is None or is_terminal(new) or uid_of(old) != uid_of(new)):
-        autoscaler.pod_removed(uid_of(old), is_true(new if new and uid_of(new) == uid_of(old) else old, "DisruptionTarget"))
-    if new is not None and not is_terminal(new) and any(state := state_of(new)):
+        last_version = new if new and uid_of(new) == uid_of(old) else old
+        autoscaler.pod_removed(uid_of(old), is_true(last_version, "DisruptionTarget"))
+    if new is None or is_terminal(new):
+        return
+    state = state_of(new)  # (node name, is unschedulable, nominated node name)
+    if any(state):
         known = autoscaler.view.pods.get(uid_of(new))
         if known is not None and _has_same_spec_and_metadata(known.obj, new) and state_of(known.obj) == state:
             known.info.obj = new
@@ -228,6 +235,7 @@ def _on_budget(autoscaler: Autoscaler, old: Object | None, new: Object | None) -
 
 
 def _on_priorities(autoscaler: ClusterAutoscaler, old: Object | None, new: Object | None) -> None:
+    """Load the priority expander's table from its ConfigMap, or warn if the table is invalid."""
     try:
         autoscaler.priorities = read_priorities((new.get("data") or {}).get("priorities")) if new else {}
     except ValueError as error:

@@ -1,6 +1,11 @@
 """The rules by which a Pod or an annotation blocks the removal of a node, for Cluster Autoscaler and for Karpenter.
 
-Each ``*_blocker`` function returns a ``KeepReason``, or None if nothing blocks. ``whatif.plan`` obeys the rules of both autoscalers.
+Each ``*_blocker`` function returns a ``KeepReason`` (a *blocker*), or None if nothing blocks. The capacity planner ``whatif.plan`` obeys
+the rules of both autoscalers.
+
+``view`` is the autoscaler's cache of the cluster, and a *budget* is a PodDisruptionBudget. ``Pod`` is the autoscaler's record of a Pod. Its
+flag ``moves`` means that the Pod would need another node after a drain, unlike a DaemonSet Pod. Its flag ``is_unguarded`` is a shortcut: it
+is set if only a budget could block the Pod's eviction.
 
 Upstream: cluster-autoscaler/simulator/drainability/rules; karpenter/pkg/controllers/state/statenode.go, pkg/utils/pdb.
 """
@@ -110,9 +115,8 @@ def drain_blocker(
         return KeepReason(
             "LocalStorageRequested", f"{pod_label} has local storage in the volume {volume}", setting="skip-nodes-with-local-storage"
         )
-    return _exhausted_budget_blocker(
-        pod_label, {name: allowed - (used_disruptions[name] if used_disruptions else 0) for name, allowed in budgets.items()}
-    )
+    disruptions_left = {name: allowed - (used_disruptions[name] if used_disruptions else 0) for name, allowed in budgets.items()}
+    return _exhausted_budget_blocker(pod_label, disruptions_left)
 
 
 def _system_pod_blocker(pod: Pod, age_ns: int, now_ns: int) -> KeepReason | None:
@@ -133,6 +137,7 @@ def local_volume(pod: Object) -> str:
 
 
 def _exhausted_budget_blocker(pod_label: str, budgets: dict[str, int]) -> KeepReason | None:
+    """Return a blocker if one of ``budgets``, which maps each name to the disruptions that it still allows, allows none."""
     name = next((name for name, allowed in budgets.items() if allowed < 1), None)
     if not name:
         return None
@@ -170,7 +175,9 @@ def budget_blocker(view: View, pod: Pod) -> KeepReason | None:
             "SeveralPdbs", f"{pod_label} is covered by several PodDisruptionBudgets ({', '.join(budgets)}), so it cannot be evicted"
         )
     policy = view.budgets[next(iter(budgets))]["spec"].get("unhealthyPodEvictionPolicy")
-    return None if policy == "AlwaysAllow" and status_of(pod.obj, "Ready") == "False" else _exhausted_budget_blocker(pod_label, budgets)
+    if policy == "AlwaysAllow" and status_of(pod.obj, "Ready") == "False":
+        return None
+    return _exhausted_budget_blocker(pod_label, budgets)
 
 
 def is_pinned(view: View, pod: Pod, now_ns: int) -> bool:

@@ -1,6 +1,7 @@
-"""The interface through which an autoscaler acts (``Environment``), and its timers (``Alarm``).
+"""The interface through which a node autoscaler acts on a cluster (``Environment``), and the autoscaler's timers (``Alarm``).
 
-The interface is implemented for a simulated cluster, and for a direct replay, which runs a trace without an API server.
+The interface has two implementations. One is for a full simulated cluster. The other is for a direct replay, which runs a recorded list of
+jobs with only a scheduler and no API server.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,7 +13,8 @@ from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_LATE, Kernel
 from kubesim.kernel.time import MILLISECOND
 from kubesim.types import Object
 
-# Timers fire on multiples of this tick, so that a cluster and a replay decide alike even if they report a change a millisecond apart.
+# Timers fire on multiples of this tick. The autoscaler thus makes the same decisions in both implementations, even if they report a change
+# a millisecond apart.
 TICK_NS = 100 * MILLISECOND
 
 
@@ -57,7 +59,7 @@ def next_period(start_ns: int, period_ns: int, time_ns: int) -> int:
 class Alarm:
     """A timer that calls one function at the earliest of the requested times, and then drops all other requests.
 
-    A background request does not prevent the cluster from counting as idle.
+    The simulation counts as idle when only background timers remain, so a background request does not keep it running.
     """
 
     def __init__(self, kernel: Kernel, function: Callable[[], object]) -> None:

@@ -1,6 +1,7 @@
-"""The options of both autoscalers, and their parsing from flags.
+"""The options of the two node autoscalers, Cluster Autoscaler (CA) and Karpenter, and their parsing from flags.
 
-Fields have the names and defaults of upstream's flags: for example, ``scan_interval_ns`` is ``scan-interval``.
+Fields have the names and defaults of upstream's flags: for example, ``scan_interval_ns`` is ``scan-interval``. A *reader* is a function
+that validates and converts the value of one flag, and raises ValueError if the value is invalid.
 """
 
 import json
@@ -168,6 +169,7 @@ READERS_BY_TYPE: dict[Any, Reader] = {
     int: _accepting_strings(whole(0, 2**31)),
     float: _accepting_strings(number(0, 1)),
 }
+# The readers of particular fields, which take precedence over those by type. A tuple lists the allowed values.
 READERS_BY_NAME: dict[str, Any] = {
     "scan_interval_ns": _read_interval,
     "initial_node_group_backoff_duration_ns": _read_interval,
@@ -210,13 +212,18 @@ def split_flags(given: Mapping[str, Any], names: Sequence[str]) -> dict[str, dic
 
 def read_options(name: str, given: Mapping[str, Any], read_objects: Callable[[Any], tuple[Object, ...]]) -> CaOptions | KarpenterOptions:
     """Parse the flags of the autoscaler ``name``. Raise ManifestError with every unknown flag and invalid value."""
-    by_flag, by_name = _fields_by_flag(name), {**READERS_BY_NAME, "node_pools": read_objects}
-    readers = {
-        flag: by_name.get(each.name) or (read_duration if each.name.endswith("_ns") else READERS_BY_TYPE[each.type])
-        for flag, each in by_flag.items()
-    }
+    field_by_flag = _fields_by_flag(name)
+    readers_by_name = {**READERS_BY_NAME, "node_pools": read_objects}
+    readers = {}
+    for flag, option in field_by_flag.items():
+        if option.name in readers_by_name:
+            readers[flag] = readers_by_name[option.name]
+        elif option.name.endswith("_ns"):
+            readers[flag] = read_duration
+        else:
+            readers[flag] = READERS_BY_TYPE[option.type]
     checker = Checker(f"the options of {name}")
     flags = {_normalize_flag(flag): value for flag, value in given.items() if _normalize_flag(flag) not in no_effect_flags(given)}
-    found = checker.value("", flags, Record(readers))
+    values = checker.value("", flags, Record(readers))
     checker.finish()
-    return OPTION_CLASSES[name](**{by_flag[flag].name: value for flag, value in found.items()})
+    return OPTION_CLASSES[name](**{field_by_flag[flag].name: value for flag, value in values.items()})

@@ -1,4 +1,7 @@
-"""Summarize what an autoscaler did during a run, as JSON-like data (``summarize``) and as sections of a report (``with_autoscaler``)."""
+"""Summarize what an autoscaler did during a run, as JSON-like data (``summarize``) and as sections of a report (``with_autoscaler``).
+
+The data comes from the autoscaler's history, which has a ``Lifetime`` for each node and a ``Change`` for each launch or removal.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -14,6 +17,7 @@ from kubesim.snapshot.model import some
 from kubesim.types import Object
 
 TITLES = {"cluster-autoscaler": "Cluster Autoscaler", "karpenter": "Karpenter"}
+# For each total that can vary with the random seed, the words that follow its range, as in "2 to 4 nodes launched".
 RANGE_LABELS = {
     "nodes_launched": "nodes launched",
     "nodes_removed": "nodes removed",
@@ -21,7 +25,7 @@ RANGE_LABELS = {
     "pods_pending": "Pods left pending",
     "cost_per_hour_after": "an hour in the end",
 }
-EXPLAINED_MAX = 10  # each explanation simulates the placement of all pending Pods
+EXPLAINED_MAX = 10  # the most pending Pods to explain; each explanation is costly, as it simulates the placement of all pending Pods
 
 
 def summarize(autoscaler: Autoscaler) -> Object:
@@ -30,6 +34,7 @@ def summarize(autoscaler: Autoscaler) -> Object:
     Costs are None if no node has a price.
     """
     history = autoscaler.history
+    # The nodes at the start and now. ``starting`` is None for a node that the autoscaler did not launch.
     before = [each for each in history.lifetimes.values() if each.start_ns <= autoscaler.start_ns and each.starting is None]
     after = {name: each for name, each in history.lifetimes.items() if each.end_ns is None}
     cost_before, cost_after = _cost_per_hour(before), _cost_per_hour(after.values())
@@ -54,7 +59,8 @@ def summarize(autoscaler: Autoscaler) -> Object:
 
 def outcome(autoscaler: Autoscaler) -> dict[str, float | None]:
     """Return the totals of a run that may depend on its seed."""
-    metrics, after = autoscaler.history.metrics(), [each for each in autoscaler.history.lifetimes.values() if each.end_ns is None]
+    metrics = autoscaler.history.metrics()
+    after = [each for each in autoscaler.history.lifetimes.values() if each.end_ns is None]
     counts = {name: metrics[name] for name in ("nodes_launched", "nodes_removed", "autoscaler_evictions")}
     return counts | {"nodes_after": len(after), "pods_pending": len(autoscaler.view.pending), "cost_per_hour_after": _cost_per_hour(after)}
 
@@ -70,7 +76,8 @@ def _pending_explanations(autoscaler: Autoscaler) -> dict[str, str]:
     pods = sorted(autoscaler.view.pending.values(), key=lambda pod: pod.info.key)
     examples: dict[object, Pod] = {}
     for pod in pods:
-        examples.setdefault((namespace_of(pod.obj), pod.owner) if any(pod.owner) else pod.uid, pod)
+        has_controller = any(pod.owner)  # ``owner`` is (kind, name), or two empty strings
+        examples.setdefault((namespace_of(pod.obj), pod.owner) if has_controller else pod.uid, pod)
     return {pod.info.key: autoscaler.explain_pod(pod.uid) for pod in list(examples.values())[:EXPLAINED_MAX]}
 
 
@@ -95,9 +102,11 @@ def with_autoscaler(report: Report, summary: Object) -> Report:
 
 
 def _range_text(over_seeds: Object | None) -> str:
+    """Return a sentence on how the totals vary over several seeds, or "" for a single seed. ``over_seeds`` comes from ``ranges``."""
     if not over_seeds or over_seeds["seeds"] < 2:
         return ""
-    spans = {words: span for name, words in RANGE_LABELS.items() if (span := over_seeds[name]) and span[0] != span[1]}
+    all_spans = {words: over_seeds[name] for name, words in RANGE_LABELS.items()}  # each is [minimum, maximum], or None
+    spans = {words: span for words, span in all_spans.items() if span and span[0] != span[1]}
     if not spans:
         return f"All {over_seeds['seeds']} seeds give these totals."
     text = ", ".join(f"{number(low)} to {number(high)} {words}" for words, (low, high) in spans.items())
@@ -137,6 +146,7 @@ def changes_section(changes: Iterable[Object], heading: str = "Nodes launched an
 
 
 def _choices_section(changes: Iterable[Object]) -> Section:
+    """Return the table of launched nodes, grouped by the autoscaler's explanation of why it chose their type."""
     nodes: dict[str, list[str]] = {}
     for each in changes:
         if each["action"] == LAUNCHED:

@@ -13,9 +13,9 @@ from kubesim.cli.progress import peak_memory_bytes
 from kubesim.cli.reporting import print_json, print_report, report_option
 from kubesim.cli.simulation import Simulation, simulation_options
 
-FLOW_REPLICAS = 2
-ROWS_MAX = 20
-SEEDS = 5
+FLOW_REPLICAS = 2  # the size of the sample Deployment that --flow traces
+ROWS_MAX = 20  # the most rows that are printed of each table
+SEEDS = 5  # the default of --seeds
 
 
 @click.command()
@@ -59,12 +59,13 @@ def run(
     simulation = Simulation(**common)
     _check_inputs((*manifests, *simulation.dumps), pods, flow)
     shared.check_output(output, table_format)
+    # These imports are deferred, so that --help and usage errors are fast.
     from kubesim._core.support.arenas import use_large_pages
     from kubesim.drive.session import infrequent_gc
     from kubesim.observe.report import summary_report, with_results
     from kubesim.workload.generators import deployment
 
-    use_large_pages()
+    use_large_pages()  # allocate memory in huge pages, for speed
     click.get_current_context().with_resource(infrequent_gc())  # collect garbage rarely until the command ends
     with shared.bad_input():
         needs_recording = any(each is not None for each in (output, report, simulation.demand, simulation.faults))
@@ -77,9 +78,9 @@ def run(
     if seeds is not None and cluster.autoscaler is None:
         raise BadInput("--seeds gives the range of an autoscaler's outcomes; add --autoscaler, or use --seed")
     simulation.run(cluster)
-    results = cluster.results() if cluster.config.record else None
-    result = _result(cluster, time.perf_counter() - started)
-    document = summary_report(result, flow_tracer, " ".join(["kubesim run", *manifests]))
+    results = cluster.results() if cluster.config.record else None  # the detailed tables of Pods, nodes and Services
+    summary = _result(cluster, time.perf_counter() - started)
+    document = summary_report(summary, flow_tracer, " ".join(["kubesim run", *manifests]))
     if cluster.autoscaler is not None:
         from kubesim.autoscaler.summary import outcome, ranges, with_autoscaler
 
@@ -89,16 +90,17 @@ def run(
         default_seed_count = SEEDS if depends_on_seed else 1
         other_seeds = range(cluster.config.seed + 1, cluster.config.seed + (seeds or default_seed_count))
         repeated = (simulation.repeat(cluster, contents, seed % 2**64).autoscaler for seed in other_seeds)
-        result["autoscaler"]["over_seeds"] = ranges([outcome(each) for each in chain([cluster.autoscaler], repeated) if each])
-        document = with_autoscaler(document, result["autoscaler"])
-    if results is not None and results.lead():  # a sentence on how the Services did, if there was a demand or faults
+        summary["autoscaler"]["over_seeds"] = ranges([outcome(each) for each in chain([cluster.autoscaler], repeated) if each])
+        document = with_autoscaler(document, summary["autoscaler"])
+    # With --demand or --faults, ``lead`` is a sentence on the availability of the Services. It goes before the headline (``answer``).
+    if results is not None and results.lead():
         from kubesim.results.service_sections import table_section
 
-        result["service_results"] = list(results.services)
+        summary["service_results"] = list(results.services)
         sections = [table_section(results.services), *document.sections]
         document = replace(document, answer=f"{results.lead()}\n{document.answer}", sections=sections)
     if as_json:
-        print_json(result if flow_tracer is None else {**result, "flow": [step.as_dict() for step in flow_tracer.steps]})
+        print_json(summary if flow_tracer is None else {**summary, "flow": [step.as_dict() for step in flow_tracer.steps]})
     else:
         sections = [section for section in document.sections if not section.collapsed]
         print_report(document.answer, sections, headings=True, rows_max=None if flow else ROWS_MAX)
@@ -117,7 +119,7 @@ def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:
     """Return the cluster's summary, with the wall time and the peak memory of this process added."""
     running = cluster.metrics.running_count
     summary = cluster.summary()
-    if "faults" in vars(cluster):
+    if "faults" in vars(cluster):  # ``cluster.faults`` is created on first use
         summary["faults"] = cluster.faults.counts()
     return {
         "digest": summary.pop("digest"),

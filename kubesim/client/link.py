@@ -1,7 +1,8 @@
 """``DirectLink``, the API client (or *link*) of a component that runs in the apiserver's own process.
 
-Requests are synchronous. Watch events arrive in batches, after a fixed latency: the first change schedules a delivery, and the changes
-written until then join it, so a batch costs one simulation event. A watch that fails with 410 Gone is listed again automatically.
+Requests are synchronous. Watch events arrive in batches. The first change schedules a delivery after a fixed latency, and the changes that
+are written in the meantime join that delivery, so a batch costs only one simulation event. If a watch fails with 410 Gone, the client lists
+the objects again and starts a new watch.
 
 ``LazyLease`` saves the periodic writes of a Lease: its renewals are computed when it is read.
 """
@@ -52,7 +53,10 @@ class Server(Protocol):
         """List, and open a watch from the list's revision."""
 
     def defer_watches(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
-        """Defer the watches of the resources that are empty, and return those. ``on_needed(resource)`` is called at the first object."""
+        """Postpone the watches of those ``resources`` that have no objects yet, and return their names.
+
+        ``on_needed(resource)`` is called when such a resource gets its first object.
+        """
 
     def watch_deferred(self, resource: str, on_ready: Callable[[], object]) -> Watch:
         """Open a watch that was deferred."""
@@ -65,7 +69,8 @@ def _ignore(outcome: Any) -> None:
 class DirectLink(RequestSender):
     """The API client of a component in the apiserver's process. Its requests are recorded under the name ``user``.
 
-    ``event_sink`` is the apiserver's fast path for new Events. It is None while the client is paused or disconnected.
+    The compiled base class provides ``send``, and the flag ``is_halted``, which is set while the client is paused or disconnected.
+    ``event_sink`` is the apiserver's fast path for creating Event objects. It is None while the client is halted.
     """
 
     def __init__(self, kernel: Kernel, apiserver: Server, user: str, watch_latency_ns: int = MILLISECOND) -> None:
@@ -128,7 +133,7 @@ class DirectLink(RequestSender):
     def subscribe(
         self, resource: str, subscriber: Subscriber, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
-        """List, calling ``on_list`` before this returns, and then watch."""
+        """List a resource and then watch it. ``subscriber.on_list`` is called before this returns, and ``on_events`` for later changes."""
         selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
         _Subscription(self, resource, selection, subscriber).list_and_watch()
 

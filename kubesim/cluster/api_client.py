@@ -29,6 +29,14 @@ class HAClient:
     """Offers the interface of ``ApiServer`` over the simulated network, so each request takes virtual time.
 
     ``peek`` and ``peek_all`` send no request: they read the store of the most up-to-date etcd member directly.
+
+    Args:
+        kernel: The simulation's event loop.
+        link: The connection to the apiservers, through the load balancer.
+        store: Returns the store of the most up-to-date etcd member.
+        audit: The callbacks that are called for each write.
+        registry: Returns the resources that a running apiserver serves, or None if no apiserver runs.
+        outside: The client with which the apiservers call webhooks and aggregated APIs.
     """
 
     def __init__(
@@ -44,7 +52,8 @@ class HAClient:
         self.link = link
         self.audit = audit
         self.outside = outside
-        self.read_leases: Callable[[Object], Object] = lambda lease: lease  # adds the renewals that an idle control plane has skipped
+        # To save work, an idle control plane does not write Lease renewals. This function returns a Lease as if they had been written.
+        self.read_leases: Callable[[Object], Object] = lambda lease: lease
         self._built_in = Registry(KINDS)
         self._registry = registry
         self._store = store
@@ -66,12 +75,13 @@ class HAClient:
     def wait(self, is_answered: Callable[[], bool]) -> None:
         """Run the simulation until ``is_answered()`` is true. Raises ApiError 504 after five virtual minutes."""
         deadline_ns = self.kernel.now_ns + REQUEST_TIMEOUT_NS
-        is_in_process = in_process(self.kernel)  # a spawned function cannot run the kernel; it blocks while the kernel runs
-        if is_in_process:
+        # A function that was started with ``Cluster.spawn`` runs inside the simulation. It cannot advance time itself, so it blocks.
+        is_spawned = in_process(self.kernel)
+        if is_spawned:
             wait_until(self.kernel, is_answered, REQUEST_TIMEOUT_NS)
         while not is_answered():
-            next_ns = self.kernel.next_time()
-            if is_in_process or not 0 <= next_ns <= deadline_ns:
+            next_ns = self.kernel.next_time()  # -1 if no event is scheduled
+            if is_spawned or not 0 <= next_ns <= deadline_ns:
                 raise ApiError(504, "Timeout", "no apiserver has answered in five minutes")
             self.kernel.run_due(next_ns)
 

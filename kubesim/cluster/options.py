@@ -14,7 +14,7 @@ from kubesim.workload.pools import PoolSource
 
 
 class ClusterSettings(TypedDict, total=False):
-    """The options of ``Cluster`` except ``nodes`` and ``seed``, for a call that has those as parameters."""
+    """The options of ``Cluster`` except ``nodes`` and ``seed``. Functions that declare those two as explicit parameters use this type."""
 
     zones: int
     start_time: str | datetime | None

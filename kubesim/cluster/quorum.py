@@ -22,13 +22,13 @@ from kubesim.quorum.checks.observer import Checks
 from kubesim.quorum.client_host import ClientHost
 from kubesim.quorum.environment import Driver, Environment
 
-REGISTRY, REGISTRY_END = b"/registry/", b"/registry0"
+REGISTRY, REGISTRY_END = b"/registry/", b"/registry0"  # the range of the apiserver's keys
 
 
 class Drive(Protocol):
-    """Runs a cluster, with its callbacks and operators, until a time or a predicate."""
+    """The function with which a ``Cluster`` advances time. It runs until ``until_ns``, or until the option ``predicate`` is true."""
 
-    def __call__(self, until_ns: int, progress: None, **how: Any) -> str:
+    def __call__(self, until_ns: int, progress: None, **options: Any) -> str:
         """Run the cluster, and return the reason why it stopped."""
 
 
@@ -52,7 +52,8 @@ class ClusterDriver(Driver):
 class ClusterEnvironment(Environment):
     """The etcd members and hosts of a cluster, whose invariants are checked from the creation of this object on.
 
-    Clients may read the apiserver's keys, as JSON, and write all other keys. ``abandon`` marks the cluster as impossible to fork.
+    Clients may read the apiserver's keys, as JSON, and write all other keys. ``spawn`` starts a simulated process. ``abandon(reason)``
+    disables ``Cluster.fork``, which copies a cluster by replaying the calls that were made on it.
     """
 
     def __init__(
@@ -67,12 +68,14 @@ class ClusterEnvironment(Environment):
         return super().client_host(name)
 
     def admit(self, request: Request) -> None:
-        """Refuse writes to the apiserver's keys: it stores decoded objects, and could not read bytes."""
+        """Raise ValueError for a write to the apiserver's keys. The apiserver stores Python objects there, and could not read a client's
+        bytes.
+        """
         if _writes_registry(request):
             raise ValueError("keys under /registry/ belong to the apiserver; change them through the cluster, or use other keys")
 
     def exported(self, response: Any) -> Any:
-        """Encode the objects in a response, which are shared with the apiserver, as JSON."""
+        """Return a response as a client gets it: the apiserver's Python objects in it are encoded as JSON."""
         if isinstance(response, KeyValue):
             return _encoded(response)
         if isinstance(response, RangeResult | RangeResponse):
@@ -83,7 +86,10 @@ class ClusterEnvironment(Environment):
 
 
 def _encoded(record: KeyValue) -> KeyValue:
-    """Return a record with a JSON value. An apiserver record loses its ``previous``, which would expose a shared object."""
+    """Return a key-value record with its value encoded as JSON.
+
+    The copy omits the link to the key's previous version, through which a client could reach one of the apiserver's objects.
+    """
     if not record.key.startswith(REGISTRY) and isinstance(record.value, bytes | None):
         return record
     value = record.value if isinstance(record.value, bytes | None) else orjson.dumps(record.value)

@@ -1,4 +1,8 @@
-"""Find mistakes in the ``kubesim.dev/`` annotations that set how a workload's containers behave. ``Cluster.apply`` warns about them."""
+"""Find mistakes in the ``kubesim.dev/`` annotations of a workload. ``Cluster.apply`` warns about them.
+
+These annotations set how the simulated containers behave, such as how long they run. They belong on the Pod template. A key is
+``kubesim.dev/SETTING``, or ``kubesim.dev/SETTING.CONTAINER`` for a single container.
+"""
 
 from collections.abc import Iterator
 from difflib import get_close_matches

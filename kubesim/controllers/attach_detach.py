@@ -4,6 +4,9 @@ A volume that no non-terminal Pod on the node uses is detached once it has left 
 the node is not Ready. A ReadWriteOnce volume is attached to one node at a time. Attached volumes are reported in the node's
 ``status.volumesAttached``.
 
+The ``*_to_*`` functions map a watch event to work queue keys. Their decorators let the informer skip needless calls: ``looks_at`` names the
+fields that a function reads, ``only_for`` a spec field that an object must have, and ``only_while_any`` a resource that must have objects.
+
 Upstream: pkg/controller/volume/attachdetach (attach_detach_controller.go, reconciler, statusupdater).
 """
 
@@ -25,7 +28,7 @@ POD = "pod "  # attach a Pod's volumes
 ATTACHMENT = "attachment "  # detach a volume if it is unused
 NODE = "node "  # update a node's ``status.volumesAttached``
 ATTACH_RESULT = "news "  # record Events about the result of an attachment
-UNMOUNT_NS_MAX = 6 * MINUTE
+UNMOUNT_NS_MAX = 6 * MINUTE  # how long to wait for a node that is not Ready to unmount a volume
 SINGLE_NODE_MODES = frozenset(("ReadWriteOnce", "ReadWriteOncePod"))
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
@@ -217,6 +220,7 @@ def _attach_result_events(name: str, view: View) -> list[Action]:
     if attachment is None:
         return []
     status = attachment.get("status") or {}
+    # An inline volume is named by its handle, which follows the "^" in its unique name.
     volume = attachment["spec"]["source"].get("persistentVolumeName") or _volume_name(attachment, view).partition("^")[2]
     if status.get("attached"):
         type_, reason = "Normal", "SuccessfulAttachVolume"

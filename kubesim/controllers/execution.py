@@ -1,11 +1,17 @@
-"""Executes the actions that one reconcile returned: sends API requests, records Events, and requeues the key.
+"""Execute the actions that one reconcile of a controller has returned: send API requests, record Events, and requeue the work queue key.
 
-``Worker`` creates an ``Execution`` for each reconcile that returns actions. Any ApiError, including a conflict, requeues the key with
-back-off. After a write, the key stays in progress for the manager's ``busy_ns``, which models the round trips, so all changes that arrive
-meanwhile cause a single further reconcile.
+A controller's ``Worker`` creates an ``Execution`` for each reconcile that returns actions. An unexpected ApiError, including a conflict,
+requeues the key with back-off. After a write, the key stays marked as in progress for a short time (``manager.busy_ns``) that models the
+round trips. All changes that arrive meanwhile cause only one further reconcile.
 
-Upstream rate-limits all of a client's requests. Here each controller names the resources whose updates are limited, such as statuses and
-EndpointSlices. Under load those lag as upstream's do, while Pods are created and deleted without delay.
+Upstream rate-limits all of a client's requests. Here, only updates of a controller's ``rate_limited_resources`` are limited, such as
+statuses and EndpointSlices. Under load they lag as upstream's do, while Pods are created and deleted without delay. The limit works in two
+ways:
+
+- By default, an update is sent at once and charged to the limiter afterwards, which delays the key's next reconcile.
+
+- If the controller sets ``defers_status``, a status update over the limit is dropped. A token is reserved for it, and the key is reconciled
+  again when that token becomes available.
 
 Upstream: pkg/controller/controller_utils.go (slowStartBatch).
 """
@@ -66,11 +72,11 @@ class Execution:
         # Whether an earlier reconcile reserved a rate-limiter token for this key's status update.
         self.has_reserved_token = has_reserved_token
         self.uncharged_updates = 0  # rate-limited updates that are not yet charged to the rate limiter
-        self.wait_ns = 0  # the delay of a deferred status update
+        self.wait_ns = 0  # if a status update was dropped, the time until its token is available
         self.error: ApiError | None = None  # the first failure; if set, the key is retried
         self.is_stepping = False  # guards against re-entering ``step`` from a synchronous response
         self.batch: RequestBatch | None = None  # the batch of requests in progress
-        self.batch_error: ApiError | None = None
+        self.batch_error: ApiError | None = None  # the first failure in that batch
         self.sent_count = 0  # how many requests of the batch were sent
         self.round_size = 1  # how many requests the next round of slow start sends
 
@@ -135,10 +141,10 @@ class Execution:
         start = self.sent_count
         self.sent_count = min(start + self.round_size, len(requests))
         self.round_size *= 2
-        last = None
+        previous_request = None
         for request in requests[start : self.sent_count]:
-            if request is not last:  # all Pods of one template are created with the same request object
-                last = request
+            if request is not previous_request:  # all Pods of one template are created with the same request object
+                previous_request = request
                 on_response = self._prepare_request(request, batch)
             self.outstanding += 1
             self.worker.link.send(request, on_response)
@@ -193,7 +199,7 @@ class Execution:
                 self.actions.append(action)
 
     def _record_write(self, request: Request, outcome: Object) -> None:
-        """Record a successful write, so that the key waits until the caches show it."""
+        """Record a successful write as an expectation, so that the key is not reconciled again until the informer caches show the write."""
         worker = self.worker
         if not worker.reads_own_writes and not (request.resource == "pods" and worker.user in WITH_POD_EXPECTATIONS):
             return
@@ -229,7 +235,8 @@ class Execution:
         for resource, revision in self.written_revisions.items():
             worker.expectations.expect_revision(key, resource, revision, worker.kernel.now_ns)
         requeue = self.requeue
-        if self.error is not None or (requeue is not None and requeue.delay_ns is None):
+        wants_back_off = requeue is not None and requeue.delay_ns is None
+        if self.error is not None or wants_back_off:
             queue.add_rate_limited(key)
         else:
             queue.forget(key)

@@ -1,7 +1,8 @@
 """The namespace controller: deletes the contents of a terminating namespace, then finalizes it.
 
-Five seconds after seeing the deletion it deletes all Pods and, once they are gone, everything else. Remaining objects are reported in the
-status conditions and rechecked after half their estimated time (the Pods' grace period, or 15 s for finalizers) plus a second.
+Five seconds after seeing the deletion, it deletes all Pods and, once they are gone, everything else. Objects that remain are reported in
+the status conditions. The controller estimates how long they will take to go (the Pods' grace period, or 15 s for finalizers), and checks
+again after half of that time plus one second.
 
 Upstream: pkg/controller/namespace (namespace_controller.go, deletion/namespaced_resources_deleter.go, deletion/status_condition_utils.go).
 """
@@ -23,6 +24,7 @@ GRACE_NS = 5 * SECOND
 FINALIZER_ESTIMATE_SECONDS = 15
 PODS = "pods"
 NOT_FOUND = ("NotFound",)
+# The (type, reason, message) of each deletion condition when its status is False, which means that there is no problem.
 OK_CONDITIONS = (
     ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
     ("NamespaceDeletionGroupVersionParsingFailure", "ParsedGroupVersions", "All legacy kube types successfully parsed"),
@@ -139,7 +141,8 @@ class _DeletionPass:
         done = not remaining.resources and not remaining.errors
         requeue_actions: list[Action] = []
         if not done:
-            requeue_actions.append(self.schedule_next_pass(None if remaining.errors else (remaining.estimate_seconds // 2 + 1) * SECOND))
+            delay_ns = None if remaining.errors else (remaining.estimate_seconds // 2 + 1) * SECOND  # None retries with back-off
+            requeue_actions.append(self.schedule_next_pass(delay_ns))
         if status == self.namespace.get("status"):
             return [_finalize(self.namespace)] if done else requeue_actions
         write = update("namespaces", {**self.namespace, "status": status}, "status")

@@ -100,7 +100,10 @@ class ServiceLoadBalancer(ControllerBase):
         return [start_event, RequestBatch([update("services", cleared, "status")], on_success=remove_finalizer)]
 
     def _allocate(self, key: str, requested: str) -> str:
-        """Allocate a Service's current or requested address, else the next free one. Return "" if it is unavailable."""
+        """Allocate an address for the Service ``key``, and return it. Return "" if the requested address is taken or the pool is exhausted.
+
+        A Service keeps its current address unless it requests another. Without either, it gets the next free address.
+        """
         assert self._service_by_address is not None
         current = self._address_by_service.get(key, "")
         if current and requested in ("", current):

@@ -20,7 +20,7 @@ class TtlController(ControllerBase):
     """Reconciles Nodes by name."""
 
     name = "ttl-controller"
-    is_for_clients = True
+    is_for_clients = True  # runs only when the API is served to external clients
     resource = "nodes"
     watches: Mapping[str, Mapper] = {"nodes": enqueue_own_key}
 

@@ -1,7 +1,7 @@
 """Simulates the CSI snapshot controller and every driver's snapshotter sidecar.
 
-It creates a VolumeSnapshotContent for each VolumeSnapshot, and marks both ready. Keys are ``snapshot namespace/name`` and ``content name``.
-It does nothing unless the snapshot CRDs are installed.
+It creates a VolumeSnapshotContent (a *content*) for each VolumeSnapshot, and marks both ready. It does nothing unless the snapshot CRDs are
+installed. Its work queue has two kinds of keys: ``"snapshot NAMESPACE/NAME"`` and ``"content NAME"``.
 
 Upstream: kubernetes-csi/external-snapshotter (pkg/common-controller, pkg/sidecar-controller). Not modelled: group snapshots, and the
 finalizer on the source PVC (a content needs only the volume's handle).
@@ -116,6 +116,7 @@ class SnapshotController(ControllerBase):
                 return DONE
             error = {"error": {"message": message, "time": format_time(now_ns)}, "readyToUse": False}
             return Result([update(CONTENTS, {**content, "status": error}, "status")])
+        # The simulated driver takes a while. The first call starts the operation, and later calls return the time that remains.
         left_ns = self._operations.left_ns(key, now_ns, driver.times_ns["snapshot"])
         if left_ns:
             return Result(requeue_after_ns=left_ns)

@@ -1,7 +1,7 @@
-"""The stepped driver: runs a kernel on the caller's asyncio event loop, with the clock paused until ``advance`` is called.
+"""Run a simulation on the caller's asyncio event loop, with the virtual clock paused until ``advance`` is called.
 
-Events that are due now run as soon as possible, and later ones only in ``advance``. An hour's back-off thus takes no real time, and a test
-controls exactly how far the simulation has run.
+The *kernel* is the simulation's own queue of timed events. Events that are due now run as soon as possible, and later ones only in
+``advance``. An hour's back-off thus takes no real time, and a test controls exactly how far the simulation has run.
 """
 
 import asyncio
@@ -14,11 +14,11 @@ SLICE_EVENTS = 2_000  # kernel events per event loop iteration
 
 
 async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | None, is_watched: Callable[[], bool]) -> bool:
-    """Run a kernel to ``end_ns`` at full speed, or until ``until()`` is true after an instant. Return whether it became true.
+    """Run a kernel at full speed until the time ``end_ns``, or until ``until()`` is true. Return whether ``until()`` became true.
 
-    An instant is all the events of one virtual time. This yields to the event loop regularly. While ``is_watched()`` reports that a client
-    has a watch open, it yields after each instant, so that the client sees changes in time order. Other tasks may advance the kernel
-    meanwhile, even past ``end_ns``.
+    ``until`` is checked each time all events of one virtual time have run. This coroutine yields to the event loop regularly. While
+    ``is_watched()`` reports that an API client has a watch open, it yields after each virtual time, so that the client sees changes in
+    order. Other tasks may advance the kernel meanwhile, even past ``end_ns``.
     """
     kernel.run_due(kernel.now_ns)
     while until is None or not until():
@@ -35,7 +35,10 @@ async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | Non
 
 
 class Stepped:
-    """Runs a kernel on an event loop with a paused clock. For ``is_watched``, see ``run_ahead``."""
+    """Runs a kernel on an event loop with a paused clock.
+
+    ``is_watched()`` returns whether an API client has a watch open (see ``run_ahead``). The default always returns False.
+    """
 
     def __init__(self, kernel: Kernel, loop: AbstractEventLoop, is_watched: Callable[[], bool] = bool) -> None:
         self.kernel = kernel
@@ -49,7 +52,7 @@ class Stepped:
         return self.kernel.now_ns
 
     def wake(self) -> None:
-        """Schedule the events of the current instant to run before the loop next waits."""
+        """Ask the event loop to run the kernel's events that are due now."""
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_soon(self._run_due_events)
@@ -61,7 +64,7 @@ class Stepped:
             self.wake()
 
     async def advance(self, duration_ns: int, until: Callable[[], bool] | None = None) -> bool:
-        """Advance virtual time by a duration, or until ``until()`` is true after an instant. Return whether it became true."""
+        """Advance virtual time by ``duration_ns``, but stop early if ``until()`` becomes true. Return whether it did."""
         return await run_ahead(self.kernel, self.kernel.now_ns + duration_ns, until, self.is_watched)
 
     def stop(self) -> None:

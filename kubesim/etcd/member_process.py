@@ -34,7 +34,7 @@ class MemberProcess:
     def pause(self) -> None:
         """Freeze, as by SIGSTOP. Messages and timers are queued."""
         self.before_fault()
-        self.is_paused = self.is_running
+        self.is_paused = self.is_running  # a stopped process cannot be paused
 
     def resume(self) -> None:
         """Undo ``pause``, and handle what was queued."""

@@ -54,7 +54,7 @@ Done = Callable[[Any, Exception | None], object]
 def size_of(request: Request) -> int:
     """Estimate the size of a request in the log."""
     if request[:1] == ("put_each",):
-        return sum(ENTRY_BYTES + OBJECT_BYTES + len(write[0]) for write in request[1])
+        return sum(ENTRY_BYTES + OBJECT_BYTES + len(write[0]) for write in request[1])  # a batch of writes; write[0] is the key
     size_bytes = ENTRY_BYTES
     for field in request:
         kind = type(field)
@@ -129,6 +129,7 @@ class Service:
         elif self.member.node.raft.learner:
             done(None, LearnerRefuses())
         else:
+            # Execute the read once ReadIndex has confirmed that this member is up to date.
             self.member.reads.add(lambda error: done(None, error) if error is not None else self._execute(request, done))
 
     def _execute(self, request: Request, done: Done) -> None:
@@ -160,7 +161,7 @@ class Service:
         elif member.node.raft.log.committed > member.applied_index + APPLY_BEHIND_MAX:
             done(None, TooManyRequests())
         else:
-            if request[0] == "grant":
+            if request[0] == "grant":  # ("grant", TTL, optional lease ID)
                 lease_id = request[2] if len(request) > 2 and request[2] else self.free_lease_id()
                 request = ("grant", request[1], lease_id)
             number = self._register(done)
@@ -181,7 +182,7 @@ class Service:
         """Register a proposal's callback and start its timeout. Returns the number by which its log entry will be recognised."""
         member = self.member
         self._proposal_count += 1
-        number = (member.member_id, member.epoch, self._proposal_count)
+        number = (member.member_id, member.epoch, self._proposal_count)  # the epoch counts the member's starts
         handle = member.after_background(member.settings.request_timeout_ns, self._timed_out, number, member.clock.now_ns)
         self._pending[number] = (done, handle)
         member.on_apply[number] = partial(self._complete, number)
@@ -225,6 +226,7 @@ class Service:
                 self._propose(number, data, size_bytes)
 
     def _on_stop(self, power_lost: bool) -> None:
+        """Drop the requests in progress. Their clients get ConnectionLost, unless the host has lost power and so cannot notify them."""
         waiting, self._pending = self._pending, {}
         self._unsent = []
         reads = self.member.reads.drop()

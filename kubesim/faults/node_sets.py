@@ -1,6 +1,7 @@
 """Selects the nodes that a fault applies to: by name, or by zone and label selector.
 
-A zone or selector also covers the nodes that join while the fault lasts. A ``NodeAgent`` is the simulated kubelet of one node.
+A zone or selector also covers the nodes that join while the fault lasts. ``target`` is the cluster into which the fault is injected,
+``kind`` is the name of the fault for warnings, and a ``NodeAgent`` is the simulated kubelet of one node.
 """
 
 from collections.abc import Callable, Iterator
@@ -14,11 +15,12 @@ from kubesim.kubelet.node_agent import NodeAgent
 
 
 def _read_zone(value: Any, target: Target) -> str:
+    """Validate the ``zone`` parameter. The zone must have a node, or the cloud provider must offer nodes in it."""
     provider = target.provider()
-    known = {zone_of(agent.node) for agent in target.kubelets.nodes.values()}
-    known |= {zone for _, zone, _ in provider.places()} if provider else set()
-    if text(value, target) not in known:
-        zones = ", ".join(sorted(known - {""}))
+    known_zones = {zone_of(agent.node) for agent in target.kubelets.nodes.values()}
+    known_zones |= {zone for _, zone, _ in provider.places()} if provider else set()
+    if text(value, target) not in known_zones:
+        zones = ", ".join(sorted(known_zones - {""}))
         raise ValueError(f"there is no such zone; expected {f'one of {zones}' if zones else 'a cluster with zones'}")
     return str(value)
 

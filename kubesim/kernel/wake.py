@@ -1,6 +1,7 @@
-"""``Wakeup`` coalesces many notifications into one call.
+"""Re-export ``Wakeup``, which coalesces many notifications into one call.
 
-Its function runs once after any number of ``set()`` calls. Every informer, queue and watch has one, so it is compiled with the event queue.
+A ``Wakeup`` wraps a function, and runs it once after any number of ``set()`` calls. Every informer, queue and watch has one, so for speed
+it is implemented in Cython, next to the simulation's event queue.
 """
 
 from kubesim._core.kernel.event_queue import Wakeup

@@ -43,30 +43,31 @@ def _diff(path: str, old: Any, new: Any, descriptions: list[str]) -> None:
 
 def _diff_status_list(key: str, old: list[Object], new: list[Object], descriptions: list[str]) -> None:
     """Describe changed conditions as ``Ready=True``, and changed container statuses as ``container main running``."""
-    before = {_name(each): _state(key, each) for each in old}
+    before = {_entry_name(each): _entry_state(key, each) for each in old}
     for each in new:
-        name, state = _name(each), _state(key, each)
+        name, state = _entry_name(each), _entry_state(key, each)
         if before.get(name) != state and name not in IMPLIED_CONDITIONS:
             descriptions.append(f"{name}={state}" if key == "conditions" else f"container {name} {state}")
 
 
-def _name(entry: Object) -> str:
+def _entry_name(entry: Object) -> str:
     return str(entry.get("type") or entry.get("name"))
 
 
-def _state(key: str, entry: Object) -> str:
+def _entry_state(key: str, entry: Object) -> str:
     if key == "conditions":
         return str(entry["status"])
     state = entry.get("state") or {}
-    for word in ("running", "terminated", "waiting"):
-        if word in state:
-            reason = (state[word] or {}).get("reason")
-            ready = ", ready" if word == "running" and entry.get("ready") else ""
-            return f"{word}{f' ({reason})' if reason else ''}{ready}"
+    for state_name in ("running", "terminated", "waiting"):
+        if state_name in state:
+            reason = (state[state_name] or {}).get("reason")
+            ready = ", ready" if state_name == "running" and entry.get("ready") else ""
+            return f"{state_name}{f' ({reason})' if reason else ''}{ready}"
     return "unknown"
 
 
 def _format_value(value: Any) -> str:
+    """Format a value briefly: a dict as its keys, a list as its length, and None as "removed"."""
     if value is None:
         return "removed"
     if isinstance(value, dict):

@@ -10,13 +10,13 @@ from typing import NamedTuple
 from kubesim.kernel.time import HOUR, MINUTE, SECOND
 
 WIDTH, PANEL_HEIGHT, LEFT, RIGHT, TOP, GAP = 960, 190, 64, 24, 56, 50  # pixels; LEFT, RIGHT and TOP are margins
-TICKS_MAX = 8
+TICKS_MAX = 8  # the most intervals between the tick marks of an axis
 COLOURS = ("#4269d0", "#e08a00", "#d6425b", "#2f9e8f", "#3ca951", "#a463f2", "#6b93d6", "#9c6b4e")
 UNITS = (("day", 24 * HOUR), ("hour", HOUR), ("minute", MINUTE), ("second", SECOND))
 
 
 class Panel(NamedTuple):
-    """Lines that share an axis: name -> one value per time."""
+    """One chart. ``lines`` maps the name of each line to its values, one for each time. All lines share the vertical axis."""
 
     title: str
     lines: Mapping[str, Sequence[float]]
@@ -40,14 +40,15 @@ def draw(title: str, times_ns: Sequence[int], panels: Sequence[Panel]) -> str:
 
 
 def _panel(panel: Panel, y: int, times_ns: Sequence[int], span_ns: int, colours: Iterator[str]) -> Iterator[str]:
+    """Yield the SVG elements of a panel whose top is at ``y``: grid lines, time labels, the title, and each line with its legend."""
     peaks = {name: max(values, default=0) for name, values in panel.lines.items()}
-    step = tick_step(max(peaks.values(), default=0))
-    count = max(1, ceil(max(peaks.values(), default=0) / step))
+    value_interval = tick_step(max(peaks.values(), default=0))
+    interval_count = max(1, ceil(max(peaks.values(), default=0) / value_interval))
     bottom = y + PANEL_HEIGHT
-    for tick in range(count + 1):
-        height = bottom - tick * PANEL_HEIGHT / count
-        yield f'<path d="M{LEFT},{height:.1f}H{WIDTH - RIGHT}" stroke="{"#e4e4e4" if tick else "#999"}"/>'
-        yield f'<text x="{LEFT - 8}" y="{height + 4:.1f}" text-anchor="end">{tick * step:g}{panel.unit}</text>'
+    for tick in range(interval_count + 1):
+        tick_y = bottom - tick * PANEL_HEIGHT / interval_count
+        yield f'<path d="M{LEFT},{tick_y:.1f}H{WIDTH - RIGHT}" stroke="{"#e4e4e4" if tick else "#999"}"/>'
+        yield f'<text x="{LEFT - 8}" y="{tick_y + 4:.1f}" text-anchor="end">{tick * value_interval:g}{panel.unit}</text>'
     pixels_per_ns = (WIDTH - LEFT - RIGHT) / span_ns
     unit, unit_ns = next(((name, length_ns) for name, length_ns in UNITS if span_ns >= 2 * length_ns), UNITS[-1])
     tick_interval = tick_step(span_ns / unit_ns)
@@ -55,14 +56,16 @@ def _panel(panel: Panel, y: int, times_ns: Sequence[int], span_ns: int, colours:
         text = f"{tick * tick_interval:g}" if tick else f"{unit} 0"
         yield f'<text x="{LEFT + tick * tick_interval * unit_ns * pixels_per_ns:.1f}" y="{bottom + 16}" text-anchor="middle">{text}</text>'
     yield f'<text x="{LEFT}" y="{y - 8}" font-weight="bold">{_escaped(panel.title)}</text>'
-    x = LEFT + 20 + 7 * len(panel.title)
+    legend_x = LEFT + 20 + 7 * len(panel.title)  # text widths are estimated: 7 pixels per bold character, otherwise 6
     for name, values in panel.lines.items():
         colour, label = next(colours), f"{name}, at most {peaks[name]:.3g}{panel.unit}"
-        path = steps([time_ns * pixels_per_ns for time_ns in times_ns], [value * PANEL_HEIGHT / (count * step) for value in values])
+        positions = [time_ns * pixels_per_ns for time_ns in times_ns]
+        heights = [value * PANEL_HEIGHT / (interval_count * value_interval) for value in values]
+        path = steps(positions, heights)
         yield f'<path d="{path}" transform="translate({LEFT},{bottom}) scale(1,-1)" fill="none" stroke="{colour}"/>'
-        yield f'<rect x="{x}" y="{y - 17}" width="10" height="10" fill="{colour}"/>'
-        yield f'<text x="{x + 15}" y="{y - 8}">{_escaped(label)}</text>'
-        x += 36 + 6 * len(label)
+        yield f'<rect x="{legend_x}" y="{y - 17}" width="10" height="10" fill="{colour}"/>'
+        yield f'<text x="{legend_x + 15}" y="{y - 8}">{_escaped(label)}</text>'
+        legend_x += 36 + 6 * len(label)
 
 
 def steps(positions: Sequence[float], heights: Sequence[float]) -> str:
@@ -82,7 +85,7 @@ def steps(positions: Sequence[float], heights: Sequence[float]) -> str:
 
 
 def tick_step(top: float) -> float:
-    """The least of 1, 2, 5, 10, ... (and 0.5, 0.2, ...) that reaches ``top`` in at most ``TICKS_MAX`` steps.
+    """Return the interval between tick marks: the smallest 1, 2 or 5 times a power of ten that reaches ``top`` in ``TICKS_MAX`` steps.
 
     >>> [tick_step(top) for top in (0, 1.06, 149, 8152)]
     [1.0, 0.2, 20.0, 2000.0]

@@ -1,4 +1,7 @@
-"""The clock that one process reads."""
+"""The virtual clock of a simulated process, which is user code that runs inside the simulation.
+
+In such a process, ``time.time()``, ``time.monotonic()`` and timeouts are redirected to a ``Clock``, so that they follow virtual time.
+"""
 
 import math
 import time
@@ -6,7 +9,7 @@ from collections.abc import Callable
 
 from kubesim.kernel.time import MICROSECOND, SECOND
 
-READS_PER_TICK = 1_000
+READS_PER_TICK = 1_000  # the clock advances by itself after this many reads without blocking; see ``Clock.read_ns``
 SLEEP_SECONDS_MAX = 4e9  # a longer sleep would overflow 64 bits of nanoseconds
 
 

@@ -1,4 +1,7 @@
-"""Selects the endpoints that a node may use by readiness, topology hints and traffic policy, falling back to terminating ones.
+"""Select the endpoints of a Service that the simulated kube-proxy on one node may send traffic to.
+
+The choice depends on readiness, topology hints and the traffic policy. If no endpoint is ready, terminating endpoints that still serve are
+used.
 
 Upstream: pkg/proxy/topology.go (CategorizeEndpoints, topologyModeFromHints).
 """

@@ -1,6 +1,12 @@
-"""Compute the metrics of a run from its tables, and define the label and format of each. ``run``, ``replay`` and ``compare`` use these.
+"""Compute the summary metrics of a simulation, such as wait times and utilisation, and define the label and format of each.
 
-``pods`` is the table with a row per Pod, and ``series`` the table with a row per instant at which the cluster changed.
+The commands ``run``, ``replay`` and ``compare`` report these metrics. They come from two tables, whose columns are numpy arrays:
+
+- ``pods`` has a row per Pod. Its columns ``created``, ``bound`` and ``ended`` are times in seconds, or NaN if that has not happened. The
+  flag ``initial`` marks a Pod that already had a node at the start, ``batch`` one whose restart policy lets it finish, and ``finished`` one
+  that ended by itself.
+
+- ``series`` has a row per instant at which the cluster changed, with the totals of nodes, resources and cost.
 """
 
 from collections.abc import Callable
@@ -13,9 +19,9 @@ from kubesim.report.units import duration, nines, number, percent
 from kubesim.results.attempts import SUSPENDED
 from kubesim.results.table import Table
 
-LOWER, HIGHER, NEITHER = -1, 1, 0
-STATISTICS = {"mean": "mean", "p50": "median", "p90": "p90", "p99": "p99", "max": "largest"}
-SUM_LANES = 256
+LOWER, HIGHER, NEITHER = -1, 1, 0  # which values of a metric are better
+STATISTICS = {"mean": "mean", "p50": "median", "p90": "p90", "p99": "p99", "max": "largest"}  # the word in a metric's name -> in its label
+SUM_LANES = 256  # the number of partial sums that ``total`` keeps
 
 
 class Metric(NamedTuple):
@@ -129,7 +135,7 @@ def statistics(name: str, values: Any) -> dict[str, float | None]:
 
 
 def compute_metrics(pods: Table, series: Table) -> dict[str, Any]:
-    """Return the metrics of the Pods and the nodes; one that the run does not define is None."""
+    """Return the metrics of the Pods and the nodes by name. A metric that is undefined for this simulation is None."""
     return {
         **_pod_counts(pods),
         **statistics("wait_{}_seconds", pods.array("wait")),
@@ -139,18 +145,23 @@ def compute_metrics(pods: Table, series: Table) -> dict[str, Any]:
 
 
 def _pod_counts(pods: Table) -> dict[str, int]:
-    end, finished, preempted = pods.array("ended"), pods.array("finished"), pods.array("preempted")
-    ended = ~np.isnan(end) & ((end != 0) | ~pods.array("initial"))  # during the run
+    end_time, finished, preempted = pods.array("ended"), pods.array("finished"), pods.array("preempted")
+    ended_before_start = (end_time == 0) & pods.array("initial")
+    ended = ~np.isnan(end_time) & ~ended_before_start
+    # ``coded(column).where(test)`` is a boolean array of the rows whose string in that column passes the test.
+    failed = pods.coded("phase").where(lambda phase: phase == "Failed")
+    deleted_or_suspended = pods.coded("reason").where(lambda reason: reason in ("Deleted", SUSPENDED))
     flags = {
-        "pods_unscheduled": np.isnan(pods.array("bound")) & np.isnan(end),
-        "pods_failed": ended & finished & pods.coded("phase").where("Failed".__eq__),
+        "pods_unscheduled": np.isnan(pods.array("bound")) & np.isnan(end_time),
+        "pods_failed": ended & finished & failed,
         "preemptions": ended & preempted,
-        "evictions": ended & ~(finished | preempted | pods.coded("reason").where(("Deleted", SUSPENDED).__contains__)),
+        "evictions": ended & ~(finished | preempted | deleted_or_suspended),
     }
     return {"pods": len(pods), **{name: int(np.count_nonzero(values)) for name, values in flags.items()}}
 
 
 def _makespan(pods: Table) -> float | None:
+    """Return the seconds from the first batch Pod's creation to the last one's end. Return None if one still runs, or none has finished."""
     batch = pods.array("batch") & ~pods.array("initial") & ~np.isnan(pods.array("bound"))
     ended = pods.array("ended")[batch]
     if not pods.array("finished")[batch].any() or np.isnan(ended).any():
@@ -163,6 +174,7 @@ def _series_metrics(series: Table) -> dict[str, float | None]:
     intervals, span = np.diff(time, append=time[-1]), round(float(time[-1] - time[0]), 9)
 
     def mean(column: str) -> float:
+        """Return the time-weighted mean of a column."""
         return total(intervals * series.array(column)) / span if span else series.array(column)[-1].item()
 
     metrics: dict[str, float | None] = {"duration_seconds": span, "nodes_in_use": mean("nodes_in_use")}

@@ -5,8 +5,16 @@
     decision = engine.schedule(pod)          # chooses a node and assumes the Pod on it
     decision.node_name, decision.message, decision.unschedulable_plugins
 
-In a cluster, ``Scheduler`` (scheduler.py) drives the same engine. Explanations are computed only on request. A *run* is a sequence of
-consecutive Pods that no plugin can tell apart, which the engine schedules as a batch.
+In a cluster, ``Scheduler`` (scheduler.py) drives the same engine. Explanations are computed only on request.
+
+Terms used in this file:
+
+- To *assume* a Pod is, as in kube-scheduler, to count it on a node before it is bound.
+- An ``info`` is the ``PodInfo`` of one Pod. Its ``facts`` are the parsed spec, which all Pods of one template share.
+- A *row* is a node's index in the node table, which stores the nodes as arrays. The suffix ``_N`` marks an array with an entry per row.
+- A *run* is a sequence of consecutive Pods that no plugin can tell apart, which the engine schedules as a batch.
+- A *signature* is the key under which such Pods share cached filter results and scores (a ``SignatureState``).
+- A ``Framework`` holds the plugins of one profile, and a ``Placer`` chooses nodes with them.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -51,7 +59,7 @@ from kubesim.scheduler.state.waiting_pods import WaitingPod
 from kubesim.scheduler.trial import Trial
 from kubesim.types import Object
 
-CHECKED_PODS_MAX = 16
+CHECKED_PODS_MAX = 16  # how many of the most recent Pods ``SchedulingEngine.check`` evaluates again
 
 
 class SchedulingEngine(EngineState):
@@ -63,7 +71,7 @@ class SchedulingEngine(EngineState):
         seed: Decides ties between equally good nodes.
         tie_break: ``"first"`` takes the first of equally good nodes instead.
         scheduler_plugins: Custom plugin classes. They join the default profile; with a configuration, only those that it enables run.
-        extender_transport: As for ``Cluster``.
+        extender_transport: The function that sends requests to scheduler extenders, as for ``Cluster``.
         stream: A ``kubesim.kernel.rng.Stream`` to use in place of ``seed``.
         copies_input: Copy objects on input. Pass False only if they are never modified afterwards.
         plugins: The former name of ``scheduler_plugins``.
@@ -99,6 +107,7 @@ class SchedulingEngine(EngineState):
             for problem in self.warnings:
                 warn(str(problem), stacklevel=2)
         self._plugins, self._transport = plugins, transport
+        # Each profile's percentageOfNodesToScore.
         percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
         super().__init__(copies_input, samples_nodes=any(percentage != ALL for percentage in percentages.values()))
         self.rooms = AvailabilityCache(self.table, self.nominator)  # the resources available on each node, by Pod priority
@@ -112,7 +121,7 @@ class SchedulingEngine(EngineState):
             self.frameworks[profile.scheduler_name] = Framework(profile, handle, custom_plugins, extenders)
         hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
         self.assumptions = Assumptions(self.cache, self.nominator, hooks)
-        self.table.logs_every_update = bool(plugins)
+        self.table.logs_every_update = bool(plugins)  # a custom plugin may read any field of a node
         self._states = SignatureStateCache()
         self._nominations = Nominations(self.table, self.nominator)
         self.placers = {
@@ -150,7 +159,7 @@ class SchedulingEngine(EngineState):
         return self.copy()
 
     def save_draws(self) -> None:
-        """Record the state of the tie-break and of node sampling in the undo log."""
+        """Save the state of the random tie-break and of node sampling in the undo log, so that undoing a trial restores it."""
         self.table.undo_log.record(self._set_random_state, *self._random_state())
 
     def _random_state(self) -> tuple[bytes, int]:
@@ -170,7 +179,7 @@ class SchedulingEngine(EngineState):
         """
         info = self.parse(pod)
         if node_name:
-            self.node(node_name)
+            self.node(node_name)  # raises KeyError for an unknown node
         self._register_pending([info])
         decision = self._schedule(info, node_name)
         if self.open_trials and decision.node_name:
@@ -187,16 +196,18 @@ class SchedulingEngine(EngineState):
         framework = self.frameworks.get(info.facts.scheduler_name)
         if framework is None:
             return ScheduleResult(info, IGNORED)
-        gate = framework.gate(info)
+        gate = framework.gate(info)  # runs the PreEnqueue plugins
         if gate is not None:
-            return ScheduleResult(info, GATED, message=str(gate[1]))
+            _plugin_name, message = gate
+            return ScheduleResult(info, GATED, message=str(message))
         decision = ScheduleResult(info, SCHEDULED, node_name) if node_name else self.decide(info)
         if not decision.node_name:
             return decision
         refusal = self.reserve(info, decision.node_name)
         if refusal is not None:
             return refusal_result(info, *refusal)
-        return self._permit(framework, decision) if framework.permit and framework.acts_after(info) else decision
+        needs_permit = framework.permit and framework.acts_after(info)
+        return self._permit(framework, decision) if needs_permit else decision
 
     def reserve(self, info: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
         """Drop a Pod's nomination, assume it on a node and run Reserve. If a plugin refuses, forget it and return (plugin, rejection)."""
@@ -206,16 +217,16 @@ class SchedulingEngine(EngineState):
         """Run Permit for a reserved Pod. A Pod that must wait stays assumed on its node, and joins ``self.waiting``."""
         info = decision.pod
         outcome = framework.run_permit(info, info.row, 0)
-        if isinstance(outcome, tuple):
+        if isinstance(outcome, tuple):  # (plugin, rejection)
             framework.run_unreserve(info, info.row)
             self.cache.forget(info)
             return refusal_result(info, *outcome)
-        if outcome:
+        if outcome:  # the deadline of each plugin that makes the Pod wait
             decision.result = WAITING
             self.waiting.add(WaitingPod(info, info.row, outcome))
         return decision
 
-    @POSTPONEMENT.during_call()
+    @POSTPONEMENT.during_call()  # postpones the slow passes of Python's garbage collector
     def schedule_all(self, pods: Iterable[Object]) -> list[ScheduleResult]:
         """Schedule Pods in order, with the same results as ``schedule``. Consecutive Pods of one template are placed as a batch."""
         infos = [self.parse(pod) for pod in pods]
@@ -233,7 +244,9 @@ class SchedulingEngine(EngineState):
         return decisions
 
     def _schedule_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
+        """Schedule all Pods of a run: as many as possible in one batch, and the rest one by one."""
         framework = self.frameworks.get(run[0].facts.scheduler_name)
+        # Fall back to single Pods if any is gated. Without custom plugins, the first Pod stands for all.
         if framework is None or any(map(framework.gate, run if framework.custom else run[:1])):
             return list(map(self._schedule, run))
         decisions = [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[: self.place_run(run)]]
@@ -241,7 +254,7 @@ class SchedulingEngine(EngineState):
             decision = self._schedule(run[len(decisions)])
             decisions.append(decision)
             if decision.diagnosis is not None and self._is_shared_rejection(decision, run):
-                decisions += map(decision.of, run[len(decisions) :])
+                decisions += map(decision.of, run[len(decisions) :])  # copy the rejection for the remaining Pods
         return decisions
 
     def decide_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
@@ -314,7 +327,8 @@ class SchedulingEngine(EngineState):
             return decision
         if row >= 0:
             return ScheduleResult(info, SCHEDULED, self.table.names[row] or "")
-        if brief and (rejection := placer.rejection(info)) is not None:
+        rejection = placer.rejection(info) if brief else None
+        if rejection is not None:
             return rejection
         state = self._state(info)
         return unschedulable(info, state, self._nominations.diagnosis(state, info))
@@ -342,14 +356,14 @@ class SchedulingEngine(EngineState):
     def explanation(self, pod: Object) -> Explanation:
         """Like ``explain``, but return an object that can rank and compare nodes. A bound Pod does not count against its own node."""
         info = self.parse(pod)
-        known = self.cache.get(info.uid)
-        if known is None or self.table.find(known.node_name) < 0:
+        cached = self.cache.get(info.uid)
+        if cached is None or self.table.find(cached.node_name) < 0:
             return Explanation(info, self.state(pod), "")
         unbound_info = self.memo.info(_unbound(info.obj))
-        with self.table.trial(known.row):
-            self.table.remove_pod(known)
+        with self.table.trial(cached.row):
+            self.table.remove_pod(cached)
             state = SignatureState(self._framework(unbound_info), unbound_info, bypasses_caches=True)
-            return Explanation(unbound_info, state, known.node_name)
+            return Explanation(unbound_info, state, cached.node_name)
 
     def _framework(self, info: PodInfo) -> Framework:
         framework = self.frameworks.get(info.facts.scheduler_name)
@@ -363,13 +377,13 @@ class SchedulingEngine(EngineState):
     def check(self) -> None:
         """Verify the node table and all caches against uncached rebuilds. Raises AssertionError.
 
-        For the most recent Pods, also compare the compiled cycle with the numpy plugins.
+        For the most recent Pods, also compare the Cython implementation of filtering and scoring with the plugins' own numpy code.
         """
         self.table.check()
         self.cache.check()
         self._states.check()
-        for known in self.cache.latest(CHECKED_PODS_MAX):
-            name, info = known.facts.scheduler_name, PodInfo(_unbound(known.obj), known.facts)
+        for cached in self.cache.latest(CHECKED_PODS_MAX):
+            name, info = cached.facts.scheduler_name, PodInfo(_unbound(cached.obj), cached.facts)
             if name in self.frameworks and not self.frameworks[name].extenders:
                 with suppress(CycleError):
                     self.placers[name].check(info)

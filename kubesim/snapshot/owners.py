@@ -31,23 +31,27 @@ def pods_by_owner(snapshot: Snapshot) -> PodsByOwner:
 
 
 def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> None:
-    """Make sure that no object loses its owner, and that every controlled Pod is replaced."""
-    simulated = {uid_of(owner) for owner in snapshot.all(*POD_OWNERS)}
+    """Give the dumped Pods the owners that they need, and add a warning for each assumption.
+
+    A missing ReplicaSet or DaemonSet is rebuilt. With ``replace_pods``, any other owner that is not simulated is registered, so that its
+    deleted Pods are replaced by copies. Owners that are still missing are then recorded as existing.
+    """
+    simulated_uids = {uid_of(owner) for owner in snapshot.all(*POD_OWNERS)}
     rebuilt, copied = [], []
-    for uid, owned_pods in pods.items():
+    for owner_uid, owned_pods in pods.items():
         owner = controller_of(owned_pods[0])
-        if owner is None or uid in simulated or owner["kind"] == "Node":
+        if owner is None or owner_uid in simulated_uids or owner["kind"] == "Node":
             continue
-        live = active(owned_pods)
-        if not live:
+        active_pods = active(owned_pods)
+        if not active_pods:
             continue
-        label = f"{owner['kind']} {namespace_of(owned_pods[0])}/{owner['name']}"
+        description = f"{owner['kind']} {namespace_of(owned_pods[0])}/{owner['name']}"
         if owner["apiVersion"] == "apps/v1" and owner["kind"] in _BUILDERS and _common_labels(owned_pods):
-            _BUILDERS[owner["kind"]](snapshot, owner, owned_pods, live)
-            rebuilt.append(label)
+            _BUILDERS[owner["kind"]](snapshot, owner, owned_pods, active_pods)
+            rebuilt.append(description)
         elif replace_pods:
-            snapshot.replaced_owners.add(uid)
-            copied.append(label)
+            snapshot.replaced_owners.add(owner_uid)
+            copied.append(description)
     _link_to_deployments(snapshot)
     snapshot.warn("absent ReplicaSets and DaemonSets are rebuilt from their Pods", rebuilt)
     snapshot.warn("deleted Pods of absent or custom controllers are replaced by copies", copied)
@@ -55,6 +59,7 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
     undercounted = (each for each in snapshot.all(*POD_OWNERS) if _reported_pods(each) > len(pods.get(uid_of(each), ())))
     names = map(key_of, undercounted)
     snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", names, general=True)
+    # The ``status.expectedPods`` of each PodDisruptionBudget, by its uid.
     snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _expected_pods(each))}
 
 
@@ -64,10 +69,12 @@ def active(pods: list[Object]) -> list[Object]:
 
 
 def _reported_pods(owner: Object) -> int:
+    """Return the number of Pods that a workload's status reports. The name of that field depends on the workload's kind."""
     return int(max(owner.get("status", {}).get(name, 0) for name in ("replicas", "currentNumberScheduled", "active")))
 
 
 def _expected_pods(budget: Object) -> int:
+    """Return a PodDisruptionBudget's ``status.expectedPods``, or 0 if its controller had failed to compute it."""
     status = budget.get("status", {})
     return 0 if any(each.get("reason") == "SyncFailed" for each in status.get("conditions", ())) else int(status.get("expectedPods", 0))
 
@@ -81,38 +88,41 @@ def _record_absent_owners(snapshot: Snapshot) -> None:
 
 
 def _common_labels(objects: list[Object]) -> dict[str, str]:
+    """Return the labels that all of the objects have, except those that identify the revision of a Pod template."""
     shared = (pair for pair in labels_of(objects[0]).items() if all(pair in labels_of(obj).items() for obj in objects))
     return {key: value for key, value in shared if key not in (POD_LABEL, TEMPLATE_GENERATION_LABEL)}
 
 
 def _add_placeholder_owner(snapshot: Snapshot, resource: str, owner: Object, pods: list[Object], template: Object, **spec: object) -> None:
+    """Add a workload in place of the missing ``owner`` (an owner reference). It selects ``pods`` by the labels that they share."""
     labels = _common_labels(pods)
     metadata = {"uid": owner["uid"], "generation": 1, "creationTimestamp": pods[0]["metadata"]["creationTimestamp"], "labels": labels}
     spec |= {"selector": {"matchLabels": labels}, "template": template}
     snapshot.stand_in(resource, namespace_of(pods[0]), owner["name"], metadata, spec=spec)
 
 
-def _rebuild_replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
-    _add_placeholder_owner(snapshot, REPLICA_SETS, owner, pods, template_from(live[-1]), replicas=len(live))
+def _rebuild_replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], active_pods: list[Object]) -> None:
+    _add_placeholder_owner(snapshot, REPLICA_SETS, owner, pods, template_from(active_pods[-1]), replicas=len(active_pods))
 
 
-def _rebuild_daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
+def _rebuild_daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], active_pods: list[Object]) -> None:
     """Rebuild a DaemonSet from its Pods.
 
     The controller overwrites each Pod's node affinity, so the original is guessed from the labels of the nodes that have a Pod.
     """
-    template = template_from(live[-1])
+    template = template_from(active_pods[-1])
     spec = template["spec"]
     affinity = {key: value for key, value in spec.pop("affinity", {}).items() if key != "nodeAffinity"}
     parsed_template = Template({**owner, "metadata": {**owner, "namespace": ""}, "spec": {"template": template}}, "")
-    names = set(map(target_node, pods))
-    with_pod = [node for node in snapshot.all("nodes") if name_of(node) in names]
-    without_pod = [node for node in snapshot.all("nodes") if name_of(node) not in names and parsed_template.fits(node)[0]]
-    common = _common_labels(with_pod) if with_pod else {}
+    node_names = set(map(target_node, pods))
+    # The nodes that have a Pod, and the nodes that have none although the template would put one there.
+    with_pod = [node for node in snapshot.all("nodes") if name_of(node) in node_names]
+    without_pod = [node for node in snapshot.all("nodes") if name_of(node) not in node_names and parsed_template.fits(node)[0]]
+    shared_node_labels = _common_labels(with_pod) if with_pod else {}
     # Prefer one label that separates the two sets of nodes, trying the hostname last. Otherwise exclude nodes by name.
-    for key in sorted(common, key=lambda key: key == "kubernetes.io/hostname"):
-        if without_pod and all(labels_of(node).get(key) != common[key] for node in without_pod):
-            spec["nodeSelector"] = {**spec.get("nodeSelector", {}), key: common[key]}
+    for key in sorted(shared_node_labels, key=lambda key: key == "kubernetes.io/hostname"):
+        if without_pod and all(labels_of(node).get(key) != shared_node_labels[key] for node in without_pod):
+            spec["nodeSelector"] = {**spec.get("nodeSelector", {}), key: shared_node_labels[key]}
             without_pod = []
     if without_pod:
         fields = [{"key": "metadata.name", "operator": "NotIn", "values": [name_of(node)]} for node in without_pod]
@@ -130,29 +140,31 @@ def _link_to_deployments(snapshot: Snapshot) -> None:
 
     If a Deployment has no up-to-date ReplicaSet, the newest rebuilt one gets the Deployment's template, so that no rollout starts.
     """
-    sets = sorted(snapshot.all(REPLICA_SETS), key=lambda each: each["metadata"]["creationTimestamp"], reverse=True)
-    up_to_date = set()
-    for replica_set in sorted(sets, key=lambda each: controller_of(each) is None):
-        metadata, hash_ = replica_set["metadata"], labels_of(replica_set).get(HASH_LABEL)
-        is_rebuilt = hash_ is not None and STAND_IN in metadata.get("annotations", ()) and "ownerReferences" not in metadata
-        name = metadata["name"].removesuffix(f"-{hash_}")
-        deployment = snapshot.get(DEPLOYMENTS, metadata["namespace"], name)
+    newest_first = sorted(snapshot.all(REPLICA_SETS), key=lambda each: each["metadata"]["creationTimestamp"], reverse=True)
+    up_to_date = set()  # the uids of the Deployments that have a ReplicaSet with their current template
+    for replica_set in sorted(newest_first, key=lambda each: controller_of(each) is None):  # those that have a controller come first
+        metadata, template_hash = replica_set["metadata"], labels_of(replica_set).get(HASH_LABEL)
+        is_rebuilt = template_hash is not None and STAND_IN in metadata.get("annotations", ()) and "ownerReferences" not in metadata
+        deployment_name = metadata["name"].removesuffix(f"-{template_hash}")
+        deployment = snapshot.get(DEPLOYMENTS, metadata["namespace"], deployment_name)
         if not is_rebuilt:
             if deployment and equal_ignoring_hash(replica_set["spec"]["template"], deployment["spec"]["template"]):
                 up_to_date.add(uid_of(deployment))
             continue
         spec = replica_set["spec"]
         if deployment is None or not selectors.from_object(deployment["spec"]["selector"]).matches(metadata["labels"]):
-            absent = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": metadata["namespace"]}}
-            deployment = snapshot.with_identity("absent", absent)
+            # The dump has no matching Deployment. Make up one with a uid, only to build the owner reference from it.
+            absent_metadata = {"name": deployment_name, "namespace": metadata["namespace"]}
+            deployment = snapshot.with_identity("absent", {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": absent_metadata})
         elif uid_of(deployment) not in up_to_date:
             up_to_date.add(uid_of(deployment))
-            spec = {**spec, **_selector_and_template_with(deployment["spec"], {HASH_LABEL: hash_})}
+            spec = {**spec, **_selector_and_template_with(deployment["spec"], {HASH_LABEL: template_hash})}
         owned = {**metadata, "ownerReferences": [controller_reference(deployment)]}
         snapshot.put(REPLICA_SETS, {**replica_set, "metadata": owned, "spec": spec})
 
 
 def _selector_and_template_with(spec: Object, label: Object) -> Object:
+    """Return the selector and the Pod template of a Deployment's spec, with ``label`` added to both."""
     selector, template = spec["selector"], spec["template"]
     return {
         "selector": {**selector, "matchLabels": {**selector.get("matchLabels", {}), **label}},

@@ -32,7 +32,7 @@ def read_snapshot(
 
     Args:
         sources: Files, folders, tar or zip archives, or lists of objects. Together they are one dump.
-        hold: Keep the cluster as it was dumped until something changes it. With False, rollouts, Jobs and CronJobs go on.
+        hold: Freeze rollouts, Jobs and CronJobs, so that the cluster stays as it was dumped until you change it. With False, they continue.
         replace_pods: Replace deleted Pods of controllers that are not simulated.
         bytes_max: The limit on the uncompressed size.
         progress: Called with a line of text from time to time.
@@ -40,9 +40,11 @@ def read_snapshot(
     Raises:
         SnapshotError: The dump is unreadable, too large or has no Nodes.
     """
-    show = progress or (lambda text: None)
+    report_progress = progress or (lambda text: None)
     snapshot = Snapshot(", ".join(str(each) for each in sources if isinstance(each, str | Path)) or "<objects>")
-    collector, files, bundles = Collector(snapshot), DumpFiles(bytes_max, show), BundleReader()
+    collector = Collector(snapshot)  # adds the objects of each parsed document to the snapshot
+    files = DumpFiles(bytes_max, report_progress)  # reads files, folders and archives
+    bundles = BundleReader()  # parses the files of a folder or archive, and skips those without Kubernetes objects
     with malformed_as_error(snapshot):
         for source in sources:
             if not isinstance(source, str | Path):
@@ -56,22 +58,27 @@ def read_snapshot(
                 parsed = documents(content, name) if is_single_file else bundles.documents(content, name)
                 for document in parsed:
                     collector.add(document, name)
-                    show(f"reading {name}: {collector.count:,} objects")
-        bundles.note(snapshot)
+                    report_progress(f"reading {name}: {collector.count:,} objects")
+        bundles.note(snapshot)  # warns of the skipped files
         collector.finish()
         is_saved_cluster = saved.read_headers(snapshot, collector.headers, collector.kinds)
         if not is_saved_cluster:
             if not snapshot.all("nodes"):
                 remedy = f"include them, as in kubectl get nodes,all -A -o json{bundles.explain_no_nodes()}"
                 raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; {remedy}")
-            check_namespaces(snapshot, bool(collector.pod_sources) and all(map(is_must_gather_pod_file, collector.pod_sources)))
-            complete(snapshot, hold, replace_pods)
+            # OpenShift's must-gather tool collects the Pods of only some namespaces.
+            is_must_gather = bool(collector.pod_sources) and all(map(is_must_gather_pod_file, collector.pod_sources))
+            check_namespaces(snapshot, is_must_gather)
+            complete(snapshot, hold, replace_pods)  # fills in what the dump lacks
     return snapshot
 
 
 @contextmanager
 def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
-    """Turn an exception caused by a malformed object into SnapshotError. Dumps are not validated, so it occurs at first use."""
+    """Turn an exception that a malformed object causes inside this block into SnapshotError.
+
+    The objects of a dump are not validated, so a missing or wrong field shows up only when some code uses it.
+    """
     try:
         yield
     except SnapshotError:

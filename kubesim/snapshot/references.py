@@ -31,14 +31,15 @@ DEFAULT_SIZE, DEFAULT_ACCESS_MODES = {"storage": "1Gi"}, ["ReadWriteOnce"]
 
 
 def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
-    """Add what new Pods like the dumped ones need to be admitted and to start."""
+    """Add placeholders for everything that the dumped Pods and workloads refer to, so that new Pods are admitted and can start."""
     identical_pod_owners = set(map(uid_of, snapshot.all(REPLICA_SETS, DAEMON_SETS, JOBS)))
     for uid, owned_pods in pods.items():
         samples = owned_pods[-1:] if uid in identical_pod_owners else owned_pods  # of identical Pods, one is enough
         for pod in samples:
             _add_for_spec(snapshot, namespace_of(pod), pod["spec"])
     for owner in snapshot.all(DEPLOYMENTS, DAEMON_SETS, STATEFUL_SETS, JOBS, "cronjobs.batch"):
-        _add_for_spec(snapshot, namespace_of(owner), owner["spec"].get("jobTemplate", owner)["spec"]["template"]["spec"])
+        workload = owner["spec"].get("jobTemplate", owner)  # a CronJob has its Pod template inside its Job template
+        _add_for_spec(snapshot, namespace_of(owner), workload["spec"]["template"]["spec"])
     _add_volumes(snapshot)
     _rename_attachments(snapshot)
     for name in sorted(set(map(namespace_of, snapshot.all(*snapshot.objects))) - {""}):
@@ -49,6 +50,7 @@ def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
 
 
 def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:
+    """Add the missing ServiceAccount, PriorityClass, RuntimeClass, Secrets and ConfigMaps of one Pod spec."""
     name = spec.get("serviceAccountName")
     if name and name != "default":
         snapshot.stand_in("serviceaccounts", namespace, name)
@@ -66,8 +68,13 @@ def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:
 
 
 def _add_volumes(snapshot: Snapshot) -> None:
-    users = [pod for pod in snapshot.all("pods") if claims_of_pod(pod) and not is_terminal(pod)]
-    for pod in sorted(users, key=lambda pod: "nodeName" not in pod["spec"]):
+    """Add the missing PersistentVolumeClaims, PersistentVolumes and StorageClasses.
+
+    ``snapshot.lacks(kind)`` is true if the dump may have omitted that kind altogether. Otherwise, the missing claim of a pending Pod or a
+    missing StorageClass did not exist in the real cluster either, and is not added.
+    """
+    pods_with_claims = [pod for pod in snapshot.all("pods") if claims_of_pod(pod) and not is_terminal(pod)]
+    for pod in sorted(pods_with_claims, key=lambda pod: "nodeName" not in pod["spec"]):  # bound Pods first, so that a shared claim is bound
         for key in claims_of_pod(pod):
             if "nodeName" in pod["spec"] or snapshot.lacks("PersistentVolumeClaim"):
                 _add_claim(snapshot, pod, key.partition("/")[2])

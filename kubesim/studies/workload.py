@@ -1,6 +1,7 @@
 """Read the inputs of ``replay`` and ``compare`` once, and start runs from them.
 
-``read_workload`` parses the trace, manifests or snapshot into a ``Workload``, which can be pickled and sent to a worker process.
+The input is a *trace* (a recorded list of batch jobs), Kubernetes manifests, or a *snapshot* (a dump of a real cluster).
+``read_workload`` parses it into a ``Workload``, which can be pickled and sent to a worker process.
 ``Workload.configure`` builds a cluster configuration for it, and ``Workload.start`` returns a ``Run`` for one configuration and seed.
 A trace runs either in *direct mode* (only the scheduler and a clock) or in *cluster mode* (a whole simulated cluster).
 """
@@ -78,10 +79,11 @@ class Run(NamedTuple):
         assert source is not None
         results = source.results()
         engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
+        # Add the warnings that the checks of custom scheduler plugins have produced.
         plugins = [plugin for framework in engine.frameworks.values() for plugin in framework.plugins]
         warnings = [*warnings, *dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning)]
         warnings += self.player.warnings(self.until_ns) if self.player else ()
-        # Do not report a trace's column as ignored if the queue's rank function has read it.
+        # Do not report a trace's column as ignored if the user's function that orders the batch queue has read it.
         earlier = drop_ignored_column_warnings(self.warnings, self.queues.columns.read) if self.queues else self.warnings
         return replace(results, warnings=[*earlier, *warnings, *results.warnings], mode=self.mode, mode_reason=self.mode_reason)
 
@@ -102,17 +104,20 @@ class Workload(ClusterContents):
 
     trace: Trace | None = None
     snapshot: "Snapshot | None" = None
-    reschedule: bool = False
-    saturate: float | None = None
-    until_ns: int | None = None
+    reschedule: bool = False  # whether the snapshot's Pods are made pending, and scheduled again
+    saturate: float | None = None  # if set, jobs are repeated until they request this percentage of the scarcest resource
+    until_ns: int | None = None  # the length of a run; None runs to the end
     mode: str = AUTO
 
     def __getstate__(self) -> dict[str, Any]:
-        """Pickle without the manifests' line numbers, which only validation needs, and the snapshot, which each configuration has."""
+        """Leave out what a worker process does not need.
+
+        The manifests' source documents are needed only for validation, and each configuration has its own reference to the snapshot.
+        """
         items = tuple(replace(item, document=None) for item in self.manifest.items) if self.manifest else ()
         return {**vars(self), "snapshot": None, "manifest": self.manifest and replace(self.manifest, items=items)}
 
-    @POSTPONEMENT.during_call()
+    @POSTPONEMENT.during_call()  # postpones the slow passes of Python's garbage collector
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
         """Return the configuration for running this workload with these ``Cluster`` and replay options. Raises ValueError if invalid."""
         replay_options = {name: options[name] for name in dispatch.OPTIONS if name in options}
@@ -131,12 +136,15 @@ class Workload(ClusterContents):
         except TypeError as error:
             raise ValueError(f"expected arguments of Cluster: {error}") from error
         for node in config.all_nodes:
-            price_of(node)
+            price_of(node)  # raises ValueError for an invalid price annotation
         config = variant.for_trace(config, self.trace, options.get("overcommit", 1)) if self.trace else config
         return ReplayConfig.of(config, options) if replay_options else config
 
     def _node_arguments(self, nodes: Any, has_pools: bool) -> dict[str, Any]:
-        """Return the ``Cluster`` arguments that determine the nodes. None or a number selects nodes of the trace or snapshot, if any."""
+        """Return the ``Cluster`` arguments that determine the nodes.
+
+        If the trace or snapshot supplies nodes, ``nodes=None`` selects all of them, and a number selects that many.
+        """
         uses_input_nodes = nodes is None or isinstance(nodes, int)
         if (snapshot := self.snapshot) is not None:
             if self.reschedule:
@@ -195,11 +203,12 @@ class Workload(ClusterContents):
         from kubesim.studies import rescheduling
         from kubesim.studies.replay.trace_player import ClusterPlayer
 
-        if not self.cluster_requirement(config):  # reporting the trace's only image in each Node's status would just prolong the run
+        if not self.cluster_requirement(config):
+            # This is a plain trace, whose Pods all use one image. Reporting it in each Node's status would only slow down the run.
             config = replace(config, kubelet=KubeletConfig(report_images=False))
         cluster = Cluster(config=config)
         if self.reschedule:
-            rescheduling.release(cluster)
+            rescheduling.release(cluster)  # removes the scheduling gates that ``rescheduling.unbound`` added
         self.apply(cluster, nodes)
         return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, CLUSTER, reason)
 
@@ -249,14 +258,17 @@ def read_workload(
         workload.trace = read_trace(
             trace, warn=workload.warnings.append, limit=limit, target=target, needs_times=needs_times, **trace_options
         )
-    elif given := [name for name, value in trace_options.items() if value and (name, value) != ("load", 1)]:
-        raise ValueError(f"{given[0]} applies to a trace, and there is none")
+    else:
+        non_default = [name for name, value in trace_options.items() if value and (name, value) != ("load", 1)]
+        if non_default:
+            raise ValueError(f"{non_default[0]} applies to a trace, and there is none")
     if snapshot:
         from kubesim.snapshot import Snapshot, read_snapshot
         from kubesim.studies import rescheduling
 
         paths = snapshot if isinstance(snapshot, list | tuple) else [snapshot]
         workload.snapshot = snapshot if isinstance(snapshot, Snapshot) else read_snapshot(*paths)
+        # A snapshot without any other input is always rescheduled.
         workload.reschedule = reschedule or not (manifests or pods or faults or workload.demand)
         workload.warnings += [*workload.snapshot.warnings, *([rescheduling.NOTE] if workload.reschedule else [])]
     return workload

@@ -1,4 +1,8 @@
-"""Add new nodes to a cluster in a what-if experiment, modelled on its existing nodes. Rolling drains and ``plan`` use this."""
+"""Add nodes to a simulated cluster that are modelled on its existing nodes.
+
+What-if experiments use this: a rolling drain replaces the nodes that it drains, and ``plan`` (capacity planning) tries out additional
+nodes.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -12,11 +16,14 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
 from kubesim.workload.node_pool import POOL_LABELS
 
-JOIN_TIME = "15s"
+JOIN_TIME = "15s"  # how long the cluster runs after nodes are added, before they are uncordoned
 
 
 def replacement_templates(cluster: Cluster, names: Sequence[str]) -> dict[str, NodeTemplate]:
-    """Return a template for a new node with the pool, size and zone of each named node. A node without a pool label is its own pool."""
+    """Return, for each named node, a template for a replacement with the same node pool, size and zone.
+
+    A node without a pool label counts as a pool of its own.
+    """
     nodes, templates = {name_of(node): node for node in cluster.objects("nodes")}, NodeTemplates(cluster.objects)
     pools = defaultdict(list)
     for node in nodes.values():
@@ -25,6 +32,7 @@ def replacement_templates(cluster: Cluster, names: Sequence[str]) -> dict[str, N
 
 
 def _pool_of(node: Object) -> tuple[str, bool]:
+    """Return the key of a node's pool: (its pool label or else its name, whether it is a control plane node)."""
     labels = labels_of(node)
     pool = next((f"{key}={labels[key]}" for key in POOL_LABELS if key in labels and key != INSTANCE_TYPE), name_of(node))
     return pool, is_control_plane(node)
@@ -35,15 +43,18 @@ def join(cluster: Cluster, orders: Iterable[tuple[NodeTemplate, str, int]], cord
 
     The nodes start cordoned, so that DaemonSet Pods are bound before other Pods fill them. With ``cordoned``, they remain so.
     """
-    taken, planned = set(map(name_of, cluster.objects("nodes"))), dict[str, NodeTemplate]()
-    for template, prefix, number in orders:
-        free = (name for index in count(1) if (name := f"{prefix}{index}") not in taken and name not in planned)
-        planned |= dict.fromkeys(islice(free, number), template)
+    existing_names = set(map(name_of, cluster.objects("nodes")))
+    planned: dict[str, NodeTemplate] = {}  # by the name of the new node
+    for template, prefix, node_count in orders:
+        candidate_names = (f"{prefix}{index}" for index in count(1))
+        unused_names = (name for name in candidate_names if name not in existing_names and name not in planned)
+        planned |= dict.fromkeys(islice(unused_names, node_count), template)
     if not planned:
         return []
     nodes = (template.named(name) for name, template in planned.items())
     cluster.add_nodes([{**node, "spec": {**node.get("spec", {}), "unschedulable": True}} for node in nodes])
     for name, template in planned.items():
+        # Create the node's CSINode, ResourceSlices and CSIStorageCapacities.
         for resource, obj in template.companions(cluster.get("Node", name)):
             cluster.parts.send(create(resource, namespace_of(obj), obj))  # a simulated driver may have created it already
         for pod in template.static_pods:

@@ -27,12 +27,15 @@ class StepSeries(NamedTuple):
     def at(self, time_ns: int) -> tuple[float, int | None]:
         """Return the value at ``time_ns``, and the time of the next step or None."""
         index = bisect_right(self.times_ns, time_ns)
-        return self.values[max(index - 1, 0)], self.times_ns[index] if index < len(self.times_ns) else None
+        next_step_ns = self.times_ns[index] if index < len(self.times_ns) else None
+        return self.values[max(index - 1, 0)], next_step_ns
 
     @property
     def end_ns(self) -> int:
-        """The end of the series, assuming that the last row lasts as long as the one before it."""
-        return 2 * self.times_ns[-1] - self.times_ns[-2:][0]
+        """The end of the series, assuming that the last step lasts as long as the one before it."""
+        last_ns = self.times_ns[-1]
+        previous_ns = self.times_ns[-2] if len(self.times_ns) > 1 else last_ns
+        return last_ns + (last_ns - previous_ns)
 
 
 def read_amount(value: object) -> float:

@@ -1,7 +1,8 @@
 """Turn the output of ``kubectl get -o yaml`` into objects that another cluster can create.
 
-An exported object carries what its old cluster assigned: identity, status, addresses, a node, owners. Here it is reduced to what its
-author declared. Every change that could alter the result of a run is reported.
+An exported object has fields that its old cluster assigned, such as its uid, cluster IP, node name and owner references. ``ExportAdapter``
+removes them, and skips objects that must not be created again. It warns of every change that could alter the result of a simulation.
+An ``Item`` is one object of a manifest, together with its location in the file.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -25,14 +26,17 @@ BINDING_ANNOTATIONS = ("pv.kubernetes.io/bind-completed", "pv.kubernetes.io/boun
 
 
 def without(obj: Any, path: str, keys: Collection[str]) -> Any:
-    """Return ``obj`` without some keys of the mapping at a dotted path; ``obj`` itself if it has none of them."""
+    """Return a copy of ``obj`` in which the mapping at the dotted ``path`` lacks ``keys``.
+
+    Return ``obj`` itself if there is nothing to remove.
+    """
     if not isinstance(obj, dict):
         return obj
     if not path:
         return obj if obj.keys().isdisjoint(keys) else {key: value for key, value in obj.items() if key not in keys}
-    step, _, rest = path.partition(".")
-    inner = without(obj.get(step), rest, keys)
-    return obj if inner is obj.get(step) else {**obj, step: inner}
+    first_key, _, rest = path.partition(".")
+    inner = without(obj.get(first_key), rest, keys)
+    return obj if inner is obj.get(first_key) else {**obj, first_key: inner}
 
 
 class ExportAdapter:
@@ -61,14 +65,15 @@ class ExportAdapter:
 
     def warnings(self) -> list[Problem]:
         """Return one warning for each kind of change that ``adapted`` has made."""
-        notes = self._items_by_warning.items()
-        return [first.warning(f"{text} (and {len(rest)} more like it)" if rest else text) for text, (first, *rest) in notes]
+        groups = self._items_by_warning.items()
+        return [first.warning(f"{text} (and {len(rest)} more like it)" if rest else text) for text, (first, *rest) in groups]
 
     def _warn(self, item: Item, text: str) -> None:
         self._items_by_warning.setdefault(text, []).append(item)
 
     @cached_property
     def _input_keys(self) -> set[tuple[str, str, str]]:
+        """The (kind, namespace, name) of each object in the input. A cluster-scoped object gets the namespace "default"."""
         objects = (item.object for item in self._items)
         return {(obj["kind"], _namespace(obj), obj["metadata"].get("name")) for obj in objects}
 
@@ -85,6 +90,8 @@ class ExportAdapter:
         return (kind, "default", name) in self._input_keys or self._find("v1", kind, "", name) is not None
 
     def _live_owners(self, item: Item) -> list[Object]:
+        """Return those of the item's owner references whose owner exists in the target cluster."""
+
         def is_live(owner: Object) -> bool:
             live = self._find(owner.get("apiVersion", ""), owner.get("kind", ""), _namespace(item.object), owner.get("name", ""))
             return live is not None and live["metadata"]["uid"] == owner.get("uid")
@@ -93,13 +100,13 @@ class ExportAdapter:
 
     def _reason_to_skip(self, item: Item) -> str:
         obj = item.object
-        if any(kind in RECREATING_KINDS and (kind, _namespace(obj), name) in self._input_keys for kind, name in _controllers(obj)):
+        if any(kind in RECREATING_KINDS and (kind, _namespace(obj), name) in self._input_keys for kind, name in _controlling_owners(obj)):
             return "its owner is in the input and creates it again"
         if "deletionTimestamp" in obj["metadata"]:
             return "it was being deleted"
         if _has_finished(obj):
             return "its status says that it has finished"
-        return "it describes the cluster that it was exported from" if _is_infrastructure(obj) else ""
+        return "it describes the cluster that it was exported from" if _describes_old_cluster(obj) else ""
 
     def _without_assigned_fields(self, item: Item) -> Object:
         """Return the object without the fields that the old cluster's allocators, scheduler and controllers filled in."""
@@ -128,7 +135,7 @@ def _namespace(obj: Object) -> str:
     return obj["metadata"].get("namespace") or "default"
 
 
-def _controllers(obj: Object) -> list[tuple[str, str]]:
+def _controlling_owners(obj: Object) -> list[tuple[str, str]]:
     """The kind and name of an object's controller and, for a Pod of a ReplicaSet, of the Deployment above it."""
     owners = obj["metadata"].get("ownerReferences") or ()
     found = [(each.get("kind", ""), each.get("name", "")) for each in owners if each.get("controller")]
@@ -145,7 +152,7 @@ def _has_finished(obj: Object) -> bool:
     return any(value_at(each, "type") in ("Complete", "Failed") and value_at(each, "status") == "True" for each in conditions)
 
 
-def _is_infrastructure(obj: Object) -> bool:
+def _describes_old_cluster(obj: Object) -> bool:
     kind, namespace = obj["kind"], _namespace(obj)
     if kind in ("Service", "Endpoints", "EndpointSlice"):
         return (namespace, obj["metadata"].get("name")) == ("default", "kubernetes")

@@ -1,4 +1,7 @@
-"""Collect the objects of files, folders, kustomizations, charts, strings and dicts into one manifest."""
+"""Load Kubernetes objects from any mix of sources into one ``Manifest``, which lists them with their file locations.
+
+A source is a file, a folder, a kustomization, a Helm chart, a YAML or JSON string, a dict, or a model object of a client library.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
@@ -12,7 +15,7 @@ from kubesim.types import Object
 from kubesim.workload import manifests
 from kubesim.workload.manifests import Item, Manifest
 
-# Runs a command line for a source and returns its output; raises ManifestError. See kubesim.drive.render.
+# render(command line, name of the source) runs the command and returns its output, or raises ManifestError. See kubesim.drive.render.
 Render = Callable[[Sequence[str], str], str]
 KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 CHART = "Chart.yaml"
@@ -55,6 +58,7 @@ def missing_namespaces(manifest: Manifest, existing: Iterable[Object]) -> list[O
 
 
 def _flattened(sources: Iterable[Any]) -> Iterator[Any]:
+    """Yield the sources one by one, expanding nested iterables. File objects and bytes are parsed into manifests."""
     for source in sources:
         if isinstance(source, dict | str | Path | Manifest):
             yield source
@@ -72,7 +76,7 @@ def _flattened(sources: Iterable[Any]) -> Iterator[Any]:
 
 
 def _with_kind(model: Any) -> Any:
-    """Complete a model of the official client, which needs no apiVersion and kind, from its class name (``V1Pod``)."""
+    """Add apiVersion and kind to a model of the official Python client, which may omit them. Its class name (``V1Pod``) gives both."""
     from kubesim.api.kinds import KINDS  # slow to import
 
     for kind in KINDS:
@@ -126,7 +130,7 @@ class _Reader:
         if not paths:
             has_more = any(self._walk(folder, FOLDER_DEPTH_MAX, set()))
             raise refusal(str(folder), manifests.NO_MANIFEST + ("; add -R (recursive=True) to read its subfolders" if has_more else ""))
-        # A base is read only through the overlays that include it.
+        # A kustomize base is read only through the overlays that include it.
         included = {each.resolve() for path in paths if path.name in KUSTOMIZATIONS for each in _references(path)}
         return [part for path in paths if path.parent.resolve() not in included for part in self._read_folder_entry(path)]
 
@@ -143,7 +147,10 @@ class _Reader:
         return []
 
     def _walk(self, folder: Path, depth: int, seen: set[Path]) -> Iterator[Path]:
-        """Yield the files of a folder by name. A kustomization or a chart stands for its whole folder."""
+        """Yield the manifest files of a folder, sorted by name, descending at most ``depth`` levels.
+
+        If a folder has a kustomization or a Chart.yaml, only that file is yielded for it.
+        """
         seen.add(folder.resolve())
         for root in (folder / name for name in (*KUSTOMIZATIONS, CHART)):
             if root.is_file() and (root.name == CHART or _is_kustomization(root)):
@@ -161,11 +168,8 @@ class _Reader:
 
     def _read_kustomization(self, path: Path) -> list[Manifest]:
         references = _references(path)
-        if (
-            _top_level_fields(path).keys() <= {"apiVersion", "kind", "resources"}
-            and references
-            and all(each.is_file() for each in references)
-        ):
+        has_only_resources = _top_level_fields(path).keys() <= {"apiVersion", "kind", "resources"}
+        if has_only_resources and references and all(each.is_file() for each in references):
             return [self._parse(files.read_text(each), str(each)) for each in references]  # a mere list of files needs no kubectl
         text = self._render(["kubectl", "kustomize", _path_argument(path.parent)], str(path))
         return [self._parse(text, f"{path.parent} (rendered)")]

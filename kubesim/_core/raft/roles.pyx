@@ -2,6 +2,9 @@
 
 ``node.pyx`` calls ``tick`` and ``step``. The member's state and its transitions are in ``state.pyx``.
 
+The code follows etcd's Raft library and uses its terms. ``Incoming`` is a received message whose fields are unpacked into C values. A
+function that returns ``int`` returns 0, or -1 to signal a Python exception, so ``return f(...)`` only means "call f, and stop here".
+
 Upstream: Step, stepLeader, stepCandidate and stepFollower of raft/raft.go.
 """
 
@@ -59,7 +62,7 @@ cdef int step(Raft raft, Incoming message) except -1:
         on_higher_term(raft, message)
     elif message.term and message.term < raft.term:
         return on_lower_term(raft, message)
-    if message.kind == fields.HUP:
+    if message.kind == fields.HUP:  # a local request to start an election
         return start_election(raft)
     if message.kind == fields.STORAGE_APPEND_RESPONSE:
         return on_written(raft, message)
@@ -107,6 +110,7 @@ cdef int start_election(Raft raft) except -1:
 
 
 cdef int on_written(Raft raft, Incoming message) except -1:
+    # The storage has written entries or a snapshot to disk.
     if message.index:
         raft.log.stable_to(message.index, message.log_term)
     if message.snapshot is not None:
@@ -128,6 +132,7 @@ cdef int on_applied(Raft raft, Incoming message) except -1:
 
 
 cdef int applied_to(Raft raft, int64_t index, uint64_t size_bytes) except -1:
+    # Record that the entries up to ``index`` are applied. If they include a joint configuration, the leader may propose to leave it.
     raft.log.applied_to(max(index, raft.log.applied), size_bytes)
     if raft.auto_leave and raft.log.applied >= raft.pending_conf_index and raft.role == LEADER:
         leave_joint = Entry(0, 0, messages.CONF_CHANGE_V2, ConfChange(()))
@@ -228,6 +233,7 @@ cdef int on_acknowledgement(Raft raft, Incoming message, Progress progress) exce
         raft.broadcast_append()
     elif is_peer and progress.can_bump_commit(raft.log.committed):
         raft.maybe_send_append(message.sender, progress, True)
+    # The last argument of maybe_send_append is whether to send a message even if it has no entries.
     while is_peer and raft.maybe_send_append(message.sender, progress, False):
         pass  # keep sending until flow control stops it or no entries are left
     if message.sender == raft.transferee and progress.match == raft.log.last():
@@ -322,7 +328,8 @@ cdef int on_leader_message(Raft raft, Incoming message) except -1:
     if message.kind == fields.SNAPSHOT:
         assert message.snapshot is not None, "a MsgSnap without its snapshot"
         return raft.acknowledge(message.sender, raft.log.last() if raft.restore(message.snapshot) else raft.log.committed)
-    raft.log.commit_to(message.commit)
+    raft.log.commit_to(message.commit)  # the message is a heartbeat
+    # The arguments of new_message are: type, to, from, term, log term, index, entries, commit, context.
     raft.messages.append(new_message(messages.HEARTBEAT_RESPONSE, message.sender, raft.id, raft.term, 0, 0, (), 0, message.context))
     return 0
 
@@ -341,6 +348,7 @@ cdef int step_follower(Raft raft, Incoming message) except -1:
     if message.kind == fields.PROPOSE:
         if raft.lead == NONE or raft.settings.disable_proposal_forwarding:
             raise RaftError("proposal_dropped")
+        # Forward the proposal to the leader. Requests for a read index or a leadership transfer are forwarded too.
         raft.messages.append(new_message(message.type, raft.lead, message.sender or raft.id, 0, 0, 0, message.entries, 0, None))
     elif message.kind in (fields.READ_INDEX, fields.TRANSFER_LEADER) and raft.lead != NONE:
         raft.send(new_message(message.type, raft.lead, message.sender, 0, 0, 0, message.entries, 0, None))

@@ -1,8 +1,8 @@
-"""The runtime cost of CEL calls in upstream's cost units, the cost limit of one expression, and the budget for all expressions on one
-object.
+"""The runtime cost of CEL function calls, and the limits on that cost, as the Kubernetes apiserver defines them.
 
-The cost of a call depends on the sizes of its arguments. ``evaluation.py`` looks it up in ``CHARGES`` and counts all other operations
-itself. ``cost.py`` makes the static estimate.
+Each expression has a cost limit, and all expressions that are evaluated for one object share a budget. The cost of a call depends on the
+sizes of its arguments. ``evaluation.py`` looks it up in ``CHARGES``, and counts all other operations itself. The estimate that is made
+before evaluation is in ``cost.py``.
 
 Upstream: cel-go interpreter/runtimecost.go, apiserver/pkg/cel/library/cost.go, apiserver/pkg/apis/cel/config.go.
 """
@@ -54,6 +54,7 @@ class Budget:
 
 
 def _size(value: Any) -> int:
+    """Return the size of a value for costing: its length, the bytes of an IP address or of a CIDR's prefix, and otherwise 1."""
     if isinstance(value, str | bytes | list | Mapping):
         return len(value)
     if isinstance(value, Address):
@@ -100,10 +101,14 @@ def _regex_cost(text: Any, pattern: Any, *_: Any) -> int:
 
 
 def _join_cost(values: Any, separator: str = "") -> int:
-    return _traversal_cost((sum(map(_size, values)) + _size(separator) * max(len(values) - 1, 0)) * 2) if isinstance(values, list) else 1
+    if not isinstance(values, list):
+        return 1
+    result_size = sum(map(_size, values)) + _size(separator) * max(len(values) - 1, 0)
+    return _traversal_cost(result_size * 2)
 
 
 def _containment_cost(network: Any, other: Any, is_network: bool) -> int:
+    """Return the cost of ``containsIP``, or of ``containsCIDR`` if ``is_network``. Parsing a string argument costs extra."""
     size = _size(network)
     cost = _traversal_cost(size + size) + (_traversal_cost(size) + 1 if is_network else 0)
     return cost + (_scan_cost(other) if isinstance(other, str) else 0)

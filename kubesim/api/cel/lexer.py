@@ -60,7 +60,8 @@ def tokens(source: str) -> list[Token]:
 
 def _parse_integer(source: str, text: str, position: int) -> int:
     is_unsigned = text[-1] in "uU"
-    value = int(text.rstrip("uU"), 16 if text[:2] in ("0x", "0X") else 10) if len(text) < 1000 else UINT_MAX + 1
+    base = 16 if text[:2] in ("0x", "0X") else 10
+    value = int(text.rstrip("uU"), base) if len(text) < 1000 else UINT_MAX + 1  # a huge literal counts as out of range without parsing
     if value > (UINT_MAX if is_unsigned else INT_MAX + 1):  # INT_MAX + 1 is valid after a minus sign
         raise CompileError(source, position, "invalid uint literal" if is_unsigned else "invalid int literal")
     return UInt(value) if is_unsigned else value
@@ -79,7 +80,7 @@ def _parse_string(source: str, text: str, position: int) -> str | bytes:
     parts, last = [], 0
     for match in _ESCAPE.finditer(body):
         parts.append(body[last : match.start()].encode())
-        octet = match[1] or match[4]
+        octet = match[1] or match[4]  # in a bytes literal, a hex or octal escape is one raw byte
         base = 16 if match[1] else 8
         parts.append(bytes([int(octet, base)]) if octet else _unescape(source, match, position).encode())
         last = match.end()

@@ -1,7 +1,7 @@
-"""Convert the OpenAPI schema of a built-in kind to a structural schema, from which ``declared.py`` derives CEL types.
+"""Convert the OpenAPI schema of a built-in kind to a structural schema, the self-contained form that CRDs use.
 
-A recursive reference becomes an object without fields. Quantities have no published type, so type-checked expressions cannot reference
-them.
+``declared.py`` derives CEL types from the result, in order to type-check CEL expressions. A recursive reference becomes an object without
+fields. A resource quantity gets no type, as upstream, so a type-checked expression cannot refer to one.
 
 Upstream: apiserver/pkg/cel/openapi/resolver (definitions.go, refs.go).
 """
@@ -13,7 +13,9 @@ from kubesim.types import Object
 
 OBJECT: Object = {"type": "object"}
 METADATA = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
-_SCALARS: dict[str, Object] = {  # keyed by the type codes of ``kubesim.api.schema``
+# The schema for each type code of ``kubesim.api.schema``: s string, y bytes, t time, u time with microseconds, i int32, l int64, b boolean,
+# n number, x int or string, o any object, q quantity, * anything.
+_SCALARS: dict[str, Object] = {
     "s": {"type": "string"}, "y": {"type": "string", "format": "byte"}, "t": {"type": "string", "format": "date-time"},
     "u": {"type": "string", "format": "date-time"}, "i": {"type": "integer"}, "l": {"type": "integer"}, "b": {"type": "boolean"},
     "n": {"type": "number"}, "x": {"x-kubernetes-int-or-string": True}, "o": OBJECT, "q": {}, "*": {},
@@ -36,9 +38,10 @@ def _definition_schema(name: str, ancestors: frozenset[str]) -> Object:
 
 
 def _field_schema(field: schema.Field, ancestors: frozenset[str]) -> Object:
-    if field.code == "@":
+    if field.code == "@":  # a reference to a named definition
         return _definition_schema(field.ref, ancestors)
     if field.item is None:
         return _SCALARS[field.code]
     item_schema = _field_schema(field.item, ancestors)
-    return {"type": "array", "items": item_schema} if field.code == "a" else {"type": "object", "additionalProperties": item_schema}
+    is_list = field.code == "a"  # otherwise it is a map
+    return {"type": "array", "items": item_schema} if is_list else {"type": "object", "additionalProperties": item_schema}

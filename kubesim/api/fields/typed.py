@@ -1,9 +1,14 @@
 """Schema-aware operations for server-side apply: field sets, comparison, merge and removal.
 
-The schema makes a list a map (keyed), a set or atomic, and a map granular or atomic. Without a schema, maps are granular and lists atomic.
-Objects are compared in their serialized form (``api.always``), because Go's empty structs count as present.
+The schema decides how a value is merged. A list is keyed (``x-kubernetes-list-type: map``), a set, or atomic (replaced as a whole). A map
+is granular (merged entry by entry) or atomic. Without a schema, maps are granular and lists are atomic. Callers first add the empty fields
+that Go always serializes (see ``api/always.py``), because upstream counts those fields as present.
 
-A ``Field`` is the schema of a value. Its one-character type codes are listed in ``api/schema.py``. An *element* is one step of a path.
+A ``Field`` is the schema of a value. Its ``code`` is the type: "@" a named struct, "a" a list, "m" a map, "o" any object, "*" anything, and
+other letters for scalars (see ``api/schema.py``).
+
+A path is a tuple of *elements*, spelled as in ``managedFields``: ``f:spec`` is a field, ``k:{"name":"c"}`` an item of a keyed list,
+``v:"x"`` an item of a set, and ``i:0`` a list item by index.
 
 Upstream: structured-merge-diff/v6/typed.
 """
@@ -20,7 +25,7 @@ from kubesim.types import Object
 
 ANY = Field("*")
 RAW_EXTENSION = "io.k8s.apimachinery.pkg.runtime.RawExtension"
-MISSING: Any = object()
+MISSING: Any = object()  # an absent value, as opposed to null
 KEY_DEFAULTS = {"protocol": "TCP", "name": ""}  # the defaults that upstream's schema gives to list keys
 _NUMBERS = "iln"  # the type codes of int32, int64 and number
 _UNTYPED = "xq"  # the type codes of int-or-string and quantity, which accept any scalar
@@ -41,7 +46,7 @@ class Shape(NamedTuple):
     keys: tuple[str, ...] = ()  # the fields that identify a list's items; empty for a set
     code: str = "s"  # a scalar's type code
     is_open: bool = False  # whether a struct accepts fields that its schema does not declare
-    key_defaults: tuple[tuple[str, Any], ...] = ()
+    key_defaults: tuple[tuple[str, Any], ...] = ()  # (key field, its default), for list items that omit a key
 
 
 class Comparison(NamedTuple):
@@ -199,7 +204,7 @@ def _compare_lists(shape: Shape, old: Any, new: Any, path: Path, result: Compari
         elif len(old_items) > 1 and len(new_items) > 1:
             if not equal(old_items, new_items):
                 result.modified.add(child_path)
-        elif len(old_items) > 1:
+        elif len(old_items) > 1:  # items with duplicate keys are treated as one atomic value, which is removed here and added below
             if new_items:
                 _compare(MISSING, new_item, shape.item, child_path, result)
             result.removed.add(child_path)
@@ -229,7 +234,7 @@ def _is_empty(value: Any) -> bool:
 
 
 def equal(left: Any, right: Any) -> bool:
-    """Whether two JSON values are the same; true is not 1."""
+    """Return whether two JSON values are equal. Unlike with ``==``, True differs from 1."""
     if left is right:
         return True
     if left != right:
@@ -267,13 +272,13 @@ def _merge_lists(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]
     applied_items = dict(zip(applied_elements, applied))
     shared = [element for element in applied_elements if element in set(live_elements)]
     merged: list[Any] = []
-    done: set[str] = set()
+    merged_elements: set[str] = set()
     live_index = applied_index = next_shared = 0  # positions in ``live``, ``applied`` and ``shared``
     while live_index < len(live_elements) or applied_index < len(applied_elements):
         if live_index < len(live_elements) and applied_index < len(applied_elements):
             element = live_elements[live_index]
             if element == applied_elements[applied_index]:
-                done.add(element)
+                merged_elements.add(element)
                 merged.append(merge(live_items.get(element, MISSING), applied_items[element], shape.item))
                 live_index, applied_index, next_shared = live_index + 1, applied_index + 1, next_shared + 1
                 continue
@@ -286,11 +291,11 @@ def _merge_lists(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]
                 merged.append(live[live_index])
                 live_index += 1
                 continue
-            if element in done:
+            if element in merged_elements:
                 live_index += 1
         if applied_index < len(applied_elements):
             element = applied_elements[applied_index]
-            done.add(element)
+            merged_elements.add(element)
             merged.append(merge(live_items.get(element, MISSING), applied_items[element], shape.item))
             applied_index += 1
             if next_shared < len(shared) and shared[next_shared] == element:
@@ -428,7 +433,9 @@ def _go_type(value: Any) -> str:
         return "int64"
     if isinstance(value, float):
         return "float64"
-    return "string" if isinstance(value, str) else "[]interface {}" if isinstance(value, list) else "map[string]interface {}"
+    if isinstance(value, str):
+        return "string"
+    return "[]interface {}" if isinstance(value, list) else "map[string]interface {}"
 
 
 def _go_syntax(value: Any) -> str:

@@ -31,6 +31,7 @@ COLUMN_FORMATS = ("binary", "byte", "date", "date-time", "double", "float", "int
 SCALE_PATHS = {"specReplicasPath": (".spec.",), "statusReplicasPath": (".status.",), "labelSelectorPath": (".spec.", ".status.")}
 MISSING_DOT_MESSAGE = "must be a simple json path starting with ."
 WARNING_BYTES_MAX, SELECTABLE_FIELDS_MAX = 256, 8
+# The per-version settings that upstream moves to the top level of the spec if all versions agree on them.
 HOISTABLE_FIELDS = ("schema", "subresources", "additionalPrinterColumns", "selectableFields")
 DELETION_PENDING_MESSAGE = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
 

@@ -122,7 +122,8 @@ def _node_selector_cell(daemon_set: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), changes to other fields (u), other fields (S).
+    # The order in which an update reports errors, as upstream: the metadata errors of ``validate_update`` (m), its other errors (u), and
+    # then the non-metadata errors of ``validate`` (S).
     update_order="muS",
     group="apps",
     version="v1",

@@ -27,13 +27,14 @@ def _validate(template: Object) -> Sequence[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
+        # Upstream's message prints the claim spec as a Go struct.
         error_value = go_text(get_in(new, "spec", "spec") or {}, CLAIM_SPEC_LAYOUT)
         errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
     return errs
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), changes to other fields (u).
+    # An update reports only the errors of ``validate_update``: first those in the metadata (m), then the others (u).
     update_order="mu",
     group="resource.k8s.io",
     version="v1",

@@ -116,7 +116,8 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
+    # The order in which an update reports errors, as upstream: the metadata errors of ``validate_update`` (m), the non-metadata errors of
+    # ``validate`` (S), and then the remaining errors of ``validate_update`` (u).
     update_order="mSu",
     group="resource.k8s.io",
     version="v1",

@@ -1,7 +1,8 @@
 """Reword a wrong-type error as Go's unstructured-to-typed converter reports it, such as "cannot restore slice from string".
 
 Upstream uses that converter for strategic merge patches and server-side apply. Other request bodies get the JSON decoder's errors, which
-come from ``api/schema.py``. That module also lists the type codes, such as "a" (list), "m" (map), "y" (bytes) and "@" (struct).
+come from ``api/schema.py``. That module also defines the type codes used here: "a" list, "m" map, "y" bytes, "@" struct, "o" any object,
+"s" string, and "i", "l" and "n" for int32, int64 and float.
 
 Upstream: apimachinery/pkg/runtime/converter.go.
 """
@@ -17,7 +18,7 @@ _FIELD = re.compile("Go struct field [^ ]+ of")
 
 
 def restore_message(problem: Problem) -> str:
-    """The converter's message for a value of the wrong type."""
+    """Return the converter's message for ``problem``, which describes a value of the wrong type."""
     value, expected = problem.value, problem.at
     kind = _GO_KINDS[type(value)]
     if expected.code in _CUSTOM_DECODER_CODES:

@@ -13,11 +13,12 @@ from kubesim.api.cel.authorizer import Authorizer
 from kubesim.api.cel.charges import CONDITIONS_COST_MAX, Budget, OutOfBudget
 from kubesim.types import Object
 
+# The CEL variables that an expression may use by default.
 NAMES = ("object", "oldObject", "request", "params", "namespaceObject", "authorizer", "variables")
 
 
 class Expression(NamedTuple):
-    """A compiled expression, or the ``problem`` that kept it from compiling. Messages quote ``source``."""
+    """A compiled expression and its ``source`` text. If it failed to compile, ``program`` is None and ``problem`` is the error message."""
 
     source: str
     program: cel.Program | None
@@ -42,7 +43,7 @@ def expression(source: str, names: Sequence[str] = NAMES) -> Expression:
 
 
 class Variables(Mapping[str, Any]):
-    """The composed variables of a policy, each evaluated when it is first asked for."""
+    """The ``spec.variables`` of a policy, by name. Each is evaluated on first access, and its value or error is cached."""
 
     def __init__(self, expressions: Mapping[str, Expression], bindings: Object, budget: Budget) -> None:
         self._expressions = expressions
@@ -92,7 +93,10 @@ def bindings_of(
 
 
 def with_variables(bindings: Mapping[str, Any], budget: Budget | None = None) -> tuple[Object, Budget]:
-    """The bindings with lazily evaluated ``variables``, and the budget that they are charged to, which is new unless one is given."""
+    """Return a copy of ``bindings`` in which ``variables`` are evaluated lazily, and the cost budget that they are charged to.
+
+    A new budget is created if none is given.
+    """
     budget = budget or Budget()
     activation = dict(bindings)
     activation["variables"] = Variables(bindings["variables"], activation, budget)
@@ -125,4 +129,3 @@ def match_conditions(conditions: Sequence[Expression], bindings: Mapping[str, An
     if ignores_errors:
         return MatchResult(False)
     return MatchResult(False, errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]")
-

@@ -1,5 +1,8 @@
 """The scale subresource: replicas of a Deployment, ReplicaSet, StatefulSet or ReplicationController as an autoscaling/v1 Scale.
 
+Custom resources can have it too. For them, ``resource.kind.scale`` has the JSON paths that the CRD declares; for built-in kinds it is None.
+Like all request handlers, the functions here are generators that yield their etcd and webhook calls to the apiserver.
+
 Upstream: pkg/registry/apps/*/storage and pkg/registry/core/replicationcontroller/storage.
 """
 
@@ -70,6 +73,7 @@ def _write_scale(api: Pipeline, resource: Resource, request: Request, change: Ca
     def to_scale(obj: Object) -> Object:
         return scale_of(obj, resource.kind.scale)
 
+    # The write updates the object itself, but admission webhooks see its Scale. The ``View`` converts between the two.
     strategy = Strategy(main_resource_update, is_main_resource=True, view=View(to_scale, with_replicas))
     stored = yield from transform(api, resource, request, apply_change, strategy, is_patch=True)
     return to_scale(stored)
@@ -118,9 +122,11 @@ def scale_of(obj: Object, custom: Mapping[str, str] | None = None) -> Object:
     return scale
 
 
-def _custom_scale(obj: Object, custom: Mapping[str, str]) -> Object:
-    spec_path, status_path, selector_path = (custom.get(f"{name}Path", "") for name in ("specReplicas", "statusReplicas", "labelSelector"))
-    replicas, reported = paths.find(obj, spec_path), paths.find(obj, status_path)
+def _custom_scale(obj: Object, crd_paths: Mapping[str, str]) -> Object:
+    spec_path = crd_paths.get("specReplicasPath", "")
+    status_path = crd_paths.get("statusReplicasPath", "")
+    selector_path = crd_paths.get("labelSelectorPath", "")
+    replicas, reported = paths.find(obj, spec_path), paths.find(obj, status_path)  # each is a list of the matching values
     if not replicas:
         why = f'the spec replicas field "{spec_path}" does not exist'
         raise ApiError(500, "InternalError", f"Internal error occurred: {why}", {"causes": [{"message": why}]})
@@ -132,11 +138,11 @@ def _custom_scale(obj: Object, custom: Mapping[str, str]) -> Object:
     return scale
 
 
-def _scale_to_change(obj: Object, custom: Mapping[str, str] | None) -> Object:
+def _scale_to_change(obj: Object, crd_paths: Mapping[str, str] | None) -> Object:
     """The Scale that a write starts from. A custom resource without a replicas field counts as having 0."""
-    if custom is not None and not paths.find(obj, custom["specReplicasPath"]):
-        obj = paths.put(obj, custom["specReplicasPath"], 0)
-    return scale_of(obj, custom)
+    if crd_paths is not None and not paths.find(obj, crd_paths["specReplicasPath"]):
+        obj = paths.put(obj, crd_paths["specReplicasPath"], 0)
+    return scale_of(obj, crd_paths)
 
 
 def _selector_text(selector: Mapping[str, Any] | None) -> str:

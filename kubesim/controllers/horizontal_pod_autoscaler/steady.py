@@ -1,7 +1,8 @@
 """A cheap check that replaces the full evaluation of a HorizontalPodAutoscaler (HPA) while only the simulated load changes.
 
-The HPA controller keeps a ``SteadyState`` after a full evaluation that did not rescale. Each sync period, it recomputes the
-recommendation from that evaluation's sums, without visiting Pods or writing anything, and reports whether a full evaluation is needed.
+A full evaluation visits every Pod to build one ``Estimate`` per metric. An estimate can then compute the metric's value and the desired
+replicas for any later load, without visiting the Pods again. After a full evaluation that did not rescale, the HPA controller keeps the
+estimates in a ``SteadyState``. In each sync period, that object checks whether another full evaluation is needed. It writes nothing.
 """
 
 from collections.abc import Sequence
@@ -13,7 +14,8 @@ from kubesim.controllers.horizontal_pod_autoscaler.replicas import Estimate
 from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
 
-# Refresh the status if a metric differs from it by more than this fraction or has settled at a new value, at most once per period.
+# The HPA's status is refreshed at most once per STATUS_PERIOD_NS, and only if a metric either differs from the reported value by more than
+# the fraction STATUS_TOLERANCE, or has stayed at a new value for that whole period.
 STATUS_TOLERANCE = 0.25
 STATUS_PERIOD_NS = 5 * MINUTE
 # Both results requeue the HPA after one sync period. With the first, the simulated cluster counts as idle in the meantime.
@@ -22,7 +24,7 @@ CHANGE_PENDING = Result((), PERIOD_NS)
 
 
 class SteadyState:
-    """The sums of a full evaluation that did not rescale. They are valid while the Pods, the target and the HPA's spec stay the same."""
+    """The estimates of a full evaluation. They are valid while the Pods, the scale target and the HPA's spec stay the same."""
 
     def __init__(self, spec: Object, resource: str, target: Object, history: History, estimates: Sequence[Estimate]) -> None:
         self.is_idle = True  # false while a stabilization window or a scaling policy delays a change
@@ -50,10 +52,12 @@ class SteadyState:
             return None
         proposed = max([estimate.replicas(value) for estimate, value in zip(self._estimates, values)])
         history.begin_evaluation(now_ns)
-        stable, _ = history.stabilize(spec, current, proposed)
-        if stable != current and history.apply_limits(spec, current, stable)[0] != current:
-            return None
-        self.is_idle = stable == proposed and (stable == current or not history.has_recent_scale_events(spec))
+        stabilized, _ = history.stabilize(spec, current, proposed)
+        if stabilized != current:
+            limited = history.apply_limits(spec, current, stabilized)[0]
+            if limited != current:
+                return None
+        self.is_idle = stabilized == proposed and (stabilized == current or not history.has_recent_scale_events(spec))
         return IDLE if self.is_idle else CHANGE_PENDING
 
     def _is_status_stale(self, now_ns: int) -> bool:

@@ -28,8 +28,8 @@ def templates_of(stateful_set: Object) -> Sequence[Object]:
     return stateful_set["spec"].get("volumeClaimTemplates") or ()
 
 
-def policy_of(stateful_set: Object) -> tuple[bool, bool]:
-    """Return whether PVCs are deleted (whenScaled, whenDeleted)."""
+def deletion_flags(stateful_set: Object) -> tuple[bool, bool]:
+    """Return two flags: whether the retention policy's ``whenScaled`` is "Delete", and whether its ``whenDeleted`` is."""
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     return policy.get("whenScaled") == "Delete", policy.get("whenDeleted") == "Delete"
 
@@ -42,14 +42,18 @@ def in_range(stateful_set: Object, ordinal: int) -> bool:
 
 def wanted_owner(stateful_set: Object, pod: Object) -> Object | None:
     """Return the owner that the retention policy gives a Pod's PVCs: the Pod, the StatefulSet or None."""
-    when_scaled, when_deleted = policy_of(stateful_set)
+    when_scaled, when_deleted = deletion_flags(stateful_set)
     if when_scaled and not in_range(stateful_set, ordinal_of(stateful_set, pod)):
         return pod
     return stateful_set if when_deleted else None
 
 
-def references_of(claim: Object, stateful_set: Object, pod: Object) -> list[Object]:
-    """Return a PVC's desired owner references: unrelated ones, plus the policy's owner unless it has another controller."""
+def wanted_owner_references(claim: Object, stateful_set: Object, pod: Object) -> list[Object]:
+    """Return the owner references that a Pod's PVC should have.
+
+    References to other objects than the Pod and its StatefulSet are kept. Unless one of them is a controller, the owner that the retention
+    policy requires is added.
+    """
     name, set_name = pod["metadata"]["name"], stateful_set["metadata"]["name"]
     managed_owners = (("Pod", name), ("StatefulSet", set_name))
     others = [
@@ -73,7 +77,7 @@ def new_claim(stateful_set: Object, template: Object, ordinal: int, pod: Object)
     if template_metadata.get("annotations"):
         metadata["annotations"] = template_metadata["annotations"]
     claim: Object = {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
-    references = references_of(claim, stateful_set, pod)
+    references = wanted_owner_references(claim, stateful_set, pod)
     if references:
         metadata["ownerReferences"] = references
     return claim
@@ -91,7 +95,7 @@ def missing_claims(stateful_set: Object, pod: Object, view: View) -> list[Reques
 
 
 def terminating_claim(stateful_set: Object, ordinal: int, view: View) -> str:
-    """Return the name of a terminating PVC of the ordinal, which blocks creating its Pod, or ""."""
+    """Return the name of a terminating PVC of the ordinal, or "" if there is none. Such a PVC blocks the creation of the ordinal's Pod."""
     for template in templates_of(stateful_set):
         name = claim_name(stateful_set, template, ordinal)
         claim = view.get(CLAIMS, f"{stateful_set['metadata']['namespace']}/{name}")
@@ -102,7 +106,7 @@ def terminating_claim(stateful_set: Object, ordinal: int, view: View) -> str:
 
 def has_stale_claim(stateful_set: Object, ordinal: int, pod_name: str, view: View) -> bool:
     """Whether a claim of an ordinal still belongs to a former Pod of that name, and is about to be deleted with it."""
-    when_scaled, _ = policy_of(stateful_set)
+    when_scaled, _ = deletion_flags(stateful_set)
     if not when_scaled:
         return False
     namespace = stateful_set["metadata"]["namespace"]
@@ -110,7 +114,9 @@ def has_stale_claim(stateful_set: Object, ordinal: int, pod_name: str, view: Vie
     uid = existing_pod["metadata"]["uid"] if existing_pod is not None else ""
     for template in templates_of(stateful_set):
         claim = view.get(CLAIMS, f"{namespace}/{claim_name(stateful_set, template, ordinal)}")
-        for reference in (claim["metadata"].get("ownerReferences") or ()) if claim is not None else ():
+        if claim is None:
+            continue
+        for reference in claim["metadata"].get("ownerReferences") or ():
             if reference["kind"] == "Pod" and reference["name"] == pod_name and reference["uid"] != uid:
                 return True
     return False
@@ -129,7 +135,7 @@ def ownership_updates(stateful_set: Object, pod: Object, view: View) -> list[Req
         current_references = claim["metadata"].get("ownerReferences") or []
         if any(uids.get((reference["kind"], reference["name"]), reference["uid"]) != reference["uid"] for reference in current_references):
             continue  # an owner has the right name but another uid
-        references = references_of(claim, stateful_set, pod)
+        references = wanted_owner_references(claim, stateful_set, pod)
         if references != current_references:
             metadata = {key: value for key, value in claim["metadata"].items() if key != "ownerReferences"}
             if references:

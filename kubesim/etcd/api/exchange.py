@@ -2,6 +2,8 @@
 
 For each call, the transport supplies a ``Sink`` and gets an ``Exchange`` from ``open_exchange``. It passes the client's messages to the
 exchange, which sends the responses to the sink. The transports therefore differ only in their framing.
+
+``context`` is the etcd member that serves the call, ``call`` has the gRPC metadata, and a ``Fields`` is a decoded protobuf message.
 """
 
 from collections.abc import Callable
@@ -44,7 +46,7 @@ class Exchange:
         """Handle a message from the client."""
 
     def half_close(self) -> None:
-        """The client has sent its last message."""
+        """Handle the end of the client's messages."""
 
     def resume(self) -> None:
         """Continue sending, now that the sink's buffer has drained."""

@@ -14,7 +14,11 @@ from kubesim.etcd.wire.codec import Fields
 
 
 class LeaseStream:
-    """Handles renewals one at a time. It calls ``end(error)`` if one fails, and ``end(None)`` after the client's last renewal."""
+    """Handles renewals one at a time, and passes each response to ``send``.
+
+    It calls ``end(error)`` if a renewal fails, and ``end(None)`` after the client's last renewal. ``context`` is the etcd member that
+    serves the stream, ``call`` has the gRPC metadata, and a ``Fields`` is a decoded protobuf message.
+    """
 
     def __init__(self, context: Context, call: Call, send: Callable[[Fields], object], end: Callable[[Exception | None], object]) -> None:
         self._context = context
@@ -31,7 +35,7 @@ class LeaseStream:
         self._process_requests()
 
     def half_close(self) -> None:
-        """The client has sent its last request."""
+        """Record that the client has sent its last request. The stream ends once the queued requests are handled."""
         self._is_half_closed = True
         self._process_requests()
 

@@ -75,7 +75,8 @@ class AuthStore:
         self.revision = 1
         self.users: dict[str, User] = {}
         self.roles: dict[str, list[Permission]] = {}
-        self.logouts: list[str] = []  # users whose tokens ``replicated.apply`` is yet to invalidate; "" stands for all users
+        # The users whose tokens must be invalidated; "" stands for all users. ``replicated.apply`` consumes this list.
+        self.logouts: list[str] = []
         self._ranges: dict[str, tuple[RangeUnion, RangeUnion]] = {}  # a cache: user name -> (readable keys, writable keys)
 
     # -- enabling and disabling
@@ -211,7 +212,7 @@ class AuthStore:
     def permissions_of(self, name: str) -> list[Permission]:
         """Return what a role may do; root has everything. Raises RoleNotFound."""
         permissions = self._role(name)
-        return [Permission(b"", b"\0", READWRITE)] if name == ROOT else permissions
+        return [Permission(b"", b"\0", READWRITE)] if name == ROOT else permissions  # a range_end of \0 means no upper bound
 
     # -- checks
 
@@ -287,4 +288,4 @@ def _has_valid_range(permission: Permission) -> bool:
 
 
 def _union_of(granted: list[Permission], kind: str) -> RangeUnion:
-    return RangeUnion(interval_of(key, end) for key, end, other in granted if other in (kind, READWRITE))
+    return RangeUnion(interval_of(key, end) for key, end, granted_kind in granted if granted_kind in (kind, READWRITE))

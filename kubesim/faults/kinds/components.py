@@ -1,6 +1,8 @@
 """Faults that crash, pause or slow down a process: a control plane component, a kubelet or one of the user's controllers.
 
-A fault function returns a function that ends the fault, or None. A check yields (parameter name, message) for an invalid parameter.
+``FAULTS`` lists each kind of fault with its name, summary, start function and parameters. A start function gets the cluster (``target``),
+the parameters and a random number stream. It returns a function that ends the fault, or None. A ``_check_*`` function yields (parameter
+name, message) for each invalid parameter.
 """
 
 from collections.abc import Iterator
@@ -38,8 +40,9 @@ def _crash_or_pause(kind: str, target: Target, parameters: Parameters, stream: S
 
 
 def _stale_restart(target: Target, parameters: Parameters, stream: Stream) -> None:
+    """Restart a controller, which then reads from an apiserver that is ``lag`` revisions behind."""
     if not _warn_if_removed("stale-restart", target, parameters["component"]):
-        target.api.restart(parameters["component"], 0, parameters["lag"])
+        target.api.restart(parameters["component"], 0, parameters["lag"])  # 0 is the downtime
 
 
 def _warn_if_removed(kind: str, target: Target, name: str) -> bool:

@@ -1,4 +1,7 @@
-"""The controller of kwok's Stages. For each watched object it chooses a matching Stage, waits for its delay, and applies its steps.
+"""The controller that runs kwok's Stage objects.
+
+kwok (Kubernetes WithOut Kubelet) fakes the lifecycle of Pods and Nodes. A Stage is its custom resource for one transition: a selector, a
+delay, and steps such as a status patch. For each watched object, this controller chooses a matching Stage, waits, and applies its steps.
 
 While any Stage applies to Pods, the simulated kubelets ignore new Pods and leave them to this controller. Nodes without a kubelet get a
 Lease, as in kwok. A Stage that repeats itself, such as a heartbeat, uses a background timer, so that the cluster can still count as idle.
@@ -39,8 +42,8 @@ class Stages:
     def __init__(self, kubelets: "Kubelets") -> None:
         self._kubelets = kubelets
         self._kernel = kubelets.kernel
-        self._link = kubelets.link
-        self._stream = kubelets.kernel.rng("stages")
+        self._link = kubelets.link  # the API client
+        self._random = kubelets.kernel.rng("stages")
         self._recorder = EventRecorder(kubelets.link, "kwok_controller")
         self._stages: dict[str, Stage] = {}
         self._by_resource: dict[str, list[Stage]] = {}
@@ -50,6 +53,7 @@ class Stages:
         self._leases: dict[str, LazyLeaseHandle] = {}  # the handles of their automatically renewed Leases
         self._subject: Object = {}  # the object for which a template is being rendered
         started = format_time(self._kernel.now_ns)
+        # The functions that a Stage's Go templates can call.
         self._functions: dict[str, Callable[..., Any]] = {
             **FUNCTIONS,
             "Now": lambda: format_time(self._kernel.now_ns),
@@ -87,6 +91,7 @@ class Stages:
     # -- stages --
 
     def _on_stage(self, old: Object | None, new: Object | None) -> None:
+        """Handle an added, changed or deleted Stage: parse it, rebuild the Stages by resource, and choose Stages for their objects."""
         obj = new or old
         assert obj is not None
         name = obj["metadata"]["name"]
@@ -118,9 +123,10 @@ class Stages:
         group = stage.api_version.partition("/")[0]
         definitions = self._kubelets.factory.informer("customresourcedefinitions.apiextensions.k8s.io").objects
         specs = (definition["spec"] for definition in definitions.values())
-        return next(
-            (f"{spec['names']['plural']}.{group}" for spec in specs if (spec["group"], spec["names"]["kind"]) == (group, stage.kind)), ""
-        )
+        for spec in specs:
+            if (spec["group"], spec["names"]["kind"]) == (group, stage.kind):
+                return f"{spec['names']['plural']}.{group}"
+        return ""
 
     # -- objects --
 
@@ -161,9 +167,9 @@ class Stages:
         if is_up_to_date or not self._is_managed(resource, obj):
             return
         self._cancel(key)
-        stage = choose(self._by_resource.get(resource, ()), obj, self._stream)
+        stage = choose(self._by_resource.get(resource, ()), obj, self._random)
         if stage is not None:
-            delay_ns = stage.delay_ns(obj, self._kernel.now_ns, self._stream)
+            delay_ns = stage.delay_ns(obj, self._kernel.now_ns, self._random)
             is_repeat = self._last_applied.get(key) == stage.name
             priority = PRIORITY_BACKGROUND if is_repeat else PRIORITY_NORMAL
             handle = self._kernel.after(delay_ns, self._apply_stage, resource, key, obj, stage, priority=priority)
@@ -191,7 +197,7 @@ class Stages:
         if step.finalizers is not None:
             operations = _finalizer_operations(metadata.get("finalizers") or [], step.finalizers)
             if operations:
-                obj = self._send_patch(resource, obj, operations, "json", "", "")
+                obj = self._send_patch(resource, obj, operations, "json", subresource="", user="")
         if step.deletes:
             request = delete(resource, metadata.get("namespace", ""), metadata["name"], gracePeriodSeconds=0)
             request.user = USER
@@ -217,6 +223,7 @@ class Stages:
         return {patch.root: value}
 
     def _send_patch(self, resource: str, obj: Object, body: Any, type_: str, subresource: str, user: str) -> Object:
+        """Send a patch. Return the patched object, or ``obj`` if the patch fails or its response is not synchronous."""
         metadata = obj["metadata"]
         responses: list[Any] = []
         options = {"patchType": type_}
@@ -250,6 +257,7 @@ class Stages:
         return node_address(self._kubelets.next_index())
 
     def _network(self, name: str) -> CniPlugin:
+        """Return the Pod IP allocator of the node ``name``. For a node without a kubelet, it is created on first use."""
         agent = self._kubelets.nodes.get(name)
         if agent is not None:
             return agent.network

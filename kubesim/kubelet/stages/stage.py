@@ -1,6 +1,7 @@
-"""Parses a kwok Stage into its selector, weight, delay and steps, and chooses among the Stages that match an object.
+"""Parse a kwok Stage into its selector, weight, delay and steps, and choose among the Stages that match an object.
 
-Both forms of kwok's v1alpha1 are accepted: ``next`` with ``statusTemplate`` or ``patches``, and ``steps``.
+kwok (Kubernetes WithOut Kubelet) fakes the lifecycle of Pods and Nodes. A Stage is its custom resource for one transition, such as a Pod
+becoming ready. Both forms of v1alpha1 are accepted: ``spec.next`` with ``statusTemplate`` or ``patches``, and ``spec.steps``.
 
 Upstream: kwok's pkg/apis/v1alpha1/stage_types.go, pkg/utils/lifecycle (lifecycle.go: Match, Delay).
 """
@@ -14,7 +15,7 @@ from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.stages.expression import Outputs, Test, evaluate_duration_ns, evaluate_int, read_cel, read_jq, requirement
 from kubesim.types import Object
 
-Functions = Mapping[str, Callable[..., Any]]
+Functions = Mapping[str, Callable[..., Any]]  # the functions that a Stage's Go templates can call, by name
 
 
 class Patch(NamedTuple):
@@ -62,32 +63,32 @@ class _Reader:
         """The Stage; None if it has no selector or is invalid."""
         spec = self.spec
         reference = spec["resourceRef"]
-        weight = self.number("spec", spec, "weight", "weightFrom", 1)
-        delay = self.delay()
-        steps = self.steps()
+        weight = self.compile_weight()
+        delay = self.compile_delay()
+        steps = self.parse_steps()
         selector = spec.get("selector")
-        tests = self.tests(selector or {})
+        tests = self.compile_selector(selector or {})
         if self.problems or selector is None:
             return None
         is_immediate = spec.get("immediateNextStage") is True
         return Stage(self.name, reference.get("apiGroup") or "v1", reference["kind"], tests, weight, delay, steps, is_immediate)
 
-    def tests(self, selector: Object) -> tuple[Test, ...]:
+    def compile_selector(self, selector: Object) -> tuple[Test, ...]:
         predicates: list[Test] = []
         for field in ("matchLabels", "matchAnnotations"):
             wanted = (selector.get(field) or {}).items()
             if wanted:
-                predicates.append(_has_all(field.removeprefix("match").lower(), wanted))
+                predicates.append(_metadata_predicate(field.removeprefix("match").lower(), wanted))
         for index, each in enumerate(selector.get("matchExpressions") or ()):
             path = f"spec.selector.matchExpressions[{index}]"
             try:
-                predicates.append(_condition(each))
+                predicates.append(_expression_predicate(each))
             except ValueError as error:
                 self.problems.append((path, str(error)))
         return tuple(predicates)
 
-    def source(self, path: str, given: Object | None) -> Outputs | None:
-        """Compile a value's source, which is one of ``expressionFrom``, ``jq`` and ``cel``."""
+    def compile_expression(self, path: str, given: Object | None) -> Outputs | None:
+        """Compile the jq or CEL expression in a field such as ``weightFrom``. Return None if the field is absent or invalid."""
         if not given:
             return None
         by_cel = (given.get("cel") or {}).get("expression")
@@ -98,21 +99,21 @@ class _Reader:
             self.problems.append((path, str(error)))
             return None
 
-    def number(self, path: str, given: Object, field: str, source: str, unit: int) -> Callable[[Object], int | None]:
-        """Compile an integer that is the expression in the field ``source``, or else the constant in ``field``."""
-        outputs = self.source(f"{path}.{source}", given.get(source))
-        default = (given.get(field) or 0) * unit
-        return lambda obj: default if outputs is None else evaluate_int(outputs, obj, default)
+    def compile_weight(self) -> Callable[[Object], int | None]:
+        """Compile the Stage's weight: the expression in ``weightFrom``, or else the constant in ``weight``."""
+        expression = self.compile_expression("spec.weightFrom", self.spec.get("weightFrom"))
+        default = self.spec.get("weight") or 0
+        return lambda obj: default if expression is None else evaluate_int(expression, obj, default)
 
-    def delay(self) -> Callable[[Object, int, Stream], int]:
+    def compile_delay(self) -> Callable[[Object, int, Stream], int]:
         """Compile the Stage's delay into a function that draws it.
 
         The delay is the duration if there is no jitter, the jitter if that is no larger, and otherwise uniform between the two.
         """
         delay = self.spec.get("delay") or {}
         duration_ms, jitter_ms = delay.get("durationMilliseconds") or 0, delay.get("jitterDurationMilliseconds")
-        duration_from = self.source("spec.delay.durationFrom", delay.get("durationFrom"))
-        jitter_from = self.source("spec.delay.jitterDurationFrom", delay.get("jitterDurationFrom"))
+        duration_from = self.compile_expression("spec.delay.durationFrom", delay.get("durationFrom"))
+        jitter_from = self.compile_expression("spec.delay.jitterDurationFrom", delay.get("jitterDurationFrom"))
         duration_ns = duration_ms * MILLISECOND
         jitter_ns = None if jitter_ms is None else jitter_ms * MILLISECOND
 
@@ -123,14 +124,18 @@ class _Reader:
                 return 0
             if high is None:
                 return max(low, 0)
-            return max(high if high <= low else low + stream.below(high - low), 0)
+            if high <= low:
+                return max(high, 0)
+            return max(low + stream.below(high - low), 0)
 
         return draw_delay_ns
 
-    def steps(self) -> tuple[Step, ...]:
+    def parse_steps(self) -> tuple[Step, ...]:
+        """Parse ``spec.steps``, or else convert ``spec.next`` to steps, with one step for each of its patches."""
         spec = self.spec
         if spec.get("steps"):
-            return tuple(self.step(f"spec.steps[{index}]", each, each.get("patch"), "patch") for index, each in enumerate(spec["steps"]))
+            numbered = enumerate(spec["steps"])
+            return tuple(self.parse_step(f"spec.steps[{index}]", each, each.get("patch"), "patch") for index, each in numbered)
         next_spec = spec.get("next") or {}
         patches = list(next_spec.get("patches") or ())
         path = "patches[0]"
@@ -139,23 +144,24 @@ class _Reader:
             subresource = next_spec.get("statusSubresource", "status")
             patches = [{"root": "status", "subresource": subresource, "template": next_spec["statusTemplate"], **as_user}]
             path = "statusTemplate"
-        first = self.step("spec.next", next_spec, patches[0] if patches else None, path)
+        first = self.parse_step("spec.next", next_spec, patches[0] if patches else None, path)
         if first.deletes:
             return (first,)
         rest = enumerate(patches[1:], 1)
-        return (first, *(Step(patch=self.patch(f"spec.next.patches[{index}]", each)) for index, each in rest))
+        return (first, *(Step(patch=self.parse_patch(f"spec.next.patches[{index}]", each)) for index, each in rest))
 
-    def step(self, path: str, given: Object, patch: Object | None, name: str) -> Step:
+    def parse_step(self, path: str, given: Object, patch: Object | None, patch_field: str) -> Step:
+        """Parse the step ``given``, whose patch is ``patch``. ``patch_field`` locates that patch within the step, for error messages."""
         event = given.get("event")
         parsed_event = None
         if event:
-            message = self.template(f"{path}.event.message", event.get("message") or "")
+            message = self.compile_template(f"{path}.event.message", event.get("message") or "")
             parsed_event = None if message is None else (event.get("type") or "Normal", event.get("reason") or "", message)
-        parsed_patch = None if patch is None or given.get("delete") else self.patch(f"{path}.{name}", patch)
+        parsed_patch = None if patch is None or given.get("delete") else self.parse_patch(f"{path}.{patch_field}", patch)
         return Step(parsed_event, given.get("finalizers"), given.get("delete") is True, parsed_patch)
 
-    def patch(self, path: str, given: Object) -> Patch | None:
-        template = self.template(path if path.endswith("Template") else f"{path}.template", given.get("template") or "")
+    def parse_patch(self, path: str, given: Object) -> Patch | None:
+        template = self.compile_template(path if path.endswith("Template") else f"{path}.template", given.get("template") or "")
         if template is None:
             return None
         is_core = self.spec["resourceRef"]["kind"] in ("Pod", "Node")
@@ -163,7 +169,7 @@ class _Reader:
         user = (given.get("impersonation") or {}).get("username", "")
         return Patch(template, type_, given.get("root") or "", given.get("subresource") or "", user)
 
-    def template(self, path: str, text: str) -> Template | None:
+    def compile_template(self, path: str, text: str) -> Template | None:
         try:
             return Template(text, self.functions)
         except TemplateError as error:
@@ -171,11 +177,12 @@ class _Reader:
             return None
 
 
-def _has_all(part: str, wanted: Any) -> Test:
+def _metadata_predicate(part: str, wanted: Any) -> Test:
+    """Return a predicate for whether an object's ``part`` ("labels" or "annotations") has all the ``wanted`` (key, value) pairs."""
     return lambda obj: wanted <= (obj["metadata"].get(part) or {}).items()
 
 
-def _condition(given: Object) -> Test:
+def _expression_predicate(given: Object) -> Test:
     """Compile one of ``matchExpressions``: a jq requirement or a CEL condition. Raises ValueError."""
     source = given.get("expression") or (given.get("cel") or {}).get("expression")
     if source:

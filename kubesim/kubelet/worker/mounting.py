@@ -1,6 +1,8 @@
-"""Mounts a Pod's volumes for its worker, waiting for the ConfigMaps, Secrets and volume plugins that they depend on.
+"""Mount a Pod's volumes in the simulated kubelet, waiting for the ConfigMaps, Secrets and volume plugins that they depend on.
 
-``mount`` carries out the MOUNT call of the Pod's state machine, and sends it the VOLUMES event once everything is mounted.
+Each Pod has a state machine (``pod_state``) and a *worker*, which carries out the calls that the state machine requests. ``mount`` handles
+the MOUNT call, and sends the VOLUMES event back once everything is mounted. Until then, ``worker.mount_waits`` has a message for each thing
+that is still missing. ``worker.state.parsed`` is the parsed Pod spec.
 
 Upstream: pkg/kubelet/volumemanager.
 """
@@ -48,18 +50,19 @@ def _try_mount(worker: PodContext, since_ns: int) -> None:
     missing = missing_objects(worker, parsed.volume_refs)
     for each in missing:
         worker.node.kubelets.await_object(each, lambda: _schedule_mount_retry(worker, since_ns))
-    before = worker.mount_waits
+    previous_waits = worker.mount_waits
     worker.mount_waits = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, parsed.plugin_volumes, since_ns))
     if not worker.mount_waits:
         worker.handle((VOLUMES,))
         return
     for reason in worker.mount_waits:
-        if reason.startswith("MountVolume") and reason not in before:
+        # Record an Event for each new failure. Other messages only describe a wait.
+        if reason.startswith("MountVolume") and reason not in previous_waits:
             worker.record("Warning", "FailedMount", reason)
 
 
 def _set_up_plugin_volumes(worker: PodContext, volumes: tuple[Object, ...], since_ns: int) -> list[str]:
-    """Call each volume's plugin, and return a message for each volume that is not mounted. Without a plugin it never is."""
+    """Call each volume's plugin, and return a message for each volume that is not mounted. A volume without a plugin is never mounted."""
     reasons = []
     for volume in volumes:
         plugins = worker.node.kubelets.config.volume_plugins

@@ -1,7 +1,9 @@
-"""Observers that check a quorum's members while they run. Each member calls the hooks of ``etcd.member.Observer`` on them.
+"""Observers that check the invariants of a simulated etcd cluster while it runs.
 
-The members are compared with a ``Reference``, a separate state that executes each committed entry once. A violation is a ``Broken`` error
-with a rule code, such as S2, that ``rules.py`` names.
+Each etcd member calls its observer's hooks (``started``, ``applied``, ``sending``, ``expiring``, ``renewed`` and ``stepped``), which
+``etcd.member.Observer`` defines. The members are compared with a ``Reference``: a separate copy of etcd's state that executes each
+committed entry once. A violation is raised as a ``Broken`` error with the code of a rule from ``rules.py``, such as S2 (one leader per
+term).
 """
 
 from collections.abc import Callable, Iterable
@@ -23,7 +25,7 @@ class Checks:
     def __init__(self, reference: Reference | None = None) -> None:
         self.reference = reference or Reference()
         self.members: dict[int, Member] = {}
-        self._leaders: dict[int, str] = {}  # by term
+        self._leaders: dict[int, str] = {}  # Raft term -> the name of its leader
         self._violation: Broken | None = None
 
     @classmethod
@@ -68,16 +70,16 @@ class Checks:
         self._violation = self._violation or violation
 
     def sending(self, member: Member, message: Message) -> None:
-        """Do nothing."""
+        """Ignore a Raft message that the member sends. ``StepChecks`` checks it."""
 
     def expiring(self, member: Member, lease_id: int) -> None:
-        """Do nothing."""
+        """Ignore the member's proposal to revoke an expired lease."""
 
     def renewed(self, member: Member, lease_id: int, ttl_seconds: int) -> None:
-        """Do nothing."""
+        """Ignore the renewal of a lease."""
 
     def stepped(self, member: Member) -> None:
-        """Do nothing."""
+        """Ignore the end of a Raft step. ``StepChecks`` checks it."""
 
     def check(self) -> None:
         """Raise the first violation so far; then check the running members' whole logs and states."""
@@ -111,11 +113,11 @@ class StepChecks(Checks):
         super().applied(member, entry, response, error)
 
     def sending(self, member: Member, message: Message) -> None:
-        """Check that the term, vote or entries that the message vouches for are already durable."""
+        """Check that the member has written to disk the term, vote or entries that the message announces or acknowledges."""
         self.raft.sending(member, message)
 
     def stepped(self, member: Member) -> None:
-        """Check everything that the step can have broken."""
+        """Check Raft's rules after the member has processed a message or a tick."""
         self.raft.stepped(member)
 
     def _report(self, violation: Broken) -> None:

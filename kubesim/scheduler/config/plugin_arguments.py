@@ -1,4 +1,6 @@
-"""Validate the arguments of built-in plugins, with upstream's messages. A missing field has its default.
+"""Validate the arguments of the built-in scheduler plugins (``pluginConfig`` in a KubeSchedulerConfiguration), with upstream's messages.
+
+A field that is missing is treated as having its default value.
 
 Upstream: pkg/scheduler/apis/config/validation/validation_pluginargs.go.
 """
@@ -111,7 +113,7 @@ def _fit_errors(arguments: ReadOnlyObject) -> Iterable[str]:
 
 
 def _strategy_errors(strategy: ReadOnlyObject, path: str) -> Iterable[str]:
-    kind, ratio = strategy.get("type") or STRATEGIES[0], strategy.get("requestedToCapacityRatio")
+    kind, ratio = strategy.get("type") or "LeastAllocated", strategy.get("requestedToCapacityRatio")
     if kind not in STRATEGIES:
         supported = ", ".join(f'"{name}"' for name in STRATEGIES)
         yield f'{path}.type: Unsupported value: "{kind}": supported values: {supported}'
@@ -122,7 +124,7 @@ def _strategy_errors(strategy: ReadOnlyObject, path: str) -> Iterable[str]:
                 f"{path}.resources[{index}].weight: Invalid value: {weight}: "
                 f"resource weight of {entry.get('name') or ''} not in valid range (0, 100]"
             )
-    if kind == STRATEGIES[2]:
+    if kind == "RequestedToCapacityRatio":
         if ratio is None:
             yield f"{path}.requestedToCapacityRatio: Required value: must be specified when type is RequestedToCapacityRatio"
         else:

@@ -1,7 +1,8 @@
-"""The API objects other than nodes and Pods that scheduler plugins read: namespaces, Services, controllers, storage, devices,
-PodDisruptionBudgets and PodGroups.
+"""The scheduler's cache of the API objects, other than nodes and Pods, that its plugins read.
 
-Each resource has a version counter, so that caches can detect stale results.
+These are namespaces, Services, controllers, storage, devices, PodDisruptionBudgets and PodGroups. Each resource has a version counter, so
+that the plugins' caches can detect stale results. As in kube-scheduler's AssumeCache, a plugin can *assume* a change to an object before it
+has written that change to the apiserver.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -13,7 +14,8 @@ from kubesim.types import Object
 
 Groups = dict[Hashable, dict[str, Object]]  # the result of a grouping function -> object key -> object
 NOTHING: dict[str, Object] = {}
-# Default topology spread constraints and namespace selectors read these, so a Pod's signature (its key in plugin caches) depends on them.
+# A Pod's *signature* is the key under which plugins cache their results for it. It depends on these resources, because default topology
+# spread constraints and namespace selectors read them.
 SIGNATURE_RESOURCES = ("namespaces", "services", "replicationcontrollers", "replicasets", "statefulsets")
 STORAGE_RESOURCES = (
     "persistentvolumes",
@@ -42,7 +44,7 @@ class Objects:
         self._by_resource: dict[str, dict[str, Object]] = {}
         self._version: dict[str, int] = {}
         self._assumed: dict[tuple[str, str], list[Object]] = {}  # (resource, key) -> the original object, then each assumed state
-        self._ranks: dict[tuple[str, str], int] = {}
+        self._ranks: dict[tuple[str, str], int] = {}  # (resource, key) -> the object's position in the order of addition
         self._added_count = 0
         self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, then by grouping function
         self.observers: dict[str, list[Callable[[Object | None, Object | None], None]]] = {}  # by resource; called with (old, new)
@@ -54,10 +56,10 @@ class Objects:
         """Add an object or replace it. Raises ValueError for a resource that no plugin looks at."""
         if resource not in RESOURCES:
             raise ValueError(f"resource {resource!r}: expected one of {', '.join(RESOURCES)}")
-        known = self._by_resource.setdefault(resource, {})
+        by_key = self._by_resource.setdefault(resource, {})
         key = key_of(resource, obj)
-        before = known.get(key)
-        known[key] = obj
+        before = by_key.get(key)
+        by_key[key] = obj
         if before is None:
             self._added_count += 1
             self._ranks[resource, key] = self._added_count
@@ -68,13 +70,14 @@ class Objects:
     def assume(self, resource: str, obj: Object) -> None:
         """Store an object ahead of its write, until the watch delivers a newer state or ``restore`` is called.
 
-        Pods that share a claim each assume it. It returns to its former state when the last of them has restored it.
+        An object can be assumed several times, for example a claim that several Pods share. It returns to its original state when all of
+        these assumptions have been undone.
         """
         key = key_of(resource, obj)
-        known = self.get(resource, key)
-        if known is not None:
-            if not self.is_assumed(resource, known):
-                self._assumed[resource, key] = [known]
+        current = self.get(resource, key)
+        if current is not None:
+            if not self.is_assumed(resource, current):
+                self._assumed[resource, key] = [current]
             self._assumed[resource, key].append(obj)
         self.set(resource, obj)
 
@@ -87,7 +90,8 @@ class Objects:
         """Undo one ``assume``, unless the watch has delivered a newer state."""
         key = key_of(resource, obj)
         states = self._assumed.get((resource, key), [])
-        position = next((at for at in range(len(states) - 1, 0, -1) if states[at] is obj), None)
+        # Search from the latest assumption backwards. Index 0 is the original object, and is skipped.
+        position = next((index for index in range(len(states) - 1, 0, -1) if states[index] is obj), None)
         if position is None:
             return
         is_current = self.get(resource, key) is states[-1]
@@ -107,6 +111,7 @@ class Objects:
             self._bump_version(resource)
 
     def _index(self, resource: str, key: str, old: Object | None, new: Object | None) -> None:
+        """Update the groups and the selector index for a changed object, and notify the observers."""
         for group_of, groups in self._groups.get(resource, {}).items():
             if old is not None and (new is None or group_of(old) != group_of(new)):
                 del groups[group_of(old)][key]
@@ -131,7 +136,7 @@ class Objects:
         return self._by_resource.get(resource, NOTHING).get(key)
 
     def all(self, resource: str) -> Iterator[Object]:
-        """Every object of a resource, in the order they came."""
+        """Return every object of a resource, in the order in which they were added."""
         return iter(self._by_resource.get(resource, NOTHING).values())
 
     def rank(self, resource: str, obj: Object) -> int:
@@ -140,19 +145,19 @@ class Objects:
 
     def grouped(self, resource: str, group_of: Callable[[Object], Hashable]) -> Mapping[Hashable, Mapping[str, Object]]:
         """Return a resource's objects grouped by a key function. O(objects) the first time, then updated incrementally."""
-        known = self._groups.setdefault(resource, {})
-        if group_of not in known:
-            groups = known[group_of] = {}
+        groups_by_function = self._groups.setdefault(resource, {})
+        if group_of not in groups_by_function:
+            groups = groups_by_function[group_of] = {}
             for key, obj in self._by_resource.get(resource, NOTHING).items():
                 groups.setdefault(group_of(obj), {})[key] = obj
-        return known[group_of]
+        return groups_by_function[group_of]
 
     def version(self, resource: str) -> int:
         """Return a number that grows with each change of the resource."""
         return self._version.get(resource, 0)
 
     def namespace_labels(self, name: str) -> dict[str, str]:
-        """A namespace's labels; none when it is not there."""
+        """Return a namespace's labels, or an empty dict if the namespace is unknown."""
         namespace = self.get("namespaces", name)
         return (namespace["metadata"].get("labels") or {}) if namespace is not None else {}
 

@@ -43,7 +43,7 @@ def _account(name: str) -> Object:
 
 
 def _rule(verbs: str, groups: str, resources: str, namespaces: str = "*", cluster: bool = False) -> Object:
-    """Build a resource rule from space-separated lists. In ``groups``, ``''`` is the core group."""
+    """Build a resource rule from space-separated lists. In ``groups``, ``''`` is the core group. ``cluster`` sets ``clusterScope``."""
     rule: Object = {"verbs": verbs.split(), "apiGroups": [group.strip("'") for group in groups.split()], "resources": resources.split()}
     rule |= {"clusterScope": True} if cluster else {}
     return {**rule, "namespaces": namespaces.split()} if namespaces else rule
@@ -105,6 +105,7 @@ def flow_control_requests(user: str, now: str) -> Iterator[Request]:
 
 
 def _dangling_patch(name: str, level: str, exists: bool, now: str, user: str) -> Request:
+    """Return the patch that sets the Dangling condition of the FlowSchema ``name``. ``exists`` is whether its priority ``level`` exists."""
     status, reason, message_end = ("False", "Found", "and it exists") if exists else ("True", "NotFound", "but there is no such object")
     message = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}" {message_end}'
     condition = {"type": "Dangling", "status": status, "lastTransitionTime": now, "reason": reason, "message": message}

@@ -40,7 +40,7 @@ class Compactor:
         if target > max(self._last_target, 0) and target > self._context.state.store.compact_revision and member.is_leader:
             self._last_target = target
             proposal = self._context.propose(Call(), "compaction", {"revision": target}, as_user=False)
-            start(proposal, lambda answer, error: None)
+            start(proposal, lambda response, error: None)
 
     def _periodic_target(self, now_ns: int, revision: int) -> int:
         """Return the revision from one retention time ago, once per period, and 0 in between."""

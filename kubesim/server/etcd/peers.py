@@ -1,4 +1,6 @@
-"""The transport between the members of ``kubesim etcd``: one gRPC stream in each direction, with messages encoded by ``etcd.wire.plain``.
+"""The network transport between the members of ``kubesim etcd``, which runs kubesim's etcd as real server processes.
+
+Each pair of members has one gRPC stream in each direction. Its messages are serialized with ``pack`` and ``unpack``, not with protobuf.
 
 A member is addressed by its ``host``, which is its comma-separated peer URLs. A stream's headers carry the sender's cluster ID and host,
 and a member of another cluster is refused. A message that cannot be sent at once is dropped, since Raft retransmits. A second gRPC method
@@ -24,8 +26,8 @@ from kubesim.server.http.http2_client import ClientConnection, ClientStream
 SEND, MEMBERS = "/kubesim.etcd.Peer/Send", "/kubesim.etcd.Peer/Members"
 HEADERS = hpack.encode([(":status", "200"), ("content-type", "application/grpc")])
 DONE = hpack.encode([("grpc-status", "0")])
-REFUSED = hpack.encode([("grpc-status", "9"), ("grpc-message", "the cluster is another one")])
-UNKNOWN = hpack.encode([("grpc-status", "12"), ("grpc-message", "unknown method")])
+REFUSED = hpack.encode([("grpc-status", "9"), ("grpc-message", "the cluster is another one")])  # FAILED_PRECONDITION
+UNKNOWN = hpack.encode([("grpc-status", "12"), ("grpc-message", "unknown method")])  # UNIMPLEMENTED
 QUEUE_BYTES_MAX = 256 << 20
 REDIAL_SECONDS = 0.2
 REDIAL_SECONDS_MAX = 1.0
@@ -63,13 +65,13 @@ class MessageReader:
             self._on_end()
 
     def end_of_request(self) -> None:
-        """The other side has ended the stream."""
+        """Handle the end of the stream, which the other side has closed or reset."""
         self._on_end()
 
     reset = end_of_request
 
     def writable(self) -> None:
-        """Does nothing: messages are dropped, not queued."""
+        """Ignore that the stream can accept data again. No sender waits for that."""
 
 
 class Incoming(asyncio.Protocol):
@@ -112,6 +114,7 @@ class Incoming(asyncio.Protocol):
             self.close()
 
     def _open(self, stream: Stream) -> MessageReader | None:
+        """Handle a new gRPC call. Return a reader for a stream of Raft messages, or respond at once and return None."""
         peers, headers = self._peers, stream.headers
         path, source = headers.get(":path"), headers.get("sender", "")
         if path == MEMBERS:
@@ -264,6 +267,7 @@ class Peers:
 
 
 def _encode(message: Any) -> bytes:
+    """Serialize a message, and add gRPC's length prefix."""
     return packed(pack(message))
 
 

@@ -1,4 +1,8 @@
-"""The address and credentials with which one operator reaches a simulated cluster: a loopback port, a bearer token and a kubeconfig."""
+"""The address and credentials with which one Kubernetes operator reaches a simulated cluster.
+
+An operator is a real controller program that the user runs against the simulation. Each gets a loopback port, a bearer token and a
+kubeconfig file.
+"""
 
 import os
 import shutil
@@ -37,13 +41,12 @@ class Endpoint:
         self.token = os.urandom(32).hex()  # not from `secrets`, which is made deterministic for simulated processes
         self.tls: ssl.SSLContext | None = None
         self.kubeconfig = self.home / "kubeconfig"
-        self.kubeconfig.write_bytes(
-            orjson.dumps(self._build_kubeconfig({"certificate-authority-data": self._set_up_tls()} if uses_tls else {}))
-        )
+        tls_fields = {"certificate-authority-data": self._set_up_tls()} if uses_tls else {}
+        self.kubeconfig.write_bytes(orjson.dumps(self._build_kubeconfig(tls_fields)))
 
     def _set_up_tls(self) -> str:
         """Create the server's certificate and TLS context. Return the CA certificate in base64."""
-        from kubesim.server.apiserver.auth import certificates  # needs the server extra
+        from kubesim.server.apiserver.auth import certificates  # needs the optional dependencies of kubesim[server]
 
         authority = certificates.make_authority(is_timeless=True)
         server = certificates.make_server(authority, [HOST], is_timeless=True)

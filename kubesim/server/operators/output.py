@@ -28,6 +28,7 @@ def captured_log() -> Iterator[None]:
 
 
 def _calling_operator() -> KopfRuntime | None:
+    """Return the operator to which the current thread belongs, or None."""
     runtime = current.thread and current.thread.runtime
     return runtime if isinstance(runtime, KopfRuntime) else None
 

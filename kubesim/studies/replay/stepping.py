@@ -1,4 +1,8 @@
-"""``SteppedReplay``: a replay of a trace of jobs that pauses at each scheduling decision, so that the caller can make it."""
+"""``SteppedReplay``: replay a trace (a recorded list of batch jobs), and pause at each scheduling decision so that the caller can make it.
+
+It works like the function ``kubesim.replay``, but has the ``reset`` and ``step`` methods of a reinforcement learning environment.
+Internally, a *player* submits the jobs as virtual time passes, and a ``DecisionLoop`` runs the player until the next decision.
+"""
 
 from dataclasses import replace
 from typing import Any, Literal, Unpack
@@ -27,14 +31,16 @@ NODE, JOB, BOTH = DECISION_KINDS = ("node", "job", "both")
 class SteppedReplay(Branching):
     """A replay in which the caller chooses the node of each Pod, or the job that starts next.
 
-    A ``Decision`` is the choice of a node for one Pod. Each Pod of a gang gets its own, and a Pod that fits nowhere is left to the
-    scheduler. A ``JobDecision`` is the choice of the job that the batch queue starts; it comes up whenever a job can start.
+    A ``Decision`` is the choice of a node for one Pod. There is one for each Pod of a gang (a job whose Pods start together). A Pod
+    that fits nowhere is left to the scheduler. A ``JobDecision`` is the choice of the job that the batch queue starts; there is one
+    whenever a job can start.
 
     Args:
-        trace: As in ``replay``. It is read once.
-        nodes: As in ``replay``.
-        seed: As in ``replay``.
-        decisions: ``"node"``, ``"job"`` or ``"both"``. For jobs, ``queue`` is ``"fifo"`` by default, and gives their order.
+        trace: The jobs, as in ``replay``. They are read only once.
+        nodes: The cluster's nodes, as in ``replay``.
+        seed: The random seed.
+        decisions: Which decisions the caller makes: ``"node"``, ``"job"`` or ``"both"``. For job decisions, the option ``queue`` orders the
+            waiting jobs, and defaults to ``"fifo"``.
         options: Other arguments of ``replay``, except ``policy`` and ``progress``.
 
     Examples:
@@ -59,11 +65,12 @@ class SteppedReplay(Branching):
             raise ValueError("a stepped replay takes no policy; call it in your loop, or pass it to replay")
         if decisions not in DECISION_KINDS:
             raise ValueError(f"decisions is {decisions!r}; expected one of {', '.join(DECISION_KINDS)}")
-        settings: dict[str, Any] = {**({} if decisions == NODE else {"queue": "fifo"}), "nodes": nodes, **options}
+        defaults = {} if decisions == NODE else {"queue": "fifo"}
+        settings: dict[str, Any] = {**defaults, "nodes": nodes, **options}
         workload_options = {name: settings.pop(name) for name in WORKLOAD_OPTIONS & settings.keys()}
         self._workload = read_workload(trace, nodes=nodes, **workload_options)
         self._config = self._workload.configure(settings)
-        self._kind, self._seed = decisions, seed
+        self._decision_kind, self._seed = decisions, seed
         queue = self._config.queue if isinstance(self._config, ReplayConfig) else None
         if decisions != NODE and (queue is None or queue.suspend):
             raise ValueError(f'decisions="{decisions}" needs a batch queue without suspend; expected a queue such as "fifo"')
@@ -78,9 +85,11 @@ class SteppedReplay(Branching):
         assert self._run.player is not None
         self._player = self._run.player
         queues = self._run.queues
-        self._wait_tracker = WaitTracker(self._player, counts_gangs_once=self._kind == JOB)
-        queue = (queues.columns, queues.dispatcher) if self._kind != NODE and queues and queues.dispatcher else None
-        self._decisions = DecisionLoop(self._player, self._run.until_ns, offers_nodes=self._kind != JOB, queue=queue)
+        self._wait_tracker = WaitTracker(self._player, counts_gangs_once=self._decision_kind == JOB)
+        offers_nodes = self._decision_kind != JOB
+        offers_jobs = self._decision_kind != NODE
+        queue = (queues.columns, queues.dispatcher) if offers_jobs and queues and queues.dispatcher else None
+        self._decisions = DecisionLoop(self._player, self._run.until_ns, offers_nodes=offers_nodes, queue=queue)
         self._is_truncated = False
 
     def _branch_kernel(self) -> Kernel:
@@ -104,7 +113,7 @@ class SteppedReplay(Branching):
 
     @property
     def truncated(self) -> bool:
-        """Whether ``until`` ended the replay before it was finished."""
+        """Whether the time limit ``until`` ended the replay before all jobs had finished."""
         return self._is_truncated
 
     @property
@@ -143,7 +152,7 @@ class SteppedReplay(Branching):
 
         Args:
             row: An index at which ``feasible`` is true: the Pod's node, or the job that starts. None leaves the decision to the scheduler
-                or the queue. For a ``JobDecision``, ``"wait"`` starts nothing until the next arrival or end.
+                or the queue. For a ``JobDecision``, ``"wait"`` starts nothing until the next job arrives or ends.
 
         Raises:
             ValueError: The choice is not feasible. The decision can be made again.

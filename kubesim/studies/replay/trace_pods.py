@@ -1,9 +1,11 @@
-"""Build the Pod and PodGroup objects of a trace replay, and track how long each Pod's next attempt runs.
+"""Build the Pod and PodGroup objects for the replay of a trace (a recorded list of batch jobs), and track how long each Pod has left to
+run.
 
-A trace stores its jobs as arrays, and Pods and jobs are identified by their indices in them. An *attempt* is one creation of a Pod; an
-interrupted Pod is created again. The time ``NEVER`` means that there is no such time.
+A trace stores its jobs as numpy arrays, and Pods and jobs are identified by their indices in them. An *attempt* is one creation of a Pod;
+an interrupted Pod is created again. A *gang* is a job whose Pods must be scheduled together. ``NEVER`` stands for a duration without end,
+or for a time limit that does not exist.
 
-Dimension key: J jobs, P Pods.
+The suffix of an array names its axes: ``_J`` has an entry per job, ``_P`` per Pod, and ``_PR`` per Pod and resource.
 """
 
 from functools import cached_property
@@ -49,13 +51,14 @@ class TracePods:
         """Each job's time limit, rounded up to whole seconds for ``activeDeadlineSeconds``; NEVER if the job ends within it."""
         limit_ns_J, duration_ns_J = self._trace.time_limit_ns_J, self._trace.duration_ns_J
         rounded_ns_J = np.maximum(-(-limit_ns_J // SECOND), 1) * SECOND
-        return np.where((limit_ns_J != NEVER) & ((rounded_ns_J < duration_ns_J) | (duration_ns_J == NEVER)), rounded_ns_J, NEVER)
+        exceeds_limit_J = (rounded_ns_J < duration_ns_J) | (duration_ns_J == NEVER)
+        return np.where((limit_ns_J != NEVER) & exceeds_limit_J, rounded_ns_J, NEVER)
 
     @cached_property
     def duration_ns_J(self) -> Any:
         """Each job's duration. A never-ending job with a deadline gets one just past it, so that the replay waits for the deadline."""
-        is_cut_J = (self._trace.duration_ns_J == NEVER) & (self.deadline_ns_J != NEVER)
-        return np.where(is_cut_J, self.deadline_ns_J + SECOND, self._trace.duration_ns_J)
+        ends_only_by_deadline_J = (self._trace.duration_ns_J == NEVER) & (self.deadline_ns_J != NEVER)
+        return np.where(ends_only_by_deadline_J, self.deadline_ns_J + SECOND, self._trace.duration_ns_J)
 
     @cached_property
     def work_ns_J(self) -> Any:
@@ -99,15 +102,19 @@ class TracePods:
         obj, job = self._trace.pod(pod), self._trace.job_P[pod]
         if self._trace.gang_J[job]:
             obj = {**obj, "spec": {**obj["spec"], "schedulingGroup": {"podGroupName": self.group_name(job)}}}
-        if (deadline_ns := int(self.deadline_ns_P[pod])) != NEVER:
+        deadline_ns = int(self.deadline_ns_P[pod])
+        if deadline_ns != NEVER:
             obj = {**obj, "spec": {**obj["spec"], "activeDeadlineSeconds": deadline_ns // SECOND}}
-        if (duration_ns := int(self.duration_ns_P[pod])) != self._trace.duration_ns_J[job]:
+        # The annotation RUN_FOR tells the simulated kubelet how long the Pod's containers run.
+        duration_ns = int(self.duration_ns_P[pod])
+        if duration_ns != self._trace.duration_ns_J[job]:
             obj = with_annotations(obj, {RUN_FOR: format_duration(duration_ns)})
         if pod in self.endless:
             obj = with_annotations(obj, {RUN_FOR: "never"})
         return obj
 
-    # Without an apiserver, the scheduler's records (``PodInfo``, ``PodFacts``) load their fields lazily through the methods below.
+    # A replay can also run with only a scheduler and no apiserver. The scheduler's records of a Pod (``PodInfo``) and of its parsed spec
+    # (``PodFacts``) then load their fields lazily through the methods below.
 
     def stored_object(self, pod: int, uid: str) -> Object:
         """Return a new Pod as an apiserver would store it: with a uid, a creation timestamp, defaults and a Pending status."""
@@ -139,10 +146,11 @@ class TracePods:
         return {**SPEC_DEFAULTS, **self.submitted_object(pod)["spec"]}
 
     def requests(self, pod: int) -> PodRequests:
-        """Return a Pod's requests in the scheduler's form. The pairs are the (cpu, memory) that scoring uses."""
+        """Return a Pod's resource requests in the scheduler's form."""
         amounts = self._trace.requests_PR[pod].tolist()
-        real = {name: amount for name, amount in zip(self._trace.resources, amounts) if amount or name in (CPU, MEMORY)}
-        return PodRequests(real, (amounts[0], amounts[1]), (amounts[0], amounts[1]))
+        amount_by_resource = {name: amount for name, amount in zip(self._trace.resources, amounts) if amount or name in (CPU, MEMORY)}
+        cpu_and_memory = (amounts[0], amounts[1])  # the amounts that the scoring plugins use
+        return PodRequests(amount_by_resource, nominal_used=cpu_and_memory, nominal_scored=cpu_and_memory)
 
 
 def status_of(started: int) -> Object:

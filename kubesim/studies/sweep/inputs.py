@@ -1,6 +1,7 @@
-"""Hash the files that the arguments of a sweep refer to.
+"""Hash the files that the arguments of a parameter sweep refer to.
 
-The hashes are part of the sweep's fingerprint, so that results saved in an output folder are not reused after an input file changes.
+A sweep saves its results in an output folder, so that it can resume later. It stores these hashes with them, so that the results are not
+reused after an input file has changed.
 """
 
 import hashlib
@@ -28,6 +29,7 @@ def hash_input_files(arguments: Any, output: Path) -> dict[str, str]:
 
 
 def _possible_paths(value: Any) -> Iterator[str]:
+    """Yield every path and string in a nested value, except strings such as "" and "..", which have only dots and slashes."""
     if isinstance(value, Path) or (isinstance(value, str) and value.strip("./")):
         yield str(value)
     elif isinstance(value, Mapping) or type(value) in (list, tuple):
@@ -36,6 +38,7 @@ def _possible_paths(value: Any) -> Iterator[str]:
 
 
 def _files(name: str, output: Path) -> Iterator[str]:
+    """Yield the file ``name``, or all files below the folder ``name`` in sorted order. Yield nothing if it is neither."""
     if os.path.isfile(name):
         yield name
     if not os.path.isdir(name) or Path(name).resolve() == output:

@@ -1,7 +1,7 @@
 """Read and write the output folder of a parameter sweep, from which an interrupted sweep can resume.
 
-The folder has a manifest file with the fingerprint of the *study* (the sweep's code and inputs), and a journal with one JSON line per
-finished run.
+A sweep runs a simulation for each combination of parameters (a *grid point*) and each seed. The folder has a manifest file with a hash of
+the *study* (the sweep's code and inputs), and a journal with one JSON line per finished run.
 """
 
 import fcntl
@@ -22,9 +22,11 @@ Record = dict[str, Any]  # "point", "parameters", "seed" and the run's outcome
 
 def read_journal(folder: Path) -> dict[Key, Record]:
     """Return the last record of each run. A last line that an interruption cut short is ignored."""
-    folders.read_manifest(folder, KIND)
-    path, records = folder / JOURNAL, {}
-    for number, line in enumerate(path.read_bytes().split(b"\n")[:-1] if path.exists() else (), 1):
+    folders.read_manifest(folder, KIND)  # raises if this is not the output folder of a sweep
+    path = folder / JOURNAL
+    complete_lines = path.read_bytes().split(b"\n")[:-1] if path.exists() else []
+    records = {}
+    for number, line in enumerate(complete_lines, 1):
         try:
             record = json.loads(line)
             records[record["point"], record["seed"]] = record
@@ -35,7 +37,7 @@ def read_journal(folder: Path) -> dict[Key, Record]:
 
 @contextmanager
 def open_journal(folder: Path, study: str) -> Iterator[Callable[[Record], None]]:
-    """Create or reopen the output folder for the fingerprint ``study``, and yield a function that appends a record.
+    """Create or reopen the output folder for the study whose hash is ``study``, and yield a function that appends a record.
 
     Raises ValueError if the folder contains anything else, or another process is writing to it.
     """

@@ -56,6 +56,7 @@ def _constraints(labels: Object) -> Objects:
 
 @st.composite
 def _templates(draw: st.DrawFn, app: str, constraints: bool, restarts: tuple[str, ...] = ("Always",)) -> Object:
+    """Draw a Pod template with the label ``app``. Its restart policy is one of ``restarts``."""
     extra = draw(_optional(terminationGracePeriodSeconds=_one_of(30, 1, 60))) | (draw(_constraints({"app": app})) if constraints else {})
     sizes = {"cpu": draw(_one_of("100m", "250m", "1")), "memory": draw(_one_of("64Mi", "256Mi", "1Gi"))}
     pod = builders.pod(image=draw(_one_of(*IMAGES)), restartPolicy=draw(_one_of(*restarts)), **sizes, **extra)
@@ -77,41 +78,43 @@ def pods(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) ->
 def _workload(draw: st.DrawFn, kind: str, names: Names, constraints: bool, **fields: st.SearchStrategy[Any]) -> Object:
     """Draw a workload of ``kind`` whose selector matches its Pod template. ``fields`` are strategies for spec fields; None omits one."""
     name = draw(names)
-    is_legacy = kind == "ReplicationController"
+    is_replication_controller = kind == "ReplicationController"
     labels = {"app": f"{kind.lower()}-{name}"[:63].rstrip("-.")}
-    spec = {"selector": labels if is_legacy else {"matchLabels": labels}, "template": draw(_templates(labels["app"], constraints))}
+    selector = labels if is_replication_controller else {"matchLabels": labels}
+    spec = {"selector": selector, "template": draw(_templates(labels["app"], constraints))}
     drawn = draw(st.fixed_dictionaries({**fields, "minReadySeconds": _one_of(None, 5)}))
-    return _object("v1" if is_legacy else "apps/v1", kind, name, spec | {key: each for key, each in drawn.items() if each is not None})
+    spec |= {key: value for key, value in drawn.items() if value is not None}
+    return _object("v1" if is_replication_controller else "apps/v1", kind, name, spec)
 
 
 def deployments(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
-    """Deployments."""
+    """Generate Deployments. ``constraints`` adds scheduling constraints to the Pod template, as in ``pods``."""
     return _workload("Deployment", names, constraints, replicas=replicas, strategy=rollouts())
 
 
 def replica_sets(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
-    """ReplicaSets."""
+    """Generate ReplicaSets."""
     return _workload("ReplicaSet", names, constraints, replicas=replicas)
 
 
 def replication_controllers(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
-    """ReplicationControllers."""
+    """Generate ReplicationControllers."""
     return _workload("ReplicationController", names, constraints, replicas=replicas)
 
 
 def stateful_sets(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
-    """StatefulSets."""
+    """Generate StatefulSets, with either Pod management policy."""
     return _workload("StatefulSet", names, constraints, replicas=replicas, podManagementPolicy=_one_of(None, "Parallel"))
 
 
 def daemon_sets(names: Names = NAMES, *, constraints: bool = False) -> Objects:
-    """DaemonSets."""
+    """Generate DaemonSets, with various update strategies."""
     return _workload("DaemonSet", names, constraints, updateStrategy=_one_of(None, {"type": "OnDelete"}, builders.rolling(1, 0)))
 
 
 @st.composite
 def jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
-    """Jobs."""
+    """Generate Jobs with one to four completions, some of them parallel or indexed."""
     spec = {"completions": draw(st.integers(1, 4)), "template": draw(_templates("job", constraints, ("Never", "OnFailure")))}
     extra = _optional(parallelism=st.integers(1, 3), backoffLimit=st.integers(0, 3), completionMode=_one_of("Indexed"))
     return _object("batch/v1", "Job", draw(names), spec | draw(extra))
@@ -119,7 +122,7 @@ def jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) ->
 
 @st.composite
 def cron_jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
-    """CronJobs. A cluster does not converge until they are suspended."""
+    """Generate CronJobs. They keep creating Jobs, so a cluster does not converge until they are suspended."""
     job = draw(jobs(names, constraints=constraints))
     spec = {"schedule": draw(_one_of("@hourly", "*/5 * * * *", "* * * * *")), "jobTemplate": {"spec": job["spec"]}}
     return _object("batch/v1", "CronJob", job["metadata"]["name"], spec | draw(_optional(concurrencyPolicy=_one_of("Forbid", "Replace"))))

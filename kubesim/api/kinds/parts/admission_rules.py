@@ -19,7 +19,7 @@ FAILURE_POLICIES = ("Fail", "Ignore")
 MATCH_POLICIES = ("Equivalent", "Exact")
 REINVOCATION_POLICIES = ("IfNeeded", "Never")
 SCOPES = ("*", "Cluster", "Namespaced")
-_SELECTORS: Object = {"namespaceSelector": {}, "objectSelector": {}}
+_MATCH_ALL_SELECTORS: Object = {"namespaceSelector": {}, "objectSelector": {}}
 
 
 def default_rules(values: Object, name: str) -> Object:
@@ -29,7 +29,7 @@ def default_rules(values: Object, name: str) -> Object:
 
 def default_match(values: Object) -> Object:
     """Default MatchResources (or a webhook) to match everything."""
-    defaulted = with_defaults(values, {"matchPolicy": "Equivalent", **_SELECTORS})
+    defaulted = with_defaults(values, {"matchPolicy": "Equivalent", **_MATCH_ALL_SELECTORS})
     return default_rules(default_rules(defaulted, "resourceRules"), "excludeResourceRules")
 
 

@@ -152,14 +152,14 @@ def _host_network_errors(spec: Object, path: str, is_pod: bool) -> list[FieldErr
     errs: list[FieldError] = []
     for index, container in enumerate(spec.get("containers") or ()):
         for number, port in enumerate(container.get("ports") or ()):
-            host = port.get("hostPort") or 0
-            if (host or is_pod) and host != port.get("containerPort"):
+            host_port = port.get("hostPort") or 0
+            if (host_port or is_pod) and host_port != port.get("containerPort"):
                 at = f"{path}.containers[{index}].ports[{number}].hostPort"
-                errs.append(field.invalid(at, host, "must match `containerPort` when `hostNetwork` is true"))
+                errs.append(field.invalid(at, host_port, "must match `containerPort` when `hostNetwork` is true"))
     return errs
 
 
-_HOST_SYSCTLS = (  # host namespace -> its sysctls
+_HOST_SYSCTLS = (  # (the spec field that shares a host namespace, the prefixes of the sysctls that it then forbids)
     ("hostNetwork", ("net.",)),
     ("hostIPC", ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")),
 )
@@ -178,9 +178,9 @@ def _sysctl_errors(sysctls: Sequence[Object], path: str, spec: Object) -> list[F
         elif name in seen:
             errs.append(field.duplicate(at, name))
         seen.add(name)
-        for host, prefixes in _HOST_SYSCTLS:
-            if spec.get(host) and name.replace("/", ".").startswith(prefixes):
-                errs.append(field.invalid(at, name, f"may not be specified when '{host}' is true"))
+        for host_field, prefixes in _HOST_SYSCTLS:
+            if spec.get(host_field) and name.replace("/", ".").startswith(prefixes):
+                errs.append(field.invalid(at, name, f"may not be specified when '{host_field}' is true"))
     return errs
 
 
@@ -248,7 +248,7 @@ def per_pod_field_errors(spec: Object, path: str) -> list[FieldError]:
     return errs + _subdomain_errors(spec, path, "nodeName") + _host_name_errors(spec, path)
 
 
-# These results are cached by the identity of the argument, which many Pods share.
+# Predicates that cache their result by the identity of the argument. Many Pods share these objects, so each is validated only once.
 _are_tolerations_valid: IdentityMemo[bool] = IdentityMemo(lambda tolerations: not toleration_errors(tolerations, ""))
 _is_spread_valid: IdentityMemo[bool] = IdentityMemo(lambda constraints: not spread_errors(constraints, ""))
 # The DaemonSet Pods of a node share one affinity.

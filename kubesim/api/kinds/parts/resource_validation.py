@@ -1,4 +1,7 @@
-"""Validation of resource names and amounts. Upstream: ValidateContainerResourceRequirements and its helpers."""
+"""Validation of compute resource names and amounts, as in the requests and limits of containers and Pods.
+
+Upstream: ValidateContainerResourceRequirements and its helpers in pkg/apis/core/validation/validation.go.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 
@@ -108,6 +111,7 @@ def _hugepages_errors(name: str, amount: str, path: str) -> list[FieldError]:
 
 
 def _request_errors(name: str, request: str, limits: Mapping[str, str], path: str) -> list[FieldError]:
+    """Validate a request against its limit. It may not exceed the limit, and must equal it if the resource cannot be overcommitted."""
     limit = limits.get(name)
     if limit is None:
         return [] if may_overcommit(name) else [field.required(f"{path}.limits", "Limit must be set for non overcommitable resources")]
@@ -120,7 +124,7 @@ def _request_errors(name: str, request: str, limits: Mapping[str, str], path: st
 def _claim_errors(claims: Sequence[Object], path: str, pod_claim_names: frozenset[str]) -> list[FieldError]:
     """Validate ``resources.claims``: each refers to a claim of the Pod, or a request in it, without duplicates."""
     errs: list[FieldError] = []
-    seen: set[tuple[str, str]] = set()
+    seen: set[tuple[str, str]] = set()  # (claim name, request name); an empty request name means the whole claim
     for index, claim in enumerate(claims):
         at = f"{path}[{index}]"
         name = claim.get("name") or ""

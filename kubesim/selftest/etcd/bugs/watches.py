@@ -1,7 +1,8 @@
-"""Planted bugs of etcd watches: events that are missed, repeated, too early or too late.
+"""Deliberate bugs in etcd watches: events that are missed, repeated, too early or too late.
 
-Each function below takes the original method and returns a faulty replacement. ``WATCH_BUGS`` describes each bug, and lists the codes of
-the rules (docs/reference/rules.md) that are expected to catch it.
+kubesim's self-test patches each bug into the simulated etcd, to verify that its correctness checks detect it. Each function below takes the
+original method and returns a faulty replacement. An entry of ``WATCH_BUGS`` has the bug's name, the real etcd issue or the rule that
+inspired it, a description, the codes of the rules (docs/reference/rules.md) that should catch it, and the patches.
 """
 
 from typing import Any
@@ -17,6 +18,8 @@ REPEATED_REVISIONS = 4
 
 
 def _send_progress_early(original: Any) -> Any:
+    """Send a progress notification (a "watched" reply without events) while earlier events are still unsent."""
+
     def send(self: Streams, stream: Stream) -> None:
         watcher = stream.watcher
         if watcher is not None and not watcher.is_over and watcher.is_behind:
@@ -27,6 +30,8 @@ def _send_progress_early(original: Any) -> Any:
 
 
 def _repeat_after_snapshot(original: Any) -> Any:
+    """Move every watch back by a few revisions when the member loads a snapshot."""
+
     def move(self: Streams) -> None:
         for stream in self._streams.values():
             stream.next_revision = max(stream.next_revision - REPEATED_REVISIONS, self.member.state.store.compact_revision, 1)
@@ -36,6 +41,8 @@ def _repeat_after_snapshot(original: Any) -> Any:
 
 
 def _start_now(original: Any) -> Any:
+    """Start a watch at the current revision although it asked for a future one."""
+
     def watch(self: WatchHub, *arguments: Any, **options: Any) -> Watcher:
         watcher = original(self, *arguments, **options)
         watcher.revision = min(watcher.revision, self.revision)
@@ -45,6 +52,8 @@ def _start_now(original: Any) -> Any:
 
 
 def _skip_compacted(original: Any) -> Any:
+    """Start a watch at the oldest remaining revision, instead of failing because its start revision was compacted."""
+
     def watch(self: WatchHub, key: bytes, range_end: bytes | None, start_revision: int, *arguments: Any, **options: Any) -> Watcher:
         oldest = self.store.compact_revision
         return original(self, key, range_end, max(start_revision, oldest) if start_revision else 0, *arguments, **options)
@@ -53,6 +62,8 @@ def _skip_compacted(original: Any) -> Any:
 
 
 def _drop_tombstone(original: Any) -> Any:
+    """Omit a delete event whose revision is exactly the compacted revision."""
+
     def take_log(self: Watcher, hub: WatchHub, limit: int) -> list[Change]:
         oldest = hub.store.compact_revision
         return [change for change in original(self, hub, limit) if not (change.is_delete and change.revision == oldest)]
@@ -61,16 +72,20 @@ def _drop_tombstone(original: Any) -> Any:
 
 
 def _repeat_in_txn(original: Any) -> Any:
+    """Deliver one event of a transaction twice."""
+
     def take(self: Watcher, limit: int = 0) -> list[Change]:
         changes = original(self, limit)
         # Repeat the first change that has the same revision as its predecessor.
-        pairs = [position for position in range(1, len(changes)) if changes[position].revision == changes[position - 1].revision]
-        return [*changes[: pairs[0] + 1], changes[pairs[0]], *changes[pairs[0] + 1 :]] if pairs else changes
+        positions = [position for position in range(1, len(changes)) if changes[position].revision == changes[position - 1].revision]
+        return [*changes[: positions[0] + 1], changes[positions[0]], *changes[positions[0] + 1 :]] if positions else changes
 
     return take
 
 
 def _split_revision(original: Any) -> Any:
+    """Send the events of one revision in two messages."""
+
     def reply(self: Streams, stream: Stream, kind: str, payload: Any, extra: Any) -> None:
         if kind == "watched" and len(payload) > 1 and payload[-1].revision == payload[-2].revision:
             original(self, stream, kind, payload[:-1], extra)
@@ -81,6 +96,8 @@ def _split_revision(original: Any) -> Any:
 
 
 def _reopen_from_now(original: Any) -> Any:
+    """Resume a broken watch at the current revision, instead of where it had stopped."""
+
     def reopen(self: EtcdClient, watch: Watch, stream: int) -> None:
         if self._watches.get(stream) is watch:
             watch.next_revision = 0
@@ -90,6 +107,8 @@ def _reopen_from_now(original: Any) -> Any:
 
 
 def _hide_compact_revision(original: Any) -> Any:
+    """End a compacted watch with an error that lacks the real compacted revision."""
+
     def end(self: Streams, stream: Stream, error: Exception) -> None:
         if isinstance(error, Compacted):
             error = Compacted(1, 0)

@@ -65,7 +65,7 @@ class Encoder:
         return orjson.dumps({key: value for key, value in full.items() if key not in ("kind", "apiVersion")}, option=OPTIONS)
 
     def invalidate(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
-        """Invalidate an object's cached JSON. Called for every write."""
+        """Drop the cached JSON of ``obj``. The apiserver calls this hook after every write; the other arguments are unused."""
         self._json_by_uid.pop(obj["metadata"].get("uid", ""), None)
 
     def stored_json(self, obj: Object, kind: Kind) -> bytes:
@@ -81,6 +81,7 @@ class Encoder:
     def _prepend_type(self, text: bytes, kind: Kind) -> bytes:
         if kind.is_custom:
             return text
+        # Splice the two fields in after the opening brace. The JSON of an empty object, "{}", needs no comma.
         head = b'{"kind":"%s","apiVersion":"%s"' % (kind.kind.encode(), kind.api_version.encode())
         return head + (b"," if len(text) > 2 else b"") + text[1:]
 
@@ -91,6 +92,7 @@ class Encoder:
         parts = b",".join([item_json(obj, schema) for obj in object_list["items"]])
         metadata = {"continue": "", **object_list["metadata"]} if kind.is_custom else object_list["metadata"]
         head = {"kind": object_list["kind"], "apiVersion": object_list["apiVersion"], "metadata": metadata}
+        # Drop the closing brace of the head, and append the items, which are already encoded.
         return orjson.dumps(head)[:-1] + b',"items":[' + parts + b"]}"
 
     def encode_object(self, obj: Object, media: str) -> bytes:
@@ -116,6 +118,7 @@ class Encoder:
         return orjson.dumps(obj, option=SORTED_OPTIONS if is_custom else OPTIONS)
 
     def _completed_items(self, object_list: Object) -> Iterable[Object]:
+        """Yield the items of a list with their empty fields added. An item that has no apiVersion and kind stays without them."""
         kind, version = object_list["kind"].removesuffix("List"), object_list["apiVersion"]
         for item in object_list["items"]:
             full = self.with_empty_fields({"apiVersion": version, "kind": kind, **item})

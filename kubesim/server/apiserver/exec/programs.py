@@ -26,7 +26,7 @@ class CommandResult(NamedTuple):
 
 
 def failure(text: str, code: int = FAILED) -> CommandResult:
-    """A failed outcome with only an error message."""
+    """Return the result of a command that failed with the error message ``text``."""
     return CommandResult(b"", f"{text}\n".encode(), code)
 
 
@@ -111,7 +111,8 @@ def _cd(session: Session, arguments: list[str], stdin: bytes) -> CommandResult:
 
 def _exit(session: Session, arguments: list[str], stdin: bytes) -> CommandResult:
     session.has_ended = True
-    return CommandResult(code=int(arguments[0]) & 255 if arguments and arguments[0].isdecimal() else session.code)
+    has_status = arguments and arguments[0].isdecimal()
+    return CommandResult(code=int(arguments[0]) & 255 if has_status else session.code)
 
 
 def _export(session: Session, arguments: list[str], stdin: bytes) -> CommandResult:
@@ -141,7 +142,8 @@ def _test(session: Session, arguments: list[str], stdin: bytes) -> CommandResult
             "-z": not words[1],
         }  # fmt: skip
         return CommandResult(code=int(not results[words[0]]))
-    return CommandResult(code=int(len(words) != 1 or not words[0]))
+    is_true = len(words) == 1 and words[0] != ""  # ``test STRING`` is true for a non-empty string
+    return CommandResult(code=int(not is_true))
 
 
 def _head_or_tail(name: str) -> Program:
@@ -169,7 +171,8 @@ def _grep(session: Session, arguments: list[str], stdin: bytes) -> CommandResult
     except BadPattern as error:
         return failure(f"grep: bad regex '{rest[0]}': {error}", MISUSED)
     input_result = _cat(session, rest[1:], stdin)
-    lines = [line for line in input_result.stdout.splitlines(keepends=True) if bool(pattern.search(line.rstrip(b"\n"))) != ("v" in options)]
+    is_inverted = "v" in options
+    lines = [line for line in input_result.stdout.splitlines(keepends=True) if bool(pattern.search(line.rstrip(b"\n"))) != is_inverted]
     return CommandResult(b"".join(lines), input_result.stderr, input_result.code or int(not lines))
 
 
@@ -181,7 +184,7 @@ def _rm(session: Session, arguments: list[str], stdin: bytes) -> CommandResult:
         if not found and "f" not in options:
             return failure(f"rm: can't remove '{name}': No such file or directory")
         for each in found:
-            error_message = session.files.write(each, None)
+            error_message = session.files.write(each, None)  # writing None deletes the file
             if error_message:
                 return failure(f"rm: can't remove '{name}': {error_message}")
     return CommandResult()

@@ -1,4 +1,9 @@
-"""Extends the TCP connection of a real etcd client over the simulated network to a simulated member, so that network faults affect it."""
+"""Connect a real etcd client, such as etcdctl, to a simulated etcd member.
+
+The client opens a real TCP socket. Its bytes then travel over the simulated network, so that latency and network faults affect them:
+
+    client <-> real socket <-> Connection <-> a Pipe in each direction <-> the member's gRPC and HTTP server
+"""
 
 import asyncio
 from collections import deque
@@ -17,7 +22,7 @@ RETRANSMIT_NS = 200 * MILLISECOND  # Linux's shortest retransmission timeout
 
 
 class Pipe:
-    """One direction of a connection. As in TCP, what is sent arrives once and in order, and waits while the link is cut.
+    """One direction of a connection. As in TCP, what is sent arrives once and in order, and waits while the network link is down.
 
     It applies the link's latency but no jitter, so that results do not depend on how the operating system splits the bytes.
     """
@@ -26,10 +31,10 @@ class Pipe:
         self._kernel = network.kernel
         self._link = network.link(source, destination)
         self._queue: deque[tuple[int, Callable[[], object]]] = deque()  # (arrival time, callback)
-        self._timer = 0
+        self._timer = 0  # the handle of the next delivery, or 0
 
     def send(self, arrive: Callable[[], object]) -> None:
-        """Call ``arrive`` after the link's latency, or later if the link is cut."""
+        """Call ``arrive`` after the network link's latency, or later if the link is down."""
         self._queue.append((self._kernel.now_ns + self._link.profile.latency_ns, arrive))
         if not self._timer:
             self._deliver_at(self._queue[0][0])
@@ -56,8 +61,8 @@ class Connection(asyncio.Protocol):
         self._loop = loop
         self._api = api
         self._client = client
-        self._upstream = Pipe(network, address, api.member.name)
-        self._downstream = Pipe(network, api.member.name, address)
+        self._to_member = Pipe(network, address, api.member.name)
+        self._to_client = Pipe(network, api.member.name, address)
         self._socket: asyncio.Transport
         self._member_end: ClientConnection | None = None  # None unless the member's end is open
 
@@ -66,15 +71,15 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the handshake."""
         self._socket = cast(asyncio.Transport, transport)
-        self._upstream.send(self._accept)
+        self._to_member.send(self._accept)
 
     def data_received(self, data: bytes) -> None:
-        """Send bytes to the member. A paused one reads them when it resumes."""
-        self._upstream.send(partial(self._api.member.call_in_process, self._read, data))
+        """Send bytes to the member. If the member is paused, it reads them when it resumes."""
+        self._to_member.send(partial(self._api.member.call_in_process, self._read, data))
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Close the member's end, once the news has crossed the network."""
-        self._upstream.send(partial(self._api.member.call_in_process, self.close))
+        """Close the member's end, after the delay of the simulated network."""
+        self._to_member.send(partial(self._api.member.call_in_process, self.close))
 
     def _deliver(self, data: bytes | None) -> None:
         """Write ``data`` to the real socket, or close the socket if ``data`` is None."""
@@ -89,9 +94,9 @@ class Connection(asyncio.Protocol):
 
     def _accept(self) -> None:
         if not self._api.member.is_running:
-            self._downstream.send(partial(self._deliver, None))
+            self._to_client.send(partial(self._deliver, None))
             return
-        self._api.on_stop[self.close] = None
+        self._api.on_stop[self.close] = None  # register a callback; the dict serves as an ordered set
         self._member_end = self._api.front.connection()
         self._member_end.connection_made(_Transport(self))
 
@@ -107,14 +112,14 @@ class Connection(asyncio.Protocol):
 
     def write(self, data: bytes) -> None:
         """Send bytes to the client."""
-        self._downstream.send(partial(self._deliver, data))
+        self._to_client.send(partial(self._deliver, data))
 
     def close(self) -> None:
-        """Close the member's end and drop its calls. After a power cut, the client learns of that when the host is back."""
+        """Close the member's end and drop its calls. If the member's host has lost power, the client notices only when the host is back."""
         member_end, self._member_end = self._member_end, None
         if member_end is not None:
             del self._api.on_stop[self.close]
-            self._downstream.send(partial(self._deliver, None))
+            self._to_client.send(partial(self._deliver, None))
             member_end.connection_lost(None)
 
 
@@ -130,11 +135,11 @@ class _Transport(asyncio.Transport):
         self._connection.write(data)
 
     def is_closing(self) -> bool:
-        """Whether it is closed."""
+        """Return whether the member's end is closed."""
         return self._connection.is_closed
 
     def close(self) -> None:
-        """Close it after what was written."""
+        """Close the connection. The bytes that were already written still arrive."""
         self._connection.close()
 
     abort = close

@@ -1,7 +1,10 @@
-"""``Frame``: a table of jobs or nodes whose columns are named by *field*: kubesim's standard name, such as "arrival" or "cpu".
+"""``Frame``: the table of jobs or nodes that was read from a workload trace file, such as a CSV file, before its cells are parsed.
 
-The reader of a trace format builds a frame and adjusts it, and ``builder.build`` converts it to a ``Trace``. For speed, conversions work
-on whole columns, or once per distinct cell. Errors and warnings name the file and line.
+Each column is stored under a *field* name. This is kubesim's standard name for the column, such as "arrival" or "cpu", whatever the file's
+header calls it. The reader of a trace format builds a frame and adjusts it, and ``builder.build`` then converts it to a ``Trace``.
+
+For speed, conversions work on whole columns, or once per distinct cell. Errors and warnings name the file and line. Most values annotated
+``Any`` are numpy arrays with one element per row.
 """
 
 import dataclasses
@@ -15,24 +18,16 @@ from kubesim.workload.traces.csv_rows import EMPTY, Row, Warn
 from kubesim.workload.traces.tables.cells import Cells
 
 T = TypeVar("T")
-WORK_FIELDS = (
-    "arrival",
-    "start",
-    "end",
-    "duration",
-    "cpu",
-    "gpu",
-    "instances",
-    "nodes",
-)  # these determine a job's core-hours and GPU-hours
+# The fields that determine a job's *work*, which is its core-hours and GPU-hours.
+WORK_FIELDS = ("arrival", "start", "end", "duration", "cpu", "gpu", "instances", "nodes")
 
 
 class SkippedRows(NamedTuple):
-    """Rows that a format's reader has left out. ``frame`` has their ``WORK_FIELDS``, or is None if other rows include their work."""
+    """Rows that the reader of a trace format has left out. They are recorded so that the omitted work can be reported."""
 
     reason: str
-    rows: int
-    frame: "Frame | None"
+    rows: int  # how many rows were left out
+    frame: "Frame | None"  # their ``WORK_FIELDS``; None if their work is already counted in other rows
 
 
 @dataclass
@@ -45,7 +40,9 @@ class Frame:
     headers: dict[str, tuple[str, str]]  # field -> (the header as written, the unit of a bare number)
     decimal_mark: str = "."  # "" when the file does not show which it uses
     point_may_group: bool = False  # whether "." may be a thousands separator
-    others: "Frame | None" = None  # the file's extra columns, by header and with all original rows; a queue's rank function may read them
+    # The file's columns that map to no field, keyed by header and with all original rows. A user's function that orders the batch queue
+    # may read them.
+    others: "Frame | None" = None
     origins: Any = None  # each row's index in ``others``; None until rows are removed or reordered
     skipped: list[SkippedRows] = dataclasses.field(default_factory=list)
 
@@ -72,10 +69,11 @@ class Frame:
 
     def distinct(self, fields: Sequence[str], convert: Callable[[Row], T]) -> tuple[Any, list[T]]:
         """Call ``convert`` once for each distinct combination of ``fields``. Return each row's index in the results, and the results."""
+        # A factorized column is a pair: each row's index into the column's distinct texts, and those texts.
         columns = {field: self.cells[field].factorized for field in fields if field in self}
-        codes, firsts = combinations([codes for codes, _ in columns.values()], len(self))
-        texts = ({field: values[each[row]] for field, (each, values) in columns.items()} for row in firsts)
-        return codes, [convert(self.row(row, cells)) for row, cells in zip(firsts, texts)]
+        codes, first_rows = combinations([codes for codes, _ in columns.values()], len(self))
+        first_cells = ({field: texts[indices[row]] for field, (indices, texts) in columns.items()} for row in first_rows)
+        return codes, [convert(self.row(row, cells)) for row, cells in zip(first_rows, first_cells)]
 
     def convert(self, fields: Sequence[str], convert: Callable[[Row], Any], dtype: Any = float) -> Any:
         """Return an array with the result of ``convert`` for each row; None becomes NaN."""
@@ -98,7 +96,8 @@ class Frame:
 
         if field not in self:
             return np.full(len(self), np.nan)
-        return self.convert([field], number) if (values := self.as_floats(field)) is None else values
+        values = self.as_floats(field)
+        return self.convert([field], number) if values is None else values
 
     def texts(self, field: str) -> Any:
         """Return a column as an array of strings, with "" for an empty cell or an absent column."""
@@ -108,7 +107,8 @@ class Frame:
     def set(self, field: str, values: Any, unit: str = "") -> None:
         """Set a field to a sequence with a value for each row, or to one scalar for all rows."""
         self.cells[field] = Cells.of(np.full(len(self), values) if np.isscalar(values) else values)
-        self.headers[field] = (self.headers.get(field, (field,))[0], unit)
+        header = self.headers[field][0] if field in self.headers else field
+        self.headers[field] = (header, unit)
 
     def drop(self, *fields: str) -> None:
         """Remove fields, if they are there."""
@@ -129,7 +129,8 @@ class Frame:
     def skip(self, is_skipped: Any, what: str, warn: Warn, *, are_parts: bool = False) -> None:
         """Remove the rows at which the array ``is_skipped`` is true, with a warning. Raises ValueError if no row would remain.
 
-        ``are_parts`` means that the rows are parts of other jobs, so their work is not counted as left out.
+        ``what`` describes the rows in messages. ``are_parts`` means that the rows are parts of jobs that other rows describe, so their work
+        is not counted as left out.
         """
         if is_skipped.all():
             raise ValueError(f"{self.source}: there are only {what}; expected at least one job that ran")
@@ -151,9 +152,10 @@ def combinations(columns: Sequence[Any], count: int) -> tuple[Any, list[int]]:
     for column in columns:
         keys = keys * (int(column.max(initial=0)) + 1) + column
         if keys.max(initial=0) > count:
-            keys = np.unique(keys, return_inverse=True)[1]
+            keys = np.unique(keys, return_inverse=True)[1]  # renumber, so that no key exceeds ``count``
     first_of_key = np.full(count + 1, count)
     np.minimum.at(first_of_key, keys, np.arange(count))
     firsts = np.sort(first_of_key[first_of_key < count])
-    first_of_key[keys[firsts]] = np.arange(len(firsts))
-    return first_of_key[keys], firsts.tolist()
+    number_of_key = first_of_key  # the array is reused
+    number_of_key[keys[firsts]] = np.arange(len(firsts))
+    return number_of_key[keys], firsts.tolist()
