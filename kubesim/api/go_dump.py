@@ -31,10 +31,12 @@ _POD_ORDER = (  # the order of the internal type, which differs from v1
     "enableServiceLinks", "topologySpreadConstraints", "os", "schedulingGates", "resourceClaims", "resources", "hostnameOverride",
     "schedulingGroup",
 )  # fmt: skip
+# The prefixes of JSON field names for which Go does more than capitalize the first letter, as in dnsPolicy -> DNSPolicy.
 _ACRONYM = re.compile(
     "(?:api|aws|csi|dns|fc|fs|gce|grpc|http|ip|iscsi|nfs|os|rbd|tcp|tty|uid|url)(?=[A-Z]|$)|se(?=Linux)|cephfs|scaleIO|storageos"
 )
 _MIXED_CASE_NAMES = {"cephfs": "CephFS", "scaleIO": "ScaleIO", "storageos": "StorageOS"}
+# By type code: string, bytes, int32, int64, number, boolean, int-or-string and quantity.
 _ZERO_VALUES = {"s": "", "y": "", "i": 0, "l": 0, "n": 0, "b": False, "x": 0, "q": "0"}
 
 
@@ -57,10 +59,10 @@ def _to_go_value(value: Any, field_type: Field) -> Any:
     if struct is None or not struct.fields or not isinstance(value, dict):
         return value
     names = [name for name in (_POD_ORDER if field_type.ref == POD_SPEC else order_of(field_type.ref)) if name in struct.fields]
-    for name, before in (("quobyte", "rbd"), ("fsGroupChangePolicy", "fsGroup")):  # the internal type orders these differently
+    for name, predecessor in (("quobyte", "rbd"), ("fsGroupChangePolicy", "fsGroup")):  # the internal type orders these differently
         if name in names:
             names.remove(name)
-            names.insert(names.index(before) + 1, name)
+            names.insert(names.index(predecessor) + 1, name)
     go_fields: Object = {}
     for name in names:
         member_type = struct.fields[name]
@@ -76,6 +78,7 @@ def _to_go_value(value: Any, field_type: Field) -> Any:
 
 
 def _zero_value(owner: str, name: str, field_type: Field) -> Any:
+    """Return what Go shows for the absent field ``name`` of the definition ``owner``."""
     if field_type.code == "@":
         return _to_go_value({}, field_type) if name in always_written_fields(owner) else None
     return None if is_pointer(owner, name) else _ZERO_VALUES.get(field_type.code)

@@ -16,7 +16,7 @@ from kubesim.api.errors import FieldError
 LABEL_SIZE_MAX = 63
 SUBDOMAIN_SIZE_MAX = 253
 ANNOTATIONS_SIZE_MAX = 256 * 1024
-_MEMO_MAX = 16384
+_CACHE_SIZE = 16384
 
 _DNS_LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _DNS_SUBDOMAIN = rf"{_DNS_LABEL}(\.{_DNS_LABEL})*"
@@ -64,7 +64,7 @@ SUBDOMAIN_WRONG = _regex_message(
 _UNDERSCORED_LABEL = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
 _UNDERSCORED = rf"{_UNDERSCORED_LABEL}(\.{_UNDERSCORED_LABEL})*"
 _is_underscored = re.compile(_UNDERSCORED + r"\Z").match
-UNDERSCORED_WRONG = _regex_message(
+UNDERSCORED_MESSAGE = _regex_message(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an "
     "alphanumeric character",
     _UNDERSCORED,
@@ -72,7 +72,7 @@ UNDERSCORED_WRONG = _regex_message(
 )
 _WILDCARD = rf"\*\.{_DNS_SUBDOMAIN}"
 _is_wildcard = re.compile(_WILDCARD + r"\Z").match
-WILDCARD_WRONG = _regex_message(
+WILDCARD_MESSAGE = _regex_message(
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case "
     "alphanumeric characters, '-' or '.' and end with an alphanumeric character",
     _WILDCARD,
@@ -104,11 +104,11 @@ CONFIG_KEY_WRONG = _regex_message(
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'", _CONFIG_KEY, "key.name", "KEY_NAME", "key-name"
 )
 ENV_NAME_WRONG = "a valid environment variable name must consist only of printable ASCII characters other than '='"
-HEADER_NAME_WRONG = _regex_message("a valid HTTP header must consist of alphanumeric characters or '-'", "[-A-Za-z0-9]+", "X-Header-Name")
+HEADER_NAME_MESSAGE = _regex_message("a valid HTTP header must consist of alphanumeric characters or '-'", "[-A-Za-z0-9]+", "X-Header-Name")
 PERCENT_WRONG = _regex_message("a valid percent string must be a numeric string followed by an ending '%'", _PERCENT, "1%", "93%")
-CIDR_WRONG = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
-BITS_BEYOND = "must not have bits set beyond the prefix length"
-PORT_RANGE_WRONG = "must be between 1 and 65535, inclusive"
+CIDR_MESSAGE = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
+HOST_BITS_MESSAGE = "must not have bits set beyond the prefix length"
+PORT_RANGE_MESSAGE = "must be between 1 and 65535, inclusive"
 NOT_NEGATIVE = "must be greater than or equal to 0"
 
 
@@ -138,12 +138,12 @@ def check_dns_subdomain(text: str) -> list[str]:
 
 def check_subdomain_with_underscore(text: str) -> list[str]:
     """A search domain: a subdomain that may have underscores."""
-    return _length_errors(text, SUBDOMAIN_SIZE_MAX) + ([] if _is_underscored(text) else [UNDERSCORED_WRONG])
+    return _length_errors(text, SUBDOMAIN_SIZE_MAX) + ([] if _is_underscored(text) else [UNDERSCORED_MESSAGE])
 
 
 def check_wildcard_subdomain(text: str) -> list[str]:
     """A name such as *.example.com."""
-    return _length_errors(text, SUBDOMAIN_SIZE_MAX) + ([] if _is_wildcard(text) else [WILDCARD_WRONG])
+    return _length_errors(text, SUBDOMAIN_SIZE_MAX) + ([] if _is_wildcard(text) else [WILDCARD_MESSAGE])
 
 
 def check_dns_1035_label(text: str) -> list[str]:
@@ -159,7 +159,7 @@ def check_path_segment(text: str) -> list[str]:
     return [f"may not contain '{part}'" for part in ("/", "%") if part in text]
 
 
-@lru_cache(_MEMO_MAX)
+@lru_cache(_CACHE_SIZE)
 def _qualified_name_errors(text: str) -> tuple[str, ...]:
     parts = text.split("/")
     problems: list[str] = []
@@ -185,14 +185,14 @@ def check_qualified_name(text: str) -> list[str]:
     return list(_qualified_name_errors(text))
 
 
-@lru_cache(_MEMO_MAX)
+@lru_cache(_CACHE_SIZE)
 def _label_value_errors(text: str) -> tuple[str, ...]:
     problems = _byte_length_errors(text, LABEL_SIZE_MAX)
     return tuple(problems if _is_label_value(text) else [*problems, LABEL_VALUE_WRONG])
 
 
 def check_label_value(text: str) -> list[str]:
-    """A label value: empty, or up to 63 characters of a name."""
+    """A label value: empty, or up to 63 letters, digits, '-', '_' and '.', beginning and ending with a letter or digit."""
     return list(_label_value_errors(text))
 
 
@@ -214,7 +214,7 @@ def check_port_name(text: str) -> list[str]:
 
 def check_port_number(number: int) -> list[str]:
     """A TCP, UDP or SCTP port."""
-    return [] if 1 <= number <= 65535 else [PORT_RANGE_WRONG]
+    return [] if 1 <= number <= 65535 else [PORT_RANGE_MESSAGE]
 
 
 def check_env_name(text: str) -> list[str]:
@@ -224,7 +224,7 @@ def check_env_name(text: str) -> list[str]:
 
 def check_header_name(text: str) -> list[str]:
     """The name of an HTTP header."""
-    return [] if _is_header_name(text) else [HEADER_NAME_WRONG]
+    return [] if _is_header_name(text) else [HEADER_NAME_MESSAGE]
 
 
 def check_config_key(text: str) -> list[str]:
@@ -309,14 +309,14 @@ def _cidr_problem(text: str) -> str:
     try:
         interface = ipaddress.ip_interface(stripped)
     except ValueError:
-        return CIDR_WRONG
+        return CIDR_MESSAGE
     if not slash or not size.isdecimal() or "%" in host:
-        return CIDR_WRONG
+        return CIDR_MESSAGE
     if stripped != text:
         return "must not have leading 0s in IP or prefix length"
     if _is_ipv4_mapped(host):
         return "must not have an IPv4-mapped IPv6 address"
-    return "" if interface.ip == interface.network.network_address else BITS_BEYOND
+    return "" if interface.ip == interface.network.network_address else HOST_BITS_MESSAGE
 
 
 def check_percent(text: str) -> list[str]:

@@ -13,7 +13,7 @@ from kubesim.apiserver.registry import NO_PROPAGATION, ORPHANS_BY_DEFAULT, Resou
 from kubesim.kernel.time import DURATION_NS_MAX, SECOND, format_time, parse_time
 from kubesim.types import Object
 
-FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
+FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"  # the garbage collector's finalizers
 POLICIES = ("Foreground", "Background", "Orphan")
 GRACE_SECONDS_MAX = 100 * 365 * 86_400  # keeps the deletion time within the range of the clock
 
@@ -72,6 +72,7 @@ def begin_graceful_deletion(resource: Resource, obj: Object, options: Mapping[st
     if "deletionTimestamp" in obj["metadata"]:
         return _shorten(obj, requested)
     grace = default(obj) if requested is None else requested
+    # A Pod that has finished or was never scheduled has no containers to stop, so it needs no grace period.
     finished = (obj.get("status") or {}).get("phase") in ("Succeeded", "Failed")
     if finished or not obj["spec"].get("nodeName"):
         grace = 0
@@ -96,7 +97,7 @@ def _shorten(obj: Object, requested: int | None) -> GraceDecision:
 def marked_for_deletion(obj: Object, now_ns: int, grace_seconds: int) -> Object:
     """A copy with deletionTimestamp and the grace period set, and with its generation incremented if it has one."""
     metadata = obj["metadata"].copy()
-    metadata["resourceVersion"] = ""
+    metadata["resourceVersion"] = ""  # the write assigns the new one
     metadata["deletionTimestamp"] = format_time(min(now_ns + grace_seconds * SECOND, DURATION_NS_MAX))
     metadata["deletionGracePeriodSeconds"] = grace_seconds
     if metadata.get("generation"):

@@ -4,6 +4,8 @@ Tracking compares the whole object on each write, so it is a server option (``tr
 ``managedFields`` already, from an apply, are tracked. Server-side apply works either way.
 
 ``Managed`` is the decoded form of ``managedFields``: each manager has a ``Claim``, the set of field paths that it owns, and a timestamp.
+A path is a tuple in the notation of FieldsV1, such as ``("f:spec", "f:replicas")``. ``Field("@", ref=name)`` is the schema type that refers
+to the OpenAPI definition ``name``.
 
 Upstream: apimachinery/pkg/util/managedfields/internal and apiserver/pkg/endpoints/handlers/{create,update,patch}.go.
 """
@@ -31,22 +33,22 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.types import Object
 
-KEY = "managedFields"
+MANAGED_FIELDS_KEY = "managedFields"
 BEFORE_FIRST_APPLY = "before-first-apply"
 KUBECTL = "kubectl"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-UNOWNED_METADATA = (
+UNOWNED_METADATA = (  # the fields of ``metadata`` that no manager can own
     "name", "namespace", "creationTimestamp", "selfLink", "uid", "clusterName", "generation", "managedFields", "resourceVersion",
 )  # fmt: skip
 UNOWNED_SUBTREES: tuple[Path, ...] = tuple(("f:metadata", f"f:{name}") for name in UNOWNED_METADATA)
 CREATE_CACHE_MAX = 1024
-UNOWNED_PATHS: tuple[Path, ...] = (("f:apiVersion",), ("f:kind",), ("f:metadata",))
+UNOWNED_PATHS: tuple[Path, ...] = (("f:apiVersion",), ("f:kind",), ("f:metadata",))  # only these paths, not their children
 REPLICAS: Paths = frozenset((("f:spec", "f:replicas"),))
 _SCALE = "io.k8s.api.autoscaling.v1.Scale"
 SCALE = Resource(Kind(group="autoscaling", version="v1", kind="Scale", plural="scales", schema=_SCALE, subresources=("status",)), "")
 STATUS: tuple[Path, ...] = (("f:status",),)
 SPEC: tuple[Path, ...] = (("f:spec",),)
-STATUS_IGNORED: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a status write never owns
+IGNORED_BY_STATUS_WRITES: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a status write never owns
     "deployments.apps": (("f:metadata", "f:labels"),),
     "pods": (("f:metadata", "f:deletionTimestamp"), ("f:metadata", "f:ownerReferences")),
     **dict.fromkeys(
@@ -66,7 +68,7 @@ STATUS_IGNORED: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a s
 def ignored_paths(resource: Resource, subresource: str) -> tuple[Path, ...]:
     """The fields that a write to this subresource cannot change, and so does not own (upstream's GetResetFields)."""
     if subresource == "status":
-        return SPEC + STATUS_IGNORED.get(resource.name, ())
+        return SPEC + IGNORED_BY_STATUS_WRITES.get(resource.name, ())
     return STATUS if "status" in resource.kind.subresources else ()
 
 
@@ -76,7 +78,7 @@ def version_of(resource: Resource, request: Request) -> str:
     return version
 
 
-def is_reset(given: Any) -> bool:
+def clears_managers(given: Any) -> bool:
     """Whether a client's ``managedFields`` asks to clear all managers: it is ``[]`` or ``[{}]``."""
     return isinstance(given, list) and (not given or given == [{}])
 
@@ -90,29 +92,29 @@ def _decode_managers(given: Any) -> Managed:
 
 def _initial_managers(new: Object, old: Object | None, subresource: str) -> Managed:
     """Return the managers that a write starts from: those that the client has sent, or else those of the stored object."""
-    live = old["metadata"].get(KEY) if old is not None else None
+    live = old["metadata"].get(MANAGED_FIELDS_KEY) if old is not None else None
     if subresource:
         return _decode_managers(live)
-    given = new["metadata"].get(KEY)
-    if KEY in new["metadata"] and is_reset(given):
+    sent = new["metadata"].get(MANAGED_FIELDS_KEY)
+    if MANAGED_FIELDS_KEY in new["metadata"] and clears_managers(sent):
         return Managed({}, {})
-    managed = _decode_managers(given)
+    managed = _decode_managers(sent)
     return managed if managed.claims else _decode_managers(live)
 
 
 def _with_managers(obj: Object, managed: Managed) -> Object:
     """A copy with ``managedFields`` set, or removed if there are no managers."""
-    metadata = {key: value for key, value in obj["metadata"].items() if key != KEY}
+    metadata = {key: value for key, value in obj["metadata"].items() if key != MANAGED_FIELDS_KEY}
     if managed.claims:
-        metadata[KEY] = entries.encode(managed)
+        metadata[MANAGED_FIELDS_KEY] = entries.encode(managed)
     return {**obj, "metadata": metadata}
 
 
 def _comparable(obj: Object, resource: Resource) -> Object:
     """The object with Go's zero values filled in, and without ``managedFields``."""
     full = complete(obj, resource.kind.schema)
-    if KEY in full.get("metadata", ()):
-        full = {**full, "metadata": {key: value for key, value in full["metadata"].items() if key != KEY}}
+    if MANAGED_FIELDS_KEY in full.get("metadata", ()):
+        full = {**full, "metadata": {key: value for key, value in full["metadata"].items() if key != MANAGED_FIELDS_KEY}}
     return full
 
 
@@ -143,8 +145,8 @@ class FieldTracker:
     """Maintains ``managedFields`` for one server. With ``is_on`` every object is tracked, and otherwise only those that have the field."""
 
     def __init__(self, now_text: Callable[[], str], is_on: bool) -> None:
-        self._now_text = now_text
-        self.is_on = is_on
+        self._now_text = now_text  # returns the current time in RFC 3339
+        self.is_on = is_on  # the server option ``track_fields``
         self._create_cache: dict[bytes, Object] = {}  # the structure of a new custom resource -> its only managedFields entry
         self.managers = {"system:apiserver": "kube-apiserver"}  # user -> field manager, where the two differ
 
@@ -152,9 +154,9 @@ class FieldTracker:
 
     def track_create(self, resource: Resource, request: Request, obj: Object) -> Object:
         """The new object, with its creator as the manager of all its fields."""
-        if request.options.get("patchType") == "apply" or not (self.is_on or KEY in obj["metadata"]):
+        if request.options.get("patchType") == "apply" or not (self.is_on or MANAGED_FIELDS_KEY in obj["metadata"]):
             return obj
-        if is_reset(obj["metadata"].get(KEY)) or not self.is_on:
+        if clears_managers(obj["metadata"].get(MANAGED_FIELDS_KEY)) or not self.is_on:
             return _with_managers(obj, Managed({}, {}))
         from_cache = self._created_from_cache(resource, request, obj)
         if from_cache is not None:
@@ -172,7 +174,7 @@ class FieldTracker:
         keyed by that structure (see ``_structure_of``).
         """
         metadata = obj["metadata"]
-        if KEY in metadata:
+        if MANAGED_FIELDS_KEY in metadata:
             return None
         ownable = {key: value for key, value in metadata.items() if key not in UNOWNED_METADATA}
         manager = self._manager(request)
@@ -183,8 +185,8 @@ class FieldTracker:
         except orjson.JSONEncodeError:
             return None
         cache = self._create_cache if resource.kind.is_custom else _built_in_create_cache
-        fields = cache.get(key)
-        if fields is None:
+        cached_entry = cache.get(key)
+        if cached_entry is None:
             try:
                 managed = self._updated(resource, request, obj, None, Managed({}, {}))
             except (ApiError, ValueError):
@@ -193,15 +195,15 @@ class FieldTracker:
                 return None
             make_room(cache, CREATE_CACHE_MAX)
             (entry,) = entries.encode(managed)
-            fields = cache[key] = entry
-        entry = {name: self._now_text() if name == "time" else value for name, value in fields.items()}
-        return {**obj, "metadata": {**metadata, KEY: [entry]}}
+            cached_entry = cache[key] = entry
+        entry = {name: self._now_text() if name == "time" else value for name, value in cached_entry.items()}
+        return {**obj, "metadata": {**metadata, MANAGED_FIELDS_KEY: [entry]}}
 
     def track_update(self, resource: Resource, request: Request, new: Object, old: Object) -> Object:
         """The updated object, with ``managedFields`` adjusted for what the request changes."""
         if request.options.get("patchType") == "apply" or request.subresource == "scale":
             return new  # ``apply`` or ``track_scale`` has set the managers
-        if KEY not in old["metadata"] and KEY not in new["metadata"]:
+        if MANAGED_FIELDS_KEY not in old["metadata"] and MANAGED_FIELDS_KEY not in new["metadata"]:
             return new  # as upstream, an update does not start tracking an object
         managed = _initial_managers(new, old, request.subresource)
         if managed.claims:
@@ -211,12 +213,12 @@ class FieldTracker:
 
     def without_timestamp_changes(self, obj: Object, old: Object) -> Object:
         """Restore the old ``managedFields`` if an update changes nothing but their timestamps, so that it stays a no-op."""
-        new_entries, old_entries = obj["metadata"].get(KEY), old["metadata"].get(KEY)
+        new_entries, old_entries = obj["metadata"].get(MANAGED_FIELDS_KEY), old["metadata"].get(MANAGED_FIELDS_KEY)
         if not new_entries or not old_entries or new_entries is old_entries or len(new_entries) != len(old_entries):
             return obj
         if sorted(map(_json_without_time, new_entries)) != sorted(map(_json_without_time, old_entries)):
             return obj
-        candidate = {**obj, "metadata": {**obj["metadata"], KEY: old_entries}}
+        candidate = {**obj, "metadata": {**obj["metadata"], MANAGED_FIELDS_KEY: old_entries}}
         return candidate if meta.equal_except_version(candidate, old) else obj
 
     def _manager(self, request: Request) -> str:
@@ -234,15 +236,15 @@ class FieldTracker:
     def _record_update(self, resource: Resource, request: Request, new: Object, before: Object, managed: Managed, manager: str) -> Managed:
         """Give the changed fields to a temporary manager, and then merge that into ``manager``'s entry, as upstream does."""
         type_ = Field("@", ref=resource.kind.schema)
-        operation = "current-operation"
+        temporary_manager = "current-operation"
         ignored = ignored_paths(resource, request.subresource)
         version = version_of(resource, request)
-        claims = updated(before, _comparable(new, resource), type_, managed.claims, operation, version, ignored)
-        result = _without_unowned(Managed(claims, dict(managed.times)), operation)
-        owned = result.claims.pop(operation, None)
-        if owned is not None:
-            former = result.claims.get(manager)
-            result.claims[manager] = owned if former is None else owned._replace(paths=owned.paths | former.paths)
+        claims = updated(before, _comparable(new, resource), type_, managed.claims, temporary_manager, version, ignored)
+        result = _without_unowned(Managed(claims, dict(managed.times)), temporary_manager)
+        new_claim = result.claims.pop(temporary_manager, None)
+        if new_claim is not None:
+            old_claim = result.claims.get(manager)
+            result.claims[manager] = new_claim if old_claim is None else new_claim._replace(paths=new_claim.paths | old_claim.paths)
             result.times[manager] = self._now_text()
         return entries.cap_updaters(result)
 
@@ -258,11 +260,11 @@ class FieldTracker:
         except typed.Invalid as error:
             raise _typed_patch_error(config, error) from None
         live: Object = old if old is not None else {"apiVersion": resource.api_version, "kind": resource.kind.kind, "metadata": {}}
-        managed = _decode_managers(live["metadata"].get(KEY))
+        managed = _decode_managers(live["metadata"].get(MANAGED_FIELDS_KEY))
         before = _comparable(live, resource)
-        if not managed.claims:
-            first = entries.identity(BEFORE_FIRST_APPLY, UPDATE, version_of(resource, request), request.subresource)
-            managed = self._record_update(resource, request, before, _comparable({}, resource), managed, first)
+        if not managed.claims:  # the object was not tracked, so give its existing fields to "before-first-apply"
+            placeholder_manager = entries.identity(BEFORE_FIRST_APPLY, UPDATE, version_of(resource, request), request.subresource)
+            managed = self._record_update(resource, request, before, _comparable({}, resource), managed, placeholder_manager)
         name = request.options.get("fieldManager", "")
         manager = entries.identity(name, APPLY, version_of(resource, request), request.subresource)
         if old is None:
@@ -304,7 +306,7 @@ class FieldTracker:
         The managers of the object's ``spec.replicas`` become the managers of the Scale's. After the change, the Scale's managers become the
         owners of that field in the object. Upstream: managedfields/scalehandler.go.
         """
-        object_managers = _decode_managers(old["metadata"].get(KEY))
+        object_managers = _decode_managers(old["metadata"].get(MANAGED_FIELDS_KEY))
         scale_claims = {
             name: claim._replace(paths=REPLICAS, version=SCALE.api_version)
             for name, claim in object_managers.claims.items()
@@ -312,18 +314,18 @@ class FieldTracker:
         }
         live = _with_managers(scale, Managed(scale_claims, object_managers.times))
         new = change(live)
-        if KEY in old["metadata"] and request.options.get("patchType") != "apply":
+        if MANAGED_FIELDS_KEY in old["metadata"] and request.options.get("patchType") != "apply":
             managed = _initial_managers(new, live, request.subresource)
             new = _with_managers(new, self._updated(SCALE, request, new, live, managed))
-        owned = _decode_managers(new["metadata"].get(KEY)).claims
+        scale_owners = _decode_managers(new["metadata"].get(MANAGED_FIELDS_KEY)).claims
         claims = {}
         for name, claim in object_managers.claims.items():
-            paths = claim.paths if name in owned else claim.paths - REPLICAS
-            owned.pop(name, None)
+            paths = claim.paths if name in scale_owners else claim.paths - REPLICAS
+            scale_owners.pop(name, None)
             if paths:
                 claims[name] = claim._replace(paths=paths)
         version = old["apiVersion"]
-        claims |= {name: Claim(REPLICAS, version, claim.applied) for name, claim in owned.items() if claim.paths == REPLICAS}
+        claims |= {name: Claim(REPLICAS, version, claim.applied) for name, claim in scale_owners.items() if claim.paths == REPLICAS}
         return new, entries.encode(Managed(claims, object_managers.times))
 
 
@@ -336,7 +338,10 @@ def _json_without_time(entry: Object) -> str:
 
 
 def _not_from_last_applied(conflicts: list[tuple[str, Path]], live: Object, type_: Field) -> list[tuple[str, Path]]:
-    """The conflicts that remain for kubectl, which may take over the fields that a client-side apply was the last to set."""
+    """Return ``conflicts`` without those on fields that still have their value from the last-applied-configuration annotation.
+
+    This lets kubectl move from client-side to server-side apply without conflicting with its own earlier writes.
+    """
     text = (live["metadata"].get("annotations") or {}).get(LAST_APPLIED, "")
     try:
         last = orjson.loads(text)
@@ -345,7 +350,7 @@ def _not_from_last_applied(conflicts: list[tuple[str, Path]], live: Object, type
         return conflicts
     difference = typed.compare(last, live, type_)
     allowed = typed.field_set(last, type_) - difference.modified - difference.added - difference.removed
-    return [conflict for conflict in conflicts if conflict[1] not in allowed]
+    return [(manager, path) for manager, path in conflicts if path not in allowed]
 
 
 def _with_last_applied(obj: Object, config: Object) -> Object:
@@ -353,7 +358,7 @@ def _with_last_applied(obj: Object, config: Object) -> Object:
     annotations = obj["metadata"].get("annotations") or {}
     if LAST_APPLIED not in annotations:
         return obj
-    metadata = {key: value for key, value in _metadata_of(config).items() if key != KEY}
+    metadata = {key: value for key, value in _metadata_of(config).items() if key != MANAGED_FIELDS_KEY}
     if LAST_APPLIED in (metadata.get("annotations") or {}):
         metadata["annotations"] = {key: value for key, value in metadata["annotations"].items() if key != LAST_APPLIED}
     text = orjson.dumps({**config, "metadata": metadata}, option=orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE).decode()
@@ -367,7 +372,7 @@ def check_config(resource: Resource, request: Request, config: Object) -> None:
         group_version = version if "/" in version else f"/{version}"
         raise bad_request(f"invalid object type: {group_version}, Kind={kind}")
     metadata = _metadata_of(config)
-    if metadata.get(KEY) is not None:
+    if metadata.get(MANAGED_FIELDS_KEY) is not None:
         raise bad_request("metadata.managedFields must be nil")
 
 

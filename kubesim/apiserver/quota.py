@@ -27,13 +27,14 @@ RESOURCE = "resourcequotas"
 PLAIN_COUNTS = frozenset((
     "configmaps", "persistentvolumeclaims", "pods", "replicationcontrollers", "resourcequotas", "secrets", "services"
 ))  # fmt: skip
-COMPUTE = ("cpu", "memory", "ephemeral-storage")
-REQUIRED = frozenset(("cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"))
-CLASS_SUFFIX = ".storageclass.storage.k8s.io/"
+COMPUTE_RESOURCES = ("cpu", "memory", "ephemeral-storage")
+# If a quota limits one of these, every container must specify it.
+MUST_BE_SPECIFIED = frozenset(("cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"))
+STORAGE_CLASS_SUFFIX = ".storageclass.storage.k8s.io/"
 DEVICE_CLAIMS, DEVICES_SUFFIX = "resourceclaims.resource.k8s.io", ".deviceclass.resource.k8s.io/devices"
-ALL_DEVICES = 32  # the most that one claim can be allocated
+CLAIM_DEVICES_MAX = 32  # the most devices that one claim can get; a request for all devices is charged this many
 CHARGE_TRIES_MAX = 10
-CHARGED_UPDATES = frozenset(("services", "persistentvolumeclaims"))  # where an update may use more than before
+CHARGED_UPDATES = frozenset(("services", "persistentvolumeclaims"))  # the resources, besides Pods, whose usage an update can raise
 
 
 def count_name(resource: str) -> str:
@@ -77,7 +78,7 @@ def _pod_usage(pod: Object) -> Usage:
         for name, amount in amounts.items():
             format_ = _format_of(spec, prefix[:-1], name)
             text = quantity.from_milli(amount, format_) if name == "cpu" else quantity.from_value(amount, format_)
-            if name in COMPUTE or name.startswith("hugepages-"):
+            if name in COMPUTE_RESOURCES or name.startswith("hugepages-"):
                 usage[f"{prefix}{name}"] = text
                 if prefix == "requests.":
                     usage[name] = text
@@ -113,9 +114,9 @@ def _claim_usage(claim: Object) -> Usage:
     class_name = (claim["metadata"].get("annotations") or {}).get("volume.beta.kubernetes.io/storage-class") or spec.get("storageClassName")
     usage: Usage = {"requests.storage": quantity.as_text(requested)} if requested is not None else {}
     if class_name:
-        usage[f"{class_name}{CLASS_SUFFIX}persistentvolumeclaims"] = "1"
+        usage[f"{class_name}{STORAGE_CLASS_SUFFIX}persistentvolumeclaims"] = "1"
         if requested is not None:
-            usage[f"{class_name}{CLASS_SUFFIX}requests.storage"] = quantity.as_text(requested)
+            usage[f"{class_name}{STORAGE_CLASS_SUFFIX}requests.storage"] = quantity.as_text(requested)
     return usage
 
 
@@ -125,7 +126,7 @@ def _device_usage(claim: Object) -> Usage:
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
         largest: Counter[str] = Counter()
         for each in request.get("firstAvailable") or [request["exactly"]]:
-            largest |= Counter({each["deviceClassName"]: ALL_DEVICES if each["allocationMode"] == "All" else each["count"]})
+            largest |= Counter({each["deviceClassName"]: CLAIM_DEVICES_MAX if each["allocationMode"] == "All" else each["count"]})
         total += largest
     return {f"{name}{DEVICES_SUFFIX}": str(count) for name, count in total.items()}
 
@@ -174,7 +175,7 @@ def charge(storage: Storage, resource: Resource, request: Request, obj: Object, 
     """Add the usage of ``obj``, minus that of ``old``, to the quotas of its namespace. Raises ApiError 403."""
     quotas = storage.registry.by_name[RESOURCE]
     for _ in range(CHARGE_TRIES_MAX):
-        page = yield ("range", *quotas.range(request.namespace), 0, 0)
+        page = yield ("range", *quotas.range(request.namespace), 0, 0)  # list all quotas of the namespace at the current revision
         charges = []
         for record in page.kvs:
             used = _new_usage(resource, obj, old, record.value, storage.kernel.now_ns)
@@ -188,7 +189,7 @@ def charge(storage: Storage, resource: Resource, request: Request, obj: Object, 
             updated = {**quota, "metadata": {**quota["metadata"], "resourceVersion": ""}, "status": status}
             write = Request("update", RESOURCE, request.namespace, quota["metadata"]["name"], updated, "status", user="system:apiserver")
             if not (yield from storage.put(write, quotas, record.key, updated, record.mod_revision)):
-                break
+                break  # the quota has changed since it was read, so start again
         else:
             return
     raise ApiError(409, "Conflict", f"the quotas of namespace {request.namespace} keep changing")
@@ -212,7 +213,7 @@ def _new_usage(resource: Resource, obj: Object, old: Object | None, quota: Objec
     limits = (quota.get("status") or {}).get("hard") or {}  # ``spec.hard`` as far as the quota controller has processed it
     hard = {**(quota["spec"].get("hard") or {})}
     requested = {key: amount for key, amount in _usage_delta(resource, obj, old, now_ns).items() if key in hard}
-    requested = {key: amount for key, amount in requested.items() if quantity.compare(amount, "0")}
+    requested = {key: amount for key, amount in requested.items() if quantity.compare(amount, "0") != 0}
     if resource.name == "pods":
         _check_specified(resource, obj, name, hard)
     if not requested:
@@ -238,7 +239,7 @@ def _check_specified(resource: Resource, pod: Object, name: str, hard: Mapping[s
     missing: dict[str, list[str]] = {}
     for container in (*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())):
         requested = container.get("resources") or {}
-        for key in REQUIRED & hard.keys():
+        for key in MUST_BE_SPECIFIED & hard.keys():
             section, _, resource_name = key.rpartition(".")
             if resource_name not in (requested.get(section or "requests") or {}):
                 missing.setdefault(key, []).append(container["name"])

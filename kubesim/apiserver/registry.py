@@ -17,7 +17,7 @@ from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 ROOT = "/registry/"
-KIND_SETS_MAX = 8
+KIND_SETS_MAX = 8  # the number of distinct sets of kinds whose resources are cached
 PREFIXES = {  # the etcd prefixes that are not the resource's plural
     "endpoints": "services/endpoints",
     "ingresses.networking.k8s.io": "ingress",
@@ -47,9 +47,9 @@ RETURNS_DELETED = frozenset({  # a delete returns the object; for other resource
     "volumeattributesclasses.storage.k8s.io",
 })  # fmt: skip
 ORPHANS_BY_DEFAULT = frozenset({"jobs.batch", "replicationcontrollers"})  # DefaultGarbageCollectionPolicy of their strategies
-NO_PROPAGATION = frozenset({"events"})  # a delete ignores the propagation policy
+NO_PROPAGATION = frozenset({"events"})  # a delete of these ignores the propagation policy
 NO_DELETECOLLECTION = frozenset({"namespaces"})  # these do not support the verb deletecollection
-READ_BY_PLUGINS = frozenset({  # admission reads these, so a change invalidates its cache
+READ_BY_PLUGINS = frozenset({  # admission plugins read these resources, so a change to one invalidates cached admission results
     "limitranges",
     "namespaces",
     "priorityclasses.scheduling.k8s.io",
@@ -57,7 +57,7 @@ READ_BY_PLUGINS = frozenset({  # admission reads these, so a change invalidates 
     "serviceaccounts",
     "storageclasses.storage.k8s.io",
 })  # fmt: skip
-EVENTS = "events"  # the resource of core/v1 Events, which the simulation's trace records in full; see ``Cluster.digest``
+EVENTS = "events"  # core/v1 Events; their whole content is hashed into ``Cluster.digest``, which identifies a run
 ADMISSION_CONFIG = frozenset(  # the resources that configure dynamic admission
     f"{name}.admissionregistration.k8s.io"
     for name in (
@@ -74,8 +74,8 @@ class Resource(StorageDescriptor):
 
     def __init__(self, kind: Kind, prefix: str) -> None:
         name = kind.resource
-        is_policy = name in READ_BY_PLUGINS or name in ADMISSION_CONFIG or name == "resourcequotas"
-        super().__init__(name, prefix, kind.namespaced, is_policy, name == EVENTS)
+        affects_admission = name in READ_BY_PLUGINS or name in ADMISSION_CONFIG or name == "resourcequotas"
+        super().__init__(name, prefix, kind.namespaced, affects_admission, name == EVENTS)
         self.kind = kind
         self.api_version = kind.api_version
         self.list_kind = f"{kind.kind}List"
@@ -113,11 +113,14 @@ def _resources_of(kinds: Iterable[Kind]) -> tuple[dict[str, Resource], dict[tupl
     return by_name, by_type, {name: each for name, each in by_name.items() if not each.kind.is_custom}
 
 
-_shared_resources = IdentityMemo(_resources_of, KIND_SETS_MAX)  # servers with the same kinds share them
+_shared_resources = IdentityMemo(_resources_of, KIND_SETS_MAX)  # cached, so that servers with the same kinds share their resources
 
 
 class Registry:
-    """The served resources by name and by (apiVersion, kind). ``aggregated_by_name`` has those of aggregated APIs, not stored here."""
+    """The served resources, by name and by (apiVersion, kind).
+
+    ``aggregated_by_name`` has the resources of aggregated API servers, whose objects this server does not store.
+    """
 
     def __init__(self, kinds: Iterable[Kind]) -> None:
         self.aggregated_by_name: dict[str, Resource] = {}

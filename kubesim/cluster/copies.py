@@ -1,7 +1,8 @@
 """The methods of ``Cluster`` that copy a cluster.
 
-``from_snapshot`` starts from a dump of a real cluster. ``save`` and ``load`` go through a file. ``fork`` replays the journal of recorded
-calls on a new cluster. ``branch``, which is inherited, runs a function on a temporary copy.
+``from_snapshot`` starts from a dump of a real cluster. ``save`` and ``load`` go through a file. ``fork`` creates a new cluster and
+replays on it the journal, the list of all calls that have changed this one. ``branch``, which is inherited, runs a function on a temporary
+copy. An *obstacle* is a sentence that says why a copy cannot be made, and is empty if it can.
 """
 
 from collections import deque
@@ -43,12 +44,12 @@ class CopyMixin(Branching):
     """Adds ``from_snapshot``, ``fork``, ``branch``, ``save`` and ``load`` to ``Cluster``."""
 
     config: ClusterConfig
-    parts: ControlPlane
+    parts: ControlPlane  # the simulated components: event loop (kernel), etcd store, apiserver, kubelets and so on
     journal: Journal
     callbacks: Callbacks
-    supervisor: Supervisor
+    supervisor: Supervisor  # manages the controllers and functions that the user has added
     warnings: list[Problem]
-    _is_served: bool
+    _is_served: bool  # whether a server exposes the cluster to external clients
     _other_copies = ", fork() returns a second cluster, and save() writes a file"  # appended to an error message of ``Branching``
 
     @classmethod
@@ -71,7 +72,7 @@ class CopyMixin(Branching):
         Args:
             paths: Output of ``kubectl get -o yaml|json``, ``kubectl cluster-info dump`` or ``kubesim snapshot``, as files, folders,
                 .gz or .tar.gz; lists of objects; or one ``kubesim.snapshot.Snapshot``.
-            hold: With False, rollouts, Jobs, CronJobs and terminating Pods go on.
+            hold: Whether rollouts, Jobs, CronJobs and terminating Pods stay as they were dumped. With False, they continue.
             replace_pods: With False, deleted Pods of absent and custom controllers are not replaced; use it to run your own controller.
             bytes_max: The limit on the uncompressed size.
             progress: Called with a line of text from time to time.
@@ -91,10 +92,10 @@ class CopyMixin(Branching):
             progress(f"starting {len(snapshot.all('nodes')):,} nodes with {len(snapshot.all('pods')):,} Pods")
         with malformed_as_error(snapshot):
             cluster = cls._of(config)
-        defaulted = lost_option_warnings(snapshot, options)
+        option_warnings = lost_option_warnings(snapshot, options)
         if snapshot is paths[0] and not (hold and replace_pods):
-            defaulted.append("hold and replace_pods have no effect on a dump that was read already; pass them to read_snapshot")
-        cluster.warnings += [Problem(snapshot.source, text) for text in (*snapshot.warnings, *defaulted)]
+            option_warnings.append("hold and replace_pods have no effect on a dump that was read already; pass them to read_snapshot")
+        cluster.warnings += [Problem(snapshot.source, text) for text in (*snapshot.warnings, *option_warnings)]
         if config.autoscaler is None:
             cluster.warnings += [Problem(SUGGESTION_SOURCE, text) for text in suggestions(cluster.parts.apiserver.peek_all)]
         return cluster
@@ -113,9 +114,10 @@ class CopyMixin(Branching):
         return self.parts.kernel
 
     def _branch_obstacle(self) -> str:
-        return self.copy_obstacle and f"{self.copy_obstacle}. Use save() and Cluster.load() instead"
+        obstacle = self.copy_obstacle
+        return f"{obstacle}. Use save() and Cluster.load() instead" if obstacle else ""
 
-    @recorded
+    @recorded  # overridden only so that the call goes into the journal
     def _reseed(self, seed: int) -> None:
         super()._reseed(seed)
 
@@ -157,7 +159,7 @@ class CopyMixin(Branching):
         unsaved_code = {
             "callbacks": self.callbacks.functions,
             "added controllers": self.supervisor.controllers,
-            "faults": "faults" in vars(self),
+            "faults": "faults" in vars(self),  # the fault injector is created on first use
             "demand": self.parts.usage.demands,
             "webhook functions": self.parts.apiserver.outside.functions.paths() - {metrics_api.PATH},
         }
@@ -214,15 +216,17 @@ def _capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
         for key, obj in objects.get(name, {}).items()
         if uid_of(obj) in origin.held and key in before and _mutable_state(obj) == _mutable_state(before[key])
     }
-    agents = parts.kubelets.nodes
-    snapshot.down_nodes = {name for name in objects["nodes"] if name not in agents or not (agents[name].alive and agents[name].connected)}
+    kubelets = parts.kubelets.nodes
+    snapshot.down_nodes = {
+        name for name in objects["nodes"] if name not in kubelets or not (kubelets[name].alive and kubelets[name].connected)
+    }
     snapshot.options = {name: getattr(config, name) for name in SAVED_OPTIONS} | {"watch_latency": config.watch_latency_ns}
     snapshot.unsaved_options = [option for field, option in CODE_OPTIONS.items() if getattr(config, field)]
     scheduler = config.scheduler
     if scheduler and scheduler == SchedulerConfig(tie_break=scheduler.tie_break, backlog=scheduler.backlog):  # only plain values are set
         snapshot.options |= {"tie_break": scheduler.tie_break, "backlog": scheduler.backlog}
         snapshot.unsaved_options.remove("scheduler_config")
-    if config.is_spread:
+    if config.is_spread:  # the control plane runs on several hosts
         snapshot.warnings = ["the cluster was saved with several control plane hosts, and now has a control plane in one process"]
     return snapshot
 

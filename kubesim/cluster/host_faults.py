@@ -1,6 +1,7 @@
-"""The objects behind ``cluster.hosts``, as in ``cluster.hosts["master-1"].kill()``.
+"""The objects behind ``cluster.hosts``, with which a test fails and repairs control plane hosts: ``cluster.hosts["master-1"].kill()``.
 
-They wrap the control plane's ``Host`` and ``Hosts`` so that every failure goes through the fault injector and appears in its log.
+They wrap the control plane's ``Host`` and ``Hosts`` so that every failure goes through the cluster's fault injector and appears in its log.
+Names such as ``fail-host`` are the injector's kinds of faults. ``@recorded`` adds a call to the journal that ``Cluster.fork`` replays.
 """
 
 from collections.abc import Iterable
@@ -34,43 +35,43 @@ class InjectingHost(_Proxy, Host):
         self._cluster._begin(kind, host=self.name, name=self.name, **parameters)
 
     def kill(self, process: str | None = None) -> None:
-        """Inject ``fail-host``."""
+        """Kill one process of the host, or all of them (the fault ``fail-host``)."""
         self._inject("fail-host", process=process)
 
     def pause(self, process: str | None = None) -> None:
-        """Inject ``pause-host``."""
+        """Pause one process of the host, or all of them (the fault ``pause-host``)."""
         self._inject("pause-host", process=process)
 
     def isolate(self) -> None:
-        """Inject ``isolate-host``."""
+        """Cut the host off from the network (the fault ``isolate-host``)."""
         self._inject("isolate-host")
 
     def slow(self, latency: Duration) -> None:
-        """Inject ``slow-host``."""
+        """Slow down all network links of the host (the fault ``slow-host``)."""
         self._inject("slow-host", latency=f"{duration_ns('latency', latency)}ns")
 
     def slow_link(self, other: str, latency: Duration) -> None:
-        """Inject ``slow-host`` for one link."""
+        """Slow down the link to the host ``other`` (the fault ``slow-host``)."""
         self._inject("slow-host", to=other, latency=f"{duration_ns('latency', latency)}ns")
 
     def cut(self, other: str, *, one_way: bool = False) -> None:
-        """Inject ``cut-link``."""
+        """Cut the link to the host ``other`` (the fault ``cut-link``)."""
         self._inject("cut-link", to=other, oneWay=bool(one_way))
 
     def restart(self, process: str | None = None) -> None:
-        """End ``fail-host``."""
+        """Undo ``kill``, for one process or for all."""
         _repair(self._cluster, self.name, "restart", process)
 
     def resume(self, process: str | None = None) -> None:
-        """End ``pause-host``."""
+        """Undo ``pause``, for one process or for all."""
         _repair(self._cluster, self.name, "resume", process)
 
     def rejoin(self) -> None:
-        """End ``isolate-host``."""
+        """Undo ``isolate``."""
         _repair(self._cluster, self.name, "rejoin")
 
     def mend(self, other: str) -> None:
-        """End the faults of one link."""
+        """Undo ``cut`` and ``slow_link`` for the link to the host ``other``."""
         _repair(self._cluster, self.name, "mend", other)
 
 
@@ -80,9 +81,9 @@ class InjectingHosts(_Proxy, Hosts):
     def __getitem__(self, name: str) -> Host:
         return InjectingHost(self._cluster, self._wrapped[name])
 
-    # Both were released with variadic signatures.
+    # ``partition`` and ``heal`` keep their unused variadic parameters, because those signatures are part of a released API.
     def partition(self, *groups: Iterable[str], **kwargs: Any) -> None:
-        """Inject ``partition-hosts`` in place of an earlier one; without groups, end it."""
+        """Split the network into these groups of hosts, replacing any earlier partition. Without groups, end the partition."""
         _partition(self._cluster, [list(group) for group in groups], **kwargs)
 
     def heal(self, *args: Any, **kwargs: Any) -> None:
@@ -100,8 +101,8 @@ def _repair(cluster: Any, name: str, method: str, *arguments: str | None) -> Non
             return False
         if method == "mend":
             return {parameters["host"], parameters["to"]} == {name, *arguments}
-        # Without a process argument, the repair applies to all processes of the host.
-        return bool(parameters["host"] == name and arguments in ((), (None,), (parameters.get("process"),)))
+        repairs_all_processes = arguments in ((), (None,))
+        return bool(parameters["host"] == name and (repairs_all_processes or arguments == (parameters.get("process"),)))
 
     getattr(cluster.parts.hosts.states, method)(name, *arguments)
     cluster.faults.repaired(is_undone)

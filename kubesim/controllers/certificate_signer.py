@@ -1,4 +1,6 @@
-"""Signs approved CSRs for the built-in ``kubernetes.io`` signers.
+"""The controller that signs approved CertificateSigningRequests (CSRs) for the built-in ``kubernetes.io`` signers.
+
+``self.authority`` is the cluster's certificate authority. If it is None, nothing is signed.
 
 Upstream: pkg/controller/certificates/signer/signer.go.
 """
@@ -43,7 +45,7 @@ class CertificateSigner(CertificateController):
         try:
             problem = _validation_error(spec["signerName"], self.authority.read(spec["request"]), usages)
         except ValueError:
-            return DONE  # upstream retries forever
+            return DONE  # the CSR cannot be parsed; upstream would retry it forever
         if problem:
             now = format_time(now_ns)
             failed_condition = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": problem}

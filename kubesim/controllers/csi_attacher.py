@@ -31,11 +31,11 @@ class CsiAttacher(ControllerBase):
 
     name = "csi-attacher"
     resource = ATTACHMENTS
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until a VolumeAttachment exists
     watches: Mapping[str, Mapper] = {ATTACHMENTS: enqueue_if_unattached, DRIVERS: driver_to_attachments}
 
     def __init__(self) -> None:
-        self._operations = PendingOperations()
+        self._operations = PendingOperations()  # times the attach operations that are in progress
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Write the attachment's status once the driver's attach time has passed."""

@@ -3,6 +3,9 @@
 It lists every selected Pod with an IP, ready or not, up to 1000 addresses. Terminating Pods are left out unless
 ``publishNotReadyAddresses`` is set.
 
+It does not match Pods to Services itself. ``ServiceEndpoints``, an index that it shares with the EndpointSlice controller, keeps the
+desired endpoints of each Service (a ``ServiceState``) and records which Pods have changed. ``view`` is the controller's informer cache.
+
 Upstream: pkg/controller/endpoint/endpoints_controller.go, pkg/api/v1/endpoints/util.go (RepackSubsets).
 """
 
@@ -23,20 +26,20 @@ from kubesim.controllers.view import SERVICE_ENDPOINTS
 from kubesim.types import Object
 
 RESOURCE = "endpoints"
-CAPACITY = 1000
+ADDRESSES_MAX = 1000
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
 MANAGED_BY, MANAGER = "endpoints.kubernetes.io/managed-by", "endpoint-controller"
 Port = tuple[str, str, int, str]  # name, protocol, port, appProtocol
 AddressesByPorts = dict[PortsKey, tuple[list[Object], list[Object]]]  # ports -> (ready addresses, not-ready addresses)
 
 
-@told_by(SERVICE_ENDPOINTS)
-def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+@told_by(SERVICE_ENDPOINTS)  # called only for the events that the ``ServiceEndpoints`` index has flagged
+def enqueue_affected_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
     return view.derived(ServiceEndpoints).touched
 
 
-def deleted_to_service(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_if_deleted(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Service of deleted Endpoints, so that they are recreated."""
     return (key_of(old),) if new is None and old is not None else ()
 
@@ -47,7 +50,12 @@ class EndpointsController(ControllerBase):
     name = "endpoints-controller"
     component = "endpoint-controller"
     resource = "services"
-    watches: Mapping[str, Mapper] = {"services": to_services, "pods": to_services, "nodes": to_services, RESOURCE: deleted_to_service}
+    watches: Mapping[str, Mapper] = {
+        "services": enqueue_affected_services,
+        "pods": enqueue_affected_services,
+        "nodes": enqueue_affected_services,
+        RESOURCE: enqueue_if_deleted,
+    }
     derived_views: Sequence[Callable[[Any], Any]] = (ServiceEndpoints,)
     rate_limited_resources = frozenset((RESOURCE,))
 
@@ -71,7 +79,7 @@ class EndpointsController(ControllerBase):
         metadata = (existing or {}).get("metadata") or {"name": name, "namespace": namespace}
         labels = labels_of(service)
         annotations = {field: text for field, text in (metadata.get("annotations") or {}).items() if field != OVER_CAPACITY}
-        if total > CAPACITY:
+        if total > ADDRESSES_MAX:
             annotations[OVER_CAPACITY] = "truncated"
         old_annotations = {field: text for field, text in (metadata.get("annotations") or {}).items() if field != TRIGGER_TIME}
         same_annotations = {field: text for field, text in annotations.items() if field != TRIGGER_TIME} == old_annotations
@@ -93,23 +101,26 @@ class EndpointsController(ControllerBase):
 class AddressIndex:
     """The sorted addresses of a Service's primary IP family, updated incrementally."""
 
-    __slots__ = ("_entries", "_state", "_times", "by_ports")
+    __slots__ = ("_change_times", "_entries", "_state", "by_ports")
 
     def __init__(self) -> None:
         self.by_ports: AddressesByPorts = {}
         self._state: ServiceState | None = None  # replaced whenever the Service's spec changes
         self._entries: dict[str, tuple[PortsKey, bool, Object]] = {}  # Pod key -> its ports, whether it is not ready, its address
-        self._times: dict[str, str] = {}  # Pod key, or "" for the Service -> when it last changed
+        self._change_times: dict[str, str] = {}  # Pod key, or "" for the Service -> when it last changed
 
     def update(self, state: ServiceState, view: View) -> str:
-        """Apply pending changes and return the oldest one's trigger time (see TriggerTimes), or "" if there is none."""
-        family = next(iter(state.families.values()))
-        previous_times = self._times
+        """Apply the Pod changes since the last call. Return the time of the oldest new change, or "" if there is none.
+
+        That time is the value of the annotation ``endpoints.kubernetes.io/last-change-trigger-time``.
+        """
+        family = next(iter(state.families.values()))  # the endpoints in the primary IP family
+        previous_times = self._change_times
         if state is not self._state:
             self._state = state
             self.by_ports = {}
             self._entries = {}
-            self._times = {}
+            self._change_times = {}
         times = {"": state.service["metadata"].get("creationTimestamp", "")}
         for key in family.take_changes():
             self._remove(key)
@@ -117,11 +128,11 @@ class AddressIndex:
             if pod is not None:
                 self._add(key, family.desired[key], state.service["spec"])
             if pod is None or pod["metadata"].get("deletionTimestamp"):
-                self._times.pop(key, None)
+                self._change_times.pop(key, None)
             else:
                 times[key] = (ready_condition(pod) or {}).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp", "")
         oldest: str = min((time for key, time in times.items() if time > previous_times.get(key, "")), default="")
-        self._times.update(times)
+        self._change_times.update(times)
         return oldest
 
     def _add(self, key: str, endpoint: Endpoint, spec: Object) -> None:
@@ -156,7 +167,7 @@ def subsets_of(by_ports: AddressesByPorts) -> tuple[list[Object], int]:
     """Return the subsets, truncated to 1000 addresses, and the number of addresses before truncation."""
     subsets = _repack_subsets(by_ports)
     total = sum(len(subset.get(field) or ()) for subset in subsets for field in ("addresses", "notReadyAddresses"))
-    return (subsets if total <= CAPACITY else _truncated(subsets)), total
+    return (subsets if total <= ADDRESSES_MAX else _truncated(subsets)), total
 
 
 def _repack_subsets(by_ports: AddressesByPorts) -> list[Object]:
@@ -164,13 +175,15 @@ def _repack_subsets(by_ports: AddressesByPorts) -> list[Object]:
 
     As upstream, the subsets are ordered by a hash of their whole content, including Pod uids.
     """
-    # Keys of ``by_ports`` -> the ports that exactly those groups of Pods expose. Pods without any port get a subset without ports.
+    # Each key of ``by_ports`` is a tuple of ports, and stands for the group of Pods that expose exactly those. Ports that the same groups
+    # expose go into one subset. The group without any port, whose key is (), gets a subset without ports.
     ports_by_groups: dict[tuple[PortsKey, ...], list[Port]] = {((),): []} if () in by_ports else {}
     for port in dict.fromkeys(port for ports in by_ports for port in ports):
         ports_by_groups.setdefault(tuple(ports for ports in by_ports if port in ports), []).append(port)
     subsets = []
     for groups, ports in ports_by_groups.items():
-        ready, not_ready = (_merged([by_ports[group][index] for group in groups]) for index in (0, 1))
+        ready = _merged([by_ports[group][0] for group in groups])
+        not_ready = _merged([by_ports[group][1] for group in groups])
         subsets.append(_subset(ports, ready, not_ready))
     return sorted(subsets, key=_hash) if len(subsets) > 1 else subsets
 
@@ -227,10 +240,10 @@ def _truncated(subsets: list[Object]) -> list[Object]:
     kept: list[Object] = []
     ready_total = sum(len(subset.get("addresses") or ()) for subset in subsets)
     not_ready_total = sum(len(subset.get("notReadyAddresses") or ()) for subset in subsets)
-    ready_limit = min(CAPACITY, ready_total)
+    ready_limit = min(ADDRESSES_MAX, ready_total)
     for field, available, total in (
         ("addresses", ready_limit, ready_total),
-        ("notReadyAddresses", CAPACITY - ready_limit, not_ready_total),
+        ("notReadyAddresses", ADDRESSES_MAX - ready_limit, not_ready_total),
     ):
         left = available
         for index, subset in enumerate(subsets):

@@ -19,7 +19,7 @@ def capacity_bytes_of(claim: Object) -> int:
     return quantity.value(((claim.get("status") or {}).get("capacity") or {}).get("storage", "0"))
 
 
-@looks_at("spec.resources")
+@looks_at("spec.resources")  # an update calls this only if that field has changed
 def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
     if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= capacity_bytes_of(new):
@@ -33,7 +33,7 @@ class PersistentVolumeExpander(ControllerBase):
     name = "persistentvolume-expander-controller"
     component = "volume_expand"
     resource = CLAIMS
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until a PVC exists
     watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: enqueue_nothing}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -42,13 +42,16 @@ class PersistentVolumeExpander(ControllerBase):
         volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
         if claim is None or volume is None or size_of(claim) <= capacity_bytes_of(claim):
             return DONE
-        plugin = next((source for source in MIGRATED if source in volume["spec"]), "")
-        text = f"CSI migration enabled for {PLUGINS[plugin]}; waiting for external resizer to expand the pvc" if plugin else WAITING_MESSAGE
+        in_tree_source = next((source for source in MIGRATED if source in volume["spec"]), "")
+        if in_tree_source:
+            text = f"CSI migration enabled for {IN_TREE_PLUGIN_NAMES[in_tree_source]}; waiting for external resizer to expand the pvc"
+        else:
+            text = WAITING_MESSAGE
         return Result([RecordEvent(claim, "Normal", "ExternalExpanding", text)])
 
 
 WAITING_MESSAGE = "waiting for an external controller to expand this PVC"
-PLUGINS = {
+IN_TREE_PLUGIN_NAMES = {
     "awsElasticBlockStore": "kubernetes.io/aws-ebs",
     "azureDisk": "kubernetes.io/azure-disk",
     "cinder": "kubernetes.io/cinder",

@@ -39,11 +39,11 @@ TABLE = (  # (kind, the verbs that it applies to, description)
     (CRASH_BEFORE, WRITES, "the controller crashes before the write"),
     (CRASH_AFTER, WRITES, "the controller crashes after the write"),
 )
-KINDS: Mapping[str, tuple[str, ...]] = {kind: verbs for kind, verbs, _ in TABLE}
+KINDS: Mapping[str, tuple[str, ...]] = {kind: verbs for kind, verbs, _ in TABLE}  # the verbs that each kind applies to
 ON_EVENTS = (DROP_EVENT, DELAY_EVENT, CUT_WATCH, GONE, COALESCE)  # the kinds that hit single watch events
-# The kinds that ``{random: ...}`` in a scenario injects by default, and the default lag of its stale reads, in revisions.
+# A scenario file can ask for random faults with ``{random: ...}``. These are its defaults.
 RANDOM_KINDS = tuple(kind for kind in KINDS if kind not in (COALESCE, CONCURRENT, CRASH_BEFORE, CRASH_AFTER))
-RANDOM_LAG = 20
+RANDOM_LAG = 20  # by how many revisions a stale read is behind
 
 
 @dataclass(slots=True, eq=False)
@@ -63,7 +63,7 @@ class Fault:
     delay_ns: int = SECOND
     retry_after_seconds: int = 1
     lag: int = 0  # by how many revisions a stale read is behind; with 0 it reads at ``revision``
-    seed: int = 0
+    seed: int = 0  # seeds ``stream``
     id: int = 0
     seen: int = 0  # the number of requests or events that have matched the filters
     hits: int = 0  # how many of those the fault has hit
@@ -112,7 +112,7 @@ class Fault:
         return fields
 
 
-# The filter fields of ``Fault``, and the singular spelling that a scenario may use for each.
-LISTS = ("verbs", "resources", "namespaces", "names", "users", "agents")
+LISTS = ("verbs", "resources", "namespaces", "names", "users", "agents")  # the filter fields of ``Fault``
+# The singular spelling that a scenario file may use for each filter.
 SINGLE = {"verb": "verbs", "resource": "resources", "namespace": "namespaces", "name": "names", "user": "users", "agent": "agents"}
-PROBABILITY = satisfying(lambda value: is_number(value) and 0 < value <= 1, "a number above 0 and at most 1")
+PROBABILITY = satisfying(lambda value: is_number(value) and 0 < value <= 1, "a number above 0 and at most 1")  # a validator

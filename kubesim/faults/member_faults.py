@@ -1,4 +1,4 @@
-"""Faults of an etcd member's disk and clock. Each returns its undo, and overlapping faults combine."""
+"""Inject faults into an etcd member's disk and clock. Each method returns a function that ends its fault, and faults may overlap."""
 
 from collections.abc import Callable
 
@@ -12,8 +12,8 @@ class MemberFaults:
     def __init__(self, etcd: EtcdCluster, address: str) -> None:
         self._etcd = etcd
         self._address = address
-        self._fsyncs_ns: list[int] = []
-        self._rates_ppm: list[int] = []
+        self._fsyncs_ns: list[int] = []  # the fsync latency of each active disk fault
+        self._rates_ppm: list[int] = []  # the drift of each active clock fault, in parts per million
 
     def slow_disk(self, latency_ns: int) -> Callable[[], None]:
         """Make each fsync take ``latency_ns``. If several such faults are active, the highest latency applies."""

@@ -1,6 +1,8 @@
 """Blocking calls that wait in virtual time.
 
-They work for two kinds of callers. A simulated process (a spawned function in its own thread) yields to the simulation kernel and is
+The kernel is the simulation's event loop, and virtual time passes only while it runs.
+
+These calls work for two kinds of callers. A simulated process (a spawned function in its own thread) yields to the kernel and is
 resumed later. Any other caller, such as a test, runs the kernel's events itself until the wait is over.
 """
 
@@ -32,7 +34,7 @@ def wait(kernel: Kernel, start: Start[Result], timeout_ns: int | None = None) ->
     else:
         _check_not_running(kernel)
         start(results.append)
-        _run_until(kernel, results.__len__, deadline_ns)
+        _run_until(kernel, results.__len__, deadline_ns)  # until there is a result
     if not results:
         raise _timeout(timeout_ns)
     return results[0]
@@ -97,7 +99,7 @@ def sleep(kernel: Kernel, duration_ns: int) -> None:
     if in_process(kernel):
         current.thread.block(deadline_ns=kernel.now_ns + duration_ns)
     else:
-        wait_until(kernel, bool, duration_ns)  # ``bool()`` is always false
+        wait_until(kernel, lambda: False, duration_ns)
 
 
 def _run_until(kernel: Kernel, predicate: Callable[[], Any], deadline_ns: int | None) -> None:
@@ -106,11 +108,11 @@ def _run_until(kernel: Kernel, predicate: Callable[[], Any], deadline_ns: int | 
     while not predicate():
         kernel.stopped()  # clear any pending stop(): it is meant for other run loops, and would stall this one
         next_ns = kernel.next_time()
-        if not 0 <= next_ns <= limit_ns:
+        if not 0 <= next_ns <= limit_ns:  # no event is left (a negative time), or the next one is past the deadline
             if deadline_ns is not None:
-                kernel.run_due(deadline_ns)
+                kernel.run_due(deadline_ns)  # advances the clock to the deadline
             return
-        kernel.drain(next_ns)
+        kernel.drain(next_ns)  # runs all events of that timestamp
 
 
 def _check_not_running(kernel: Kernel) -> None:

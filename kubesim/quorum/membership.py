@@ -1,4 +1,7 @@
-"""The methods of ``Quorum`` that show and change its members.
+"""The methods of ``Quorum``, a simulated etcd cluster, that show and change its members.
+
+``_environment`` holds the cluster's components: its etcd members, their hosts and the event loop. ``@exclusive`` takes the lock that keeps
+another thread from running the simulation during the call.
 
 A member's address in the simulated network is its name followed by ``ADDRESS_SUFFIX``. The etcd layer identifies members by this address,
 in ``Member.name`` and ``MemberInfo.host``.
@@ -127,6 +130,7 @@ class MembershipMethods:
         self._send_to_leader(("move_leader", self._environment.member(member).member_id))
 
     def _send_to_leader(self, request: Request) -> None:
+        """Wait for a leader, send it ``request``, which is a tuple of an operation's name and its arguments, and wait for the response."""
         environment = self._environment
         etcd, timeout_ns = environment.etcd, environment.etcd.settings.request_timeout_ns
         if not environment.driver.run_until(self._has_ready_leader, timeout_ns):
@@ -141,7 +145,7 @@ class MembershipMethods:
 
         _, error = environment.driver.wait(send)
         if error is not None:
-            if request[0] == "member_add" and getattr(error, "is_unknown", False):
+            if request[0] == "member_add" and getattr(error, "is_unknown", False):  # the add may still be applied
                 self._start_when_added(request[1])
             raise_user_error(request, error)
 

@@ -14,8 +14,8 @@ VISIBLE_SECONDS_MIN = 0.01  # long runs hide values that last less than this, su
 SPANS_MAX = 100
 SPAN_LABELS_MAX = 8
 STEP_LINE_STYLE = {"shape": "hv", "width": 1.6}
-Line = Sequence[Sequence[float]]  # times in seconds, and the value from each time on
-Span = tuple[str, float, float]  # label, start and end in seconds
+Line = Sequence[Sequence[float]]  # two lists: the times in seconds, and the value that holds from each time on
+Span = tuple[str, float, float]  # a shaded time interval: its label, and its start and end in seconds
 
 
 class Chart(NamedTuple):
@@ -35,6 +35,7 @@ def label(text: str) -> str:
 def thin(times: Any, values: Any) -> Line:
     """Reduce a step function to the lowest, highest and last point of each time bucket, so that no peak is lost."""
     times, values = np.asarray(times, float), np.asarray(values, float)
+    # A value is visible if it lasts long enough. In a short run, the threshold is 1/100,000 of the run.
     is_visible = np.diff(times, append=np.inf) >= min(VISIBLE_SECONDS_MIN, times[-1] / 100_000)
     grid = np.linspace(times[0], times[-1], BUCKETS + 1)
     is_visible[np.searchsorted(times, grid[1:], side="right") - 1] = True  # keep each bucket's last point, however brief
@@ -67,6 +68,7 @@ def time_chart(title: str, lines: Mapping[str, Line], suffix: str = "", spans: S
 
 
 def _span_layout(spans: Sequence[Span], end: float) -> dict[str, Any]:
+    """Return the shaded rectangles and their labels. The labels cycle through three heights, so that neighbours do not overlap."""
     band = {"type": "rect", "yref": "paper", "y0": 0, "y1": 1, "layer": "below", "fillcolor": "rgba(200,50,60,.06)"}
     edge = {"width": 1, "color": "rgba(200,50,60,.3)"}
     note = {"yref": "paper", "showarrow": False, "bgcolor": "rgba(255,255,255,.8)", "font": {"size": 11, "color": "#b3261e"}}

@@ -35,7 +35,7 @@ def redact(obj: Object, keep_values: bool = False) -> None:
         kept = {**obj, "spec": _redact_crd_spec(obj.get("spec") or {})}
     elif kind is not None:
         kept = _redact_struct(obj, kind.schema)
-    elif group in allowed.WHOLE_GROUPS:
+    elif group in allowed.WHOLE_GROUPS:  # custom resources that are kept whole, except for their metadata and annotations
         kept = {key: _with_allowed_annotations(value) for key, value in obj.items()}
     else:
         kept = {**_redact_untyped(obj), "apiVersion": obj["apiVersion"], "kind": obj["kind"]}
@@ -51,18 +51,19 @@ def _built_in() -> dict[tuple[str, str], Kind]:
 
 def _redact_struct(value: Object, name: str) -> Object:
     """Return the allowed parts of a value of a built-in type. Fields that v1.36 does not have are dropped."""
-    known, type_name = schema.definition(name), name.rpartition(".")[2]
-    if known is None or not isinstance(value, dict):
+    definition, type_name = schema.definition(name), name.rpartition(".")[2]
+    if definition is None or not isinstance(value, dict):
         return {}
     kept = {}
     for key, item in value.items():
-        field = known.fields.get(key)
+        field = definition.fields.get(key)
         if field is None:
             continue
         redacted = _redact_field(item, field, type_name, key)
         if redacted is not None:
             kept[key] = redacted
-        elif item is None or key in known.required or (type_name, key) == ("WebhookClientConfig", "url"):
+        elif item is None or key in definition.required or (type_name, key) == ("WebhookClientConfig", "url"):
+            # Keep an explicit null, and replace a value without which the object would be invalid.
             kept[key] = _placeholder(item, key)
     if type_name in (*CONTAINER_TYPES, "ExecAction") and (value.get("command") or value.get("args")):
         kept["command"] = _redact_command([*(value.get("command") or ()), *(value.get("args") or ())])
@@ -79,7 +80,7 @@ def _redact_field(value: Any, field: Field, type_name: str, key: str) -> Any:
         return _redact_struct(value, field.ref)
     if field.code in ("@", "o"):
         return _redact_untyped(value) if isinstance(value, dict) else None  # such as a ControllerRevision's data, or a driver's parameters
-    if field.item is None:
+    if field.item is None:  # a scalar; lists and maps have an item type
         return value if field.code not in TEXT_CODES or _is_allowed(type_name, key) else None
     if field.item.code in TEXT_CODES and not _is_allowed(type_name, key):
         return dict.fromkeys(value, "") if field.code == "m" else None
@@ -89,6 +90,7 @@ def _redact_field(value: Any, field: Field, type_name: str, key: str) -> Any:
 
 
 def _is_allowed(type_name: str, key: str) -> bool:
+    """Whether a string field is on the allowlist: either for this type alone, or for all types with no exception for this one."""
     return (type_name, key) in allowed.ONLY_IN or (key in allowed.FIELDS and (type_name, key) not in allowed.NOT_IN)
 
 
@@ -106,7 +108,7 @@ def _allowed_annotations(values: Any) -> Object:
 
 def _redact_command(words: list[str]) -> list[str]:
     """Return a harmless command that exits like the original in a simulation."""
-    ending = ending_of(words)
+    ending = ending_of(words)  # when and with which code the simulated kubelet lets the command exit; None if it cannot tell
     if ending is None:
         return [PLACEHOLDER]
     return ["sh", "-c", f"sleep {ending.after_ns // MILLISECOND / 1000:.3f}; exit {ending.code}"] if len(words) > 2 else words

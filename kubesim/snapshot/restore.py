@@ -1,6 +1,8 @@
 """Start a simulated cluster from a ``Snapshot``: load its objects into etcd without admission or validation, and adapt the controllers.
 
-Objects in ``Snapshot.held`` keep their dumped state until a change affects them, because controllers skip their first reconcile.
+A snapshot is either a dump of a real cluster or a saved simulation; only the latter has a ``revision``. Controllers would at once change
+much of a dump, for example by continuing its rollouts. To prevent that, they skip the first reconcile of the *held* objects, whose uids are
+in ``Snapshot.held``. Such an object keeps its dumped state until a later change affects it.
 """
 
 from collections.abc import Iterable, Sequence
@@ -26,7 +28,7 @@ from kubesim.snapshot.replacer import PodReplacer
 from kubesim.types import Object
 
 # The controllers that skip held objects: those that create or delete Pods or volumes, or would overwrite what a cloud provider has set.
-HOLDING_CONTROLLERS = frozenset(
+CONTROLLERS_THAT_SKIP_HELD = frozenset(
     f"{name}-controller"
     for name in (
         "cronjob", "daemonset", "deployment", "horizontal-pod-autoscaler", "job", "namespace", "node-ipam", "pod-garbage-collector",
@@ -38,7 +40,10 @@ HOLDING_CONTROLLERS = frozenset(
 def restored_store(
     snapshot: Snapshot, seed: int, start_ns: int, kinds: Iterable[Kind], *, shuffle_ties: bool = False, frozen: bool = False
 ) -> tuple[Kernel, LocalEtcd]:
-    """Return a new kernel (the simulation's event loop) and an etcd that contains the snapshot's objects."""
+    """Return a new kernel (the simulation's event loop) and an etcd that contains the snapshot's objects.
+
+    With ``shuffle_ties``, events of the same time run in random order. With ``frozen``, the stored objects are made read-only.
+    """
     kernel = Kernel(_kernel_seed(snapshot, seed), start_ns, shuffle_ties)
     etcd = LocalEtcd(kernel)
     _load_objects(snapshot, etcd, kinds, frozen, start_ns)
@@ -93,7 +98,11 @@ def _node_ports(snapshot: Snapshot) -> dict[int, str]:
 
 
 def adapt_controllers(snapshot: Snapshot, controllers: Sequence[Controller]) -> list[Controller]:
-    """Return the controllers for a restored cluster, configured to cope with the owners that the snapshot lacks."""
+    """Return the controllers for a restored cluster, adapted to Pods and other objects whose owners are missing or not simulated.
+
+    The garbage collector treats the missing owners as existing, and the disruption controller falls back on the dumped ``expectedPods``. A
+    ``PodReplacer`` recreates the Pods of owners that have no simulated controller.
+    """
     replacements: list[Controller] = [GarbageCollector(snapshot.absent_owners), DisruptionController(snapshot.expected_pods)]
     by_name = {each.name: each for each in replacements}
     adapted = [by_name.get(each.name, each) for each in controllers]
@@ -103,6 +112,6 @@ def adapt_controllers(snapshot: Snapshot, controllers: Sequence[Controller]) -> 
 def hold(snapshot: Snapshot, manager: ControllerManager) -> None:
     """Skip the first reconcile of held objects. Controllers are level-based, so they catch up at the first change that concerns one."""
     for worker in manager.workers:
-        if snapshot.held and worker.controller.name in HOLDING_CONTROLLERS:
+        if snapshot.held and worker.controller.name in CONTROLLERS_THAT_SKIP_HELD:
             objects = snapshot.objects.get(worker.controller.resource, {})
             worker.keep_only({key for key, obj in objects.items() if uid_of(obj) not in snapshot.held})

@@ -55,7 +55,10 @@ def write_list(path: str | Path, objects: Iterable[Object], header: Object) -> N
 
 
 def read_headers(snapshot: Snapshot, headers: Sequence[Any], kinds: set[str]) -> bool:
-    """Apply the headers of the files read; return whether they are a saved cluster, which needs no assumptions."""
+    """Copy the information in the files' headers into ``snapshot``. ``kinds`` are the kinds that were found in the files.
+
+    Return True for a saved cluster, which is complete, and False for a dump, whose gaps the caller must fill. Raises SnapshotError.
+    """
     snapshot.kinds = kinds - {""}
     for header in headers:
         if header.get("format") != FORMAT:

@@ -26,7 +26,7 @@ from gymnasium import spaces  # noqa: E402
 
 Reward = Callable[[SteppedReplay, float], float]
 SLOTS_MAX = 100_000
-DRAWS_MAX = 100  # attempts to draw a random slice of the trace that leads to at least one decision
+EPISODE_DRAWS_MAX = 100  # attempts to draw a random slice of the trace that leads to at least one decision
 
 
 def waiting_reward(replay: SteppedReplay, waited_seconds: float) -> float:
@@ -37,16 +37,17 @@ def waiting_reward(replay: SteppedReplay, waited_seconds: float) -> float:
 class SchedulingEnv(gymnasium.Env[Observation, Any]):
     """One step chooses the node of one Pod, or the job that starts next. docs/guides/policies.md lists actions and observations.
 
-    A masked action sets ``info["invalid_action"]``. The scheduler then chooses the node; for a job decision, the first feasible job starts.
-    The last ``info`` has the run's ``metrics``. An episode that ``until`` cuts off is truncated.
+    An action that the action mask forbids sets ``info["invalid_action"]``, and a default is used instead: the scheduler chooses the node,
+    or the first feasible job starts. The ``info`` of the last step has the run's ``metrics``. An episode counts as truncated if the time
+    limit, the option ``until``, ends it.
 
     Args:
-        trace: As in ``replay``.
-        nodes: As in ``replay``.
+        trace: The jobs to schedule, as for the function ``replay``.
+        nodes: The cluster's nodes, as for the function ``replay``.
         reward: Called after each step with the ``SteppedReplay``, and the seconds that all Pods waited during the step.
         seed: Seeds the episodes, unless ``reset`` is given a seed.
         render_mode: None; nothing is drawn.
-        decisions: ``"node"`` or ``"job"``.
+        decisions: What a step chooses: ``"node"`` or ``"job"``.
         slots: With ``"job"``, how many waiting jobs an observation shows.
         episode_jobs: Each episode runs this many consecutive jobs, from a random position in the trace. By default it runs all jobs.
         options: Other arguments of ``SteppedReplay``.
@@ -82,23 +83,24 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         self._reward, self._first_seed, self._episode_jobs = reward, seed, episode_jobs
         self._waited_seconds = 0.0  # the total wait that earlier steps have already been charged for
         self.resources = self.replay.trace.resources
-        self._codec = NodeChoice(self.replay) if decisions == NODE else JobChoice(self.replay, slots)
+        # Encodes the replay's state as observations, and decodes action numbers into choices.
+        self._encoding = NodeChoice(self.replay) if decisions == NODE else JobChoice(self.replay, slots)
         if episode_jobs is None:
             self._start_episode(None)
-        boxes = {name: spaces.Box(0, largest, shape) for name, (largest, shape) in self._codec.bounds.items()}
-        self.observation_space = spaces.Dict({**boxes, "action_mask": spaces.MultiBinary(self._codec.action_count)})
-        self.action_space = spaces.Discrete(self._codec.action_count)
+        boxes = {name: spaces.Box(0, largest, shape) for name, (largest, shape) in self._encoding.bounds.items()}
+        self.observation_space = spaces.Dict({**boxes, "action_mask": spaces.MultiBinary(self._encoding.action_count)})
+        self.action_space = spaces.Discrete(self._encoding.action_count)
 
     def _start_episode(self, seed: int | None) -> slice | None:
         """Run to the first decision of an episode. Return the slice of the trace's jobs that it runs, or None for all jobs."""
         count = self._episode_jobs
-        for _ in range(1 if count is None else DRAWS_MAX):
+        for _ in range(1 if count is None else EPISODE_DRAWS_MAX):
             jobs = None
             if count is not None:
                 first = int(self.np_random.integers(self.replay.whole_trace.job_count - count + 1))
                 jobs = slice(first, first + count)
             if self.replay.reset(seed, jobs) is not None:
-                self._codec.reset()
+                self._encoding.reset()
                 self._waited_seconds = 0.0
                 return jobs
         raise ValueError("the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until")
@@ -117,13 +119,14 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
     def step(self, action: Any) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
         """Carry out an action, and run to the next decision."""
         replay = self.replay
-        last = self._codec.action_count - 1
+        last = self._encoding.action_count - 1
+        # Unwrap a NumPy scalar or an array of one item.
         number = action if type(action) is int or np.size(action) != 1 else np.asarray(action).item()
         if isinstance(number, float) and number.is_integer():
             number = int(number)
         if not isinstance(number, int) or not 0 <= number <= last:
             raise ValueError(f"the action is {action!r}; expected a whole number from 0 to {last}")
-        choice, is_valid = self._codec.decode_action(number)
+        choice, is_valid = self._encoding.decode_action(number)
         is_over = replay.step(choice) is None
         info: dict[str, Any] = {"invalid_action": not is_valid}
         if is_over:
@@ -135,11 +138,11 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
 
     def action_masks(self) -> Bools:
         """Return which actions are allowed. This is the method that sb3-contrib's MaskablePPO calls."""
-        return self._codec.mask()
+        return self._encoding.mask()
 
     def _observe(self) -> Observation:
-        observation = self._codec.observe()
-        observation["action_mask"] = self._codec.mask().view(np.int8)
+        observation = self._encoding.observe()
+        observation["action_mask"] = self._encoding.mask().view(np.int8)
         return observation
 
 

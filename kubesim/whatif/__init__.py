@@ -1,4 +1,6 @@
-"""Questions about a cluster. Each runs the real scheduler and controllers on a copy, and leaves the cluster unchanged.
+"""What-if analyses of a cluster, such as how many more Pods fit or what a drain would do.
+
+Each function runs the scheduler and the controllers on a copy of the cluster, and leaves the original unchanged.
 
 >>> from kubesim import Cluster, whatif
 >>> pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "big"},

@@ -24,16 +24,16 @@ from kubesim.workload.traces.csv_rows import Warn
 from kubesim.workload.traces.reading import is_trace, read_node_csv
 
 Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
-FORMS = 'Node objects, groups with a count, rows with cpu and memory, or "pools:"'
+EXPECTED_FORMS = 'Node objects, groups with a count, rows with cpu and memory, or "pools:"'
 TABLE_HEADER = re.compile(r'"?\w[\w ]*"?[,;\t][^:\n]*\n')
 OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "spec", "status", "template"))
 
 
 def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
     """Return the Node objects that ``nodes`` describes. Raises ValueError with the location of the problem."""
-    if hasattr(nodes, "columns") or is_trace(nodes):
+    if hasattr(nodes, "columns") or is_trace(nodes):  # a data frame, or a table file
         return read_node_csv(nodes, warn)
-    nodes = nodes.tolist() if hasattr(nodes, "dtype") else nodes
+    nodes = nodes.tolist() if hasattr(nodes, "dtype") else nodes  # a NumPy array or number
     if is_object(nodes):
         return from_entries([nodes], "nodes", warn)
     if isinstance(nodes, bool) or not isinstance(nodes, int | Path | Iterable):
@@ -61,15 +61,15 @@ def parse_nodes(text: str, source: str = files.INLINE, warn: Warn = warnings.war
             items.extend(Item(source, entry, document, f"[{index}].") for index, entry in enumerate(document.value))
         else:
             items.append(Item(source, document.value, document))
-    return _nodes(items, source, warn)
+    return _nodes_of_items(items, source, warn)
 
 
 def from_entries(entries: Iterable[Any], source: str = "<nodes>", warn: Warn = warnings.warn) -> list[Object]:
     """Return the Nodes of entries in memory, which are copied."""
-    return _nodes([Item(source, entry) for entry in entries], source, warn)
+    return _nodes_of_items([Item(source, entry) for entry in entries], source, warn)
 
 
-def _form(item: Item) -> str:
+def _form_of(item: Item) -> str:
     """Classify an entry as "objects" (Nodes or groups), "rows" or "pools". Raises ManifestError if it is none of these."""
     value = item.object
     if not isinstance(value, Mapping) or not OBJECT_FIELDS.isdisjoint(value):
@@ -79,17 +79,19 @@ def _form(item: Item) -> str:
     if not value.keys().isdisjoint(("pools", "price", "allocatable")):
         return "pools"
     if value.keys().isdisjoint(GROUP.fields):
-        raise ManifestError([item.problem(str(next(iter(value), "")), f"unknown form of nodes; expected {FORMS}")])
+        raise ManifestError([item.problem(str(next(iter(value), "")), f"unknown form of nodes; expected {EXPECTED_FORMS}")])
     return "objects"
 
 
-def _nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
+def _nodes_of_items(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
+    """Return the Nodes of ``items``, each of which is one entry with its location in the input. Raises ManifestError."""
     nodes: list[Object] = []
-    intern = Interner()
-    for form, entries in groupby(items, _form):
+    intern = Interner()  # makes equal parts of the Nodes one shared object
+    for form, entries in groupby(items, _form_of):
         if form == "rows":
             nodes += _row_nodes(list(entries), source, warn)
             continue
+        # Pools are first converted to groups. Each item is then a Node or a group of Nodes.
         for item in _pool_items(list(entries), source) if form == "pools" else entries:
             nodes += entry_nodes(item.interned(intern), len(nodes))
             if len(nodes) > NODES_MAX:
@@ -112,6 +114,7 @@ def _row_nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
 
 
 def _pool_items(items: Sequence[Item], source: str) -> list[Item]:
+    """Convert node pools to groups. ``items`` is either one mapping with the key "pools", or one entry per pool."""
     pools = check_pools(items[0].object if "pools" in items[0].object else [item.object for item in items], source, items[0].document)
     if len(items) > 1 and "pools" in items[0].object:
         raise refusal(source, 'expected one list "pools:"')

@@ -1,3 +1,8 @@
+"""Type stubs for the batch queue strategy that starts waiting jobs in order. The .pyx file of the same name has the documentation.
+
+An array with the suffix ``_J`` has one item per job. A trial is a dry run of the scheduler.
+"""
+
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,10 +1,18 @@
-"""The strategy of a batch queue that never suspends jobs: go through the waiting jobs in order, and start each one that may start.
+"""The strategy of a batch queue (like Slurm's or Kueue's) that goes through the waiting jobs in order, and starts each one that may start.
 
-A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. A unit that does not fit is *blocked*, and a blocking
-queue stops there. With backfilling, the first blocked unit (EASY) or every blocked unit (conservative) gets a reservation, and a later
-unit starts only if it delays no reservation. Reservations are computed lazily, once a later unit fits in the free resources.
-With quota borrowing, a first pass takes the jobs within their owner's quota, and a second pass takes the others.
-A *trial* is a dry run of the scheduler, for jobs whose fit does not follow from resource amounts alone.
+A *decision* is one pass over the queue: the caller calls ``begin``, and then ``next_start`` until it returns FINISHED. A *unit* is a set of
+Pods that must start together: a gang, or one Pod of a job of independent Pods. It is identified by the index of its first Pod.
+
+A unit that does not fit is *blocked*, and a blocking queue stops there. With backfilling, the first blocked unit (EASY backfilling) or
+every blocked unit (conservative backfilling) gets a *reservation*, a future start time on certain nodes. A later unit starts only if it
+delays no reservation. Reservations are computed lazily, once a later unit fits in the free resources. If owners may borrow each other's
+quota, the queue is traversed twice: first for the jobs within their owner's quota, and then for the others.
+
+Usually, resource amounts show whether a unit fits. The Pods of a gang may differ, so there are two bounds: ``least`` counts all of them as
+the smallest Pod, and ``most`` as the largest. Where that is not enough, a *trial* (a dry run of the scheduler) decides. A *verdict* says
+where a unit may start: NOWHERE, ANYWHERE, or WITHIN_LIMITS, which is with at most ``resources.limit_N`` of its Pods on each node.
+
+ENDLESS is a time that never comes. Array suffixes give the dimensions: J jobs, P Pods, O quota owners, N nodes (rows), C resource columns.
 """
 
 cimport cython
@@ -45,7 +53,7 @@ cdef class InOrderStrategy(Strategy):
     cdef int start_over(self, Py_ssize_t chosen) except -1:
         """Return to the front of the queue; nothing may have started yet. Unless ``chosen`` is -1, that job is tried first."""
         self.order.rewind()
-        self.resources.generation += 1
+        self.resources.generation += 1  # numbers the passes; incrementing it clears ``blocked_J`` and the cached failures to fit
         self.job_filter.reset(not self.blocking, False)
         self.job, self.pod = chosen, 0
         self.first_blocked = -1
@@ -58,6 +66,7 @@ cdef class InOrderStrategy(Strategy):
         return 0
 
     cdef Py_ssize_t next_start(self) except -3:
+        """Return the next unit to start, or FINISHED. The caller must have placed the previous unit by now."""
         cdef Py_ssize_t unit
         while not self.is_over:
             if self.job < 0:
@@ -65,15 +74,15 @@ cdef class InOrderStrategy(Strategy):
                 self.is_over = self.job < 0
                 continue
             unit = self.jobs.next_queued(self.job, self.pod)
-            if unit < 0:
+            if unit < 0:  # the job has no more queued units
                 self.job = -1
                 self.is_over = self.is_chosen_only
                 continue
             if may_start(self, unit):
                 self.pod = unit + self.jobs.unit_size(self.job)
-                self.is_stale = True
+                self.is_stale = True  # the free resources are about to change, so ``set_bounds`` must run again
                 return unit
-            if self.is_chosen_only and self.pod:  # some of its Pods have started
+            if self.is_chosen_only and self.pod:  # some Pods of the chosen job have started, which ends the decision
                 break
             self.is_chosen_only = False
             self.pod = unit + self.jobs.unit_size(self.job)
@@ -89,13 +98,13 @@ cdef Py_ssize_t next_job(InOrderStrategy strategy) except -2:
         if job < 0:
             if strategy.quota is None or not strategy.quota.borrowing or strategy.job_filter.may_borrow:
                 return -1
-            strategy.job_filter.reset(not strategy.blocking, True)
+            strategy.job_filter.reset(not strategy.blocking, True)  # traverse the queue again, now with borrowing
             strategy.order.rewind()
             strategy.is_stale = True
         elif strategy.quota is not None and not strategy.quota.admits(job, strategy.job_filter.may_borrow):
             # In a blocking queue, a job that exceeds its quota blocks the other jobs of its owner.
             strategy.job_filter.skipped_O[strategy.quota.owner_J[job]] = strategy.job_filter.generation
-        elif strategy.blocked_J[job] != strategy.resources.generation:
+        elif strategy.blocked_J[job] != strategy.resources.generation:  # it has not been blocked in this decision
             return job
 
 
@@ -110,7 +119,10 @@ cdef Py_ssize_t take_job(InOrderStrategy strategy) except -2:
 
 
 cdef void set_bounds(InOrderStrategy strategy) noexcept:
-    """Let the job filter pass the jobs that fit now and end before the first reservation, or that fit beside that reservation."""
+    """Give the job filter the free resources: what is free now, and what stays free even when the first reservation begins.
+
+    A job that ends before that reservation must fit in the former, and a longer job in the latter.
+    """
     cdef int64_t first_ns = ENDLESS if strategy.timeline is None else strategy.timeline.first_ns
     cdef JobFilter job_filter = strategy.job_filter
     cdef Py_ssize_t row
@@ -133,7 +145,7 @@ cdef int mark_blocked(InOrderStrategy strategy, Py_ssize_t unit) except -1:
     if strategy.first_blocked < 0:
         strategy.first_blocked = unit
     if not strategy.reserves_for_all:
-        strategy.job = -1  # its other units are no smaller
+        strategy.job = -1  # skip the job's other units, which are at least as large
     strategy.is_over = strategy.blocking
     return 0
 
@@ -147,7 +159,7 @@ cdef bint may_start(InOrderStrategy strategy, Py_ssize_t unit) except -1:
     if strategy.jobs.state_P[unit] != WAITING or resources.was_refused(strategy.job):
         return False
     if resources.count(resources.free_NC, &least) < least.count:
-        resources.refuse(strategy.job, 0)
+        resources.refuse(strategy.job, 0)  # cache that no job with these requests fits in this pass, however short it is
         return may_preempt(strategy, &least)
     if strategy.blocked:
         verdict = fits_around(strategy, unit, &least)
@@ -170,7 +182,10 @@ cdef bint may_preempt(InOrderStrategy strategy, const UnitRequest *request) exce
 
 
 cdef int fits_around(InOrderStrategy strategy, Py_ssize_t unit, const UnitRequest *least) except -1:
-    """Return where a unit can run without delaying a reservation. Missing reservations are made until the unit stops fitting."""
+    """Return the verdict on where a unit can run without delaying a reservation.
+
+    Blocked units that have no reservation yet get one here, one at a time, for as long as this unit still fits.
+    """
     cdef UnitRequest most = strategy.resources.request_like(unit, unit)
     cdef int64_t estimate_ns = strategy.jobs.estimate_ns_J[strategy.job]
     cdef int verdict = strategy.timeline.fits_around(least, &most, estimate_ns) if strategy.reserved_count else ANYWHERE
@@ -199,6 +214,7 @@ cdef int reserve(InOrderStrategy strategy, Py_ssize_t unit) except -1:
     cdef bint bounds_agree = start_ns == lower_bound_ns and not always_needs_trial and request.amounts != least.amounts
     if not may_use_trial or lower_bound_ns == ENDLESS or bounds_agree:
         return 0 if start_ns == ENDLESS else timeline.reserve(&request, start_ns, length_ns)
+    # Let a trial find the start time and each Pod's node, and reserve exactly those.
     start_ns, rows = strategy.trials.earliest(unit, lower_bound_ns, timeline.ends())
     strategy.head_ns = start_ns if always_needs_trial else ENDLESS
     for pod, row in enumerate(rows, unit):
@@ -211,5 +227,5 @@ cdef int confirm_by_trial(InOrderStrategy strategy, Py_ssize_t unit, int verdict
     """Confirm a verdict with a trial. A unit that outlasts the first reservation is confined to the nodes that the trial used."""
     if strategy.head_ns == ENDLESS or strategy.timeline.now_ns + strategy.jobs.estimate_ns_J[strategy.job] <= strategy.head_ns:
         return verdict if strategy.trials.fits(unit, strategy.resources.limit_N if verdict == WITHIN_LIMITS else None) else NOWHERE
-    gone = [pod for end_ns, pod in strategy.timeline.ends() if end_ns <= strategy.head_ns]
-    return WITHIN_LIMITS if strategy.trials.fits_beside(unit, strategy.resources.limit_N, strategy.first_blocked, gone) else NOWHERE
+    ended_pods = [pod for end_ns, pod in strategy.timeline.ends() if end_ns <= strategy.head_ns]
+    return WITHIN_LIMITS if strategy.trials.fits_beside(unit, strategy.resources.limit_N, strategy.first_blocked, ended_pods) else NOWHERE

@@ -1,5 +1,7 @@
 # Declarations for order.pyx, which yields the jobs of a batch queue in order and skips those that certainly cannot start.
-# Dimension key: J jobs, O quota owners, X columns of a job's size, R resources, F points of a Pareto front.
+# A job's size is a vector of its estimated run time and its requests. Its profile is its size followed by its demand for quota.
+# A reservation is a future start time that backfilling has promised to a waiting job.
+# Array suffixes give the dimensions: J jobs, O quota owners, X columns of a job's size, R resources, F points of a Pareto front.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
@@ -9,7 +11,7 @@ from kubesim._core.batch.quota cimport Quota
 @cython.final
 cdef class ParetoFront:
     cdef int64_t[:, ::1] points_FR     # the nodes' vectors of free resources that no other vector dominates
-    cdef Py_ssize_t count, width
+    cdef Py_ssize_t count, width       # the number of points, and the number of resources
     cdef int64_t[::1] total_R          # the sum over all nodes
     cdef const int64_t[::1] largest_R  # the largest request of any job; free amounts are capped at it
 
@@ -21,9 +23,10 @@ cdef class ParetoFront:
 @cython.final
 cdef class JobFilter:
     cdef const int64_t[:, ::1] size_JX      # estimated run time, the smallest Pod's requests, and optionally the sum for a whole gang
-    cdef Py_ssize_t size_width, width       # the lengths of a row of ``size_JX`` and of a profile, which appends the job's quota demand
+    cdef Py_ssize_t size_width, width       # the lengths of a job's size and of its profile
     cdef Quota quota                        # None without quotas
-    cdef bint checks_resources, checks_quota, may_borrow
+    cdef bint checks_resources, checks_quota
+    cdef bint may_borrow                    # whether a job may use the unused quota of other owners
     cdef ParetoFront free_now, free_beyond  # what is free now, and what remains free for longer than ``until_reservation_ns``
     cdef int64_t until_reservation_ns       # the time until the first reservation begins
     cdef int64_t[::1] skipped_O             # equals ``generation`` for an owner whose jobs are all skipped

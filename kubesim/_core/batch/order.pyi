@@ -1,3 +1,8 @@
+"""Type stubs for the classes that yield the jobs of a batch queue in order. The .pyx file of the same name has the documentation.
+
+Array suffixes give the dimensions: J jobs, X columns of a job's size (its estimated run time and its requests).
+"""
+
 from collections.abc import Callable
 
 import numpy as np

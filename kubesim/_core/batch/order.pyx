@@ -2,9 +2,11 @@
 
 ``IndexedOrder`` implements an order that is fixed in advance, and ``RankedOrder`` one that is recomputed for each *decision* (pass over
 the queue). Both use a ``JobFilter``, a cheap test of a job's *profile*: a vector of its estimated run time, its requests and its demand
-for quota. A *member* is a job that is currently in the order.
+for quota. The profile without the quota demand is the job's *size*. A *member* is a job that is currently in the order. A *reservation* is
+a future start time that backfilling has promised to a waiting job, and that other jobs must not delay.
 
-Dimension key: J jobs, Q members, O quota owners, X columns of a job's size, R resources, F points of a Pareto front, T nodes of a tree.
+Array suffixes give the dimensions: J jobs, Q members, O quota owners, K resources with a quota, X columns of a job's size, R resources,
+F points of a Pareto front, T nodes of a tree.
 """
 
 cimport cython
@@ -24,7 +26,11 @@ cdef enum:
 
 @cython.final
 cdef class ParetoFront:
-    """The Pareto front of the nodes' free resources. A Pod can fit on a node only if it fits within one of these few points."""
+    """A summary of the nodes' free resources: the few vectors (points) that no other node equals or exceeds in every resource.
+
+    A Pod can fit on a node only if it fits within one of these points. ``largest_R`` is the largest request of any job; capping the
+    free amounts at it leaves fewer points.
+    """
 
     def __init__(self, largest_R):
         self.largest_R = largest_R
@@ -97,7 +103,7 @@ cdef class JobFilter:
         self.may_borrow = may_borrow
 
     cdef void write_profile(self, Py_ssize_t job, int64_t *profile) noexcept:
-        """Write a job's profile to ``profile``. A job that is already charged has no demand for quota."""
+        """Write a job's profile to ``profile``. A job that already counts against its quota demands no more of it."""
         cdef Py_ssize_t column
         for column in range(self.size_width):
             profile[column] = self.size_JX[job, column]
@@ -146,7 +152,7 @@ cdef class Order:
         raise NotImplementedError
 
     cdef bint has_any(self) except -1:
-        """Return whether ``peek`` would find a job. Unlike after ``peek``, the filter may become less strict afterwards."""
+        """Return whether ``peek`` would find a job. This does not advance past any job, so the filter may be relaxed afterwards."""
         return self.peek() >= 0
 
     cdef Py_ssize_t take(self) except -2:
@@ -166,7 +172,8 @@ cdef class IndexedOrder(Order):
         leaves_J: The jobs, sorted by owner if there are quotas. The search is fastest if neighbours have similar profiles.
     """
 
-    cdef int64_t[:, ::1] minimum_TX  # the minimum rank (INT64_MAX without members), then the minimum profile; i has children 2i, 2i + 1
+    # The root is tree node 1, and node i has the children 2i and 2i + 1. ``node_J`` is the leaf of each job.
+    cdef int64_t[:, ::1] minimum_TX  # by tree node: the minimum rank (INT64_MAX without members), followed by the minimum profile
     cdef const int32_t[::1] owner_T  # the owner of all jobs below a tree node, or -1 if they have several
     cdef const int64_t[::1] rank_J, node_J, leaves_J
     cdef Py_ssize_t first_leaf
@@ -187,6 +194,7 @@ cdef class IndexedOrder(Order):
         owner_T = np.full(2 * self.first_leaf, -1, np.int32)
         if job_filter.quota is not None:
             owner_T[self.node_J] = job_filter.quota.owner_J
+            # Fill the tree level by level, from the bottom up. ``start`` is the first node of a level.
             for start in self.first_leaf >> np.arange(1, self.first_leaf.bit_length()):
                 left, right = owner_T[2 * start : 4 * start].reshape(-1, 2).T
                 owner_T[start : 2 * start] = np.where(left == right, left, -1)
@@ -286,6 +294,7 @@ cdef class RankedOrder(Order):
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
         if is_member == self.is_member_J[job]:
             return 0
+        # Keep ``members`` sorted by job index. Search from the end, where new jobs belong.
         cdef int64_t *position = &self.members[0] + self.member_count
         cdef int64_t *end = position
         while position != &self.members[0] and (position - 1)[0] >= job:
@@ -305,11 +314,13 @@ cdef class RankedOrder(Order):
         cdef Py_ssize_t position, job, count = 0
         for position in range(self.member_count):
             self.key_J[self.members[position]] = sortable(key_Q[position])
+        # Keep the jobs of the last decision that are still members, in their old order but with their new keys.
         for position in range(self.ranked_count):
             job = ranked[position].value
             self.is_ranked_J[job] = self.is_member_J[job]
             ranked[count] = Item(self.key_J[job], job)
             count += self.is_member_J[job]
+        # Append the new members.
         for position in range(self.member_count):
             job = self.members[position]
             if not self.is_ranked_J[job]:

@@ -3,8 +3,8 @@
 from kubesim._core.kernel.fingerprint cimport Fingerprint
 
 cdef class Trace:
-    cdef readonly Py_ssize_t count  # of records
-    cdef Fingerprint fingerprint
+    cdef readonly Py_ssize_t count  # the number of records so far
+    cdef Fingerprint fingerprint    # the running hash
     cdef tuple listeners            # functions that are called with each record
 
     cdef int append(self, tuple fields) except -1

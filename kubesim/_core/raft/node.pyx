@@ -5,6 +5,9 @@ To handle a Ready, the host makes its snapshot, entries and hard state durable (
 applies its committed entries, and calls ``advance()``. With ``async_storage_writes``, writing and applying are themselves messages, to
 APPEND_THREAD and APPLY_THREAD, and ``advance()`` is not called.
 
+On hot paths, entries and messages are built by two helpers with positional arguments: ``new_entry(term, index, type, data, size_bytes)``
+and ``new_message(type, to, sender, term, log_term, index, entries, commit, context)``.
+
 Upstream: raft/rawnode.go, doc.go.
 """
 
@@ -32,7 +35,7 @@ from kubesim._core.raft.messages import (
     SoftState,
 )
 
-cdef object new_tuple = tuple.__new__
+cdef object new_tuple = tuple.__new__  # builds a NamedTuple without the overhead of its constructor
 cdef frozenset LOCAL_TYPES = messages.LOCAL_TYPES
 cdef frozenset RESPONSE_TYPES = messages.RESPONSE_TYPES
 
@@ -176,7 +179,8 @@ cdef class Node:
         return 0
 
     cdef int queue_responses(self, object snapshot, tuple committed) except -1:
-        # With synchronous writes: responses to others go into the Ready, and those to this member wait for advance().
+        # For synchronous writes. ``after_append`` has the responses that may be sent only once the log is durable. Those to other members
+        # go into the Ready, and those to this member wait for advance().
         assert not self.on_advance, "ready() before advance()"
         for message in self.raft.after_append:
             if message.to == self.raft.id:

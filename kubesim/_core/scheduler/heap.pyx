@@ -19,7 +19,8 @@ cdef enum:
 cdef class PodHeap:
     """A min-heap of queued Pods with lazy deletion. Operations are O(log n), amortized.
 
-    To remove a Pod, the queue changes the Pod's ``ticket``. Its item is then stale, and is dropped when it reaches the top.
+    Each queued Pod has a sequence number, its ``ticket``, which ``push`` copies into the heap item. To remove a Pod, the queue changes the
+    Pod's ticket. The item no longer matches and is *stale*: it is dropped when it reaches the top.
     """
 
     def __init__(self, Ordering ordering not None):
@@ -37,6 +38,8 @@ cdef class PodHeap:
         return [<QueuedPod> self.items[index].pod for index in range(self.size) if is_current(&self.items[index])]
 
     cdef int push(self, QueuedPod queued, int64_t end_ns) except -1:
+        """Add a Pod. ``end_ns`` is when its back-off ends, or 0 in the active queue."""
+        # The fields are end_ns, key, rank (the negated priority), timestamp_ns, ticket and pod.
         cdef Item item = Item(end_ns, NULL, 0, 0, queued.ticket, <PyObject *> queued)
         key = None
         if self.ordering.sort_key is None:
@@ -71,7 +74,8 @@ cdef class PodHeap:
         self.items[0] = self.items[self.size]
         release(first)
         while child < self.size:
-            child += child + 1 < self.size and precedes(&self.items[child + 1], &self.items[child])  # the smaller of the two children
+            if child + 1 < self.size and precedes(&self.items[child + 1], &self.items[child]):
+                child += 1  # the right child is the smaller one
             if not precedes(&self.items[child], &self.items[position]):
                 break
             swap(self.items, position, child)

@@ -9,8 +9,8 @@ A search rarely reads the keys, since each would be a cache miss. The keys of a 
 the leaf holds each key's next eight bytes as an integer, its *fragment*. Keys are compared only if their fragments are equal. The leaves'
 first keys have fragments too.
 
-Finding its position is most of the cost of a new key, and most keys of a cluster are Events that expire without being listed. So a key can
-be added *unsorted*: it enters the tree only when a range that may contain it is read.
+Most of the cost of adding a key is finding its position in the tree, and most keys of a cluster are Events that expire without ever being
+listed. So a key can be added *unsorted*: it enters the tree only when a range that may contain it is read.
 
 A deleted key stays in the index, marked as not live, for reads at old revisions; compaction removes it. No result depends on hash values.
 """
@@ -73,7 +73,7 @@ cdef inline uint64_t fragment_at(const char* text, Py_ssize_t size, Py_ssize_t o
 
 
 cdef inline Py_ssize_t lower_bound(const uint64_t* sorted_words, Py_ssize_t count, uint64_t word) noexcept nogil:
-    """How many of the words are below ``word``."""
+    """Return how many of the 64-bit integers in ``sorted_words`` are less than ``word``."""
     cdef Py_ssize_t low = 0, half
     while count > 1:  # without branches, which would be mispredicted
         half = count >> 1
@@ -95,7 +95,10 @@ cdef inline Py_ssize_t strides_below(const uint64_t* sorted_words, Py_ssize_t co
 
 
 cdef inline Py_ssize_t lower_bound_in_leaf(const uint64_t* fragment, Py_ssize_t count, uint64_t word) noexcept nogil:
-    """Like ``lower_bound``, for a leaf that is not in the CPU's cache: three rounds of cache misses, where bisection has five."""
+    """Like ``lower_bound``, for a leaf that is not in the CPU's cache: three rounds of cache misses, where bisection has five.
+
+    The rounds narrow the position down to a group of 32 fragments, then to a group of 8, and then to one fragment.
+    """
     cdef Py_ssize_t low = strides_below(fragment, count, word, 32, LEAF_MAX // 32)
     if low == LEAF_MAX:
         return low
@@ -201,7 +204,7 @@ cdef class KeyIndex:
             self.unsorted_capacity = self.slot_max
         if 3 * (self.key_count() + 1) > 2 * self.table_size:
             self.grow_table()
-        if self.free_count:
+        if self.free_count:  # reuse a slot; the free slots form a linked list through ``unsorted_at``
             self.free_count -= 1
             slot = self.free_slot
             self.free_slot = self.unsorted_at[slot]
@@ -226,7 +229,7 @@ cdef class KeyIndex:
     cdef void set_live(self, Py_ssize_t slot, bint live) noexcept:
         """Set whether the key exists at the newest revision. O(log n)."""
         cdef PyObject* key = self.keys[slot]
-        if not self.unsorted_at[slot]:
+        if not self.unsorted_at[slot]:  # the key is in the tree
             self.leaf_live[self.leaf_of(bytes_data(key), bytes_size(key))] += <int32_t> live - self.live[slot]
         self.live_count += <int32_t> live - self.live[slot]
         self.live[slot] = live
@@ -442,7 +445,7 @@ cdef class KeyIndex:
         if self.leaf_count + 2 > self.leaf_max:
             self.grow_leaves()
         if self.leaf_count == 0:
-            self.split(-1, 0)
+            self.split(-1, 0)  # creates the first leaf
         at = self.leaf_of(text, size)
         leaf = self.leaves[at]
         position = self.position_in(at, text, size) if leaf.count else 0

@@ -1,7 +1,11 @@
 """The Event correlator: counts repeats, aggregates similar Events and drops spam before they reach the apiserver.
 
-The recorders in ``client/events.py`` subclass these classes, and list the rules. New Events are ``LazyEvent`` objects, which hold a shared
-template and a tuple of the values that vary.
+Three rules apply to the core/v1 Events about one object. A repeated Event updates the ``count`` of the first one. From the 10th distinct
+message of one type and reason on, Events are combined into one. A token bucket (the spam filter) allows a burst of 25 Events, and then one
+every 5 minutes.
+
+The recorders in ``client/events.py`` subclass these classes. A new Event is a ``LazyEvent``: a shared template and a tuple of the values
+that vary, from which the Event's dict is built only when it is needed.
 
 Upstream: client-go/tools/record/events_cache.go. The reference implementation is in ``tests/client/event_rules.py``.
 """
@@ -42,9 +46,10 @@ cdef class Recorder:
     cdef dict prototype
     cdef dict templates  # namespace -> EventTemplate
     cdef tuple fields
-    cdef int64_t name_offset_ns, last_name_ns  # an Event's name ends in a timestamp: its offset for this source, and the last one used
+    # An Event's name ends in a timestamp. These are the offset that this source adds to it, and the last timestamp that it has used.
+    cdef int64_t name_offset_ns, last_name_ns
     cdef int64_t swept_ns  # the time of the last ``sweep``
-    cdef EventSink sink  # takes Events without a create request; may be None
+    cdef EventSink sink  # a fast path into the apiserver that stores Events without a create request; may be None
     cdef object obj  # this and the next two fields cache the last call of ``object_reference``
     cdef str field_path
     cdef dict reference
@@ -69,9 +74,9 @@ cdef class Recorder:
         return now_ns
 
     cdef int sweep(self, int64_t now_ns) except -1:
-        """Drop the entries that were not used since the last sweep. The key None marks that moment in the cache's order.
+        """Drop the entries that were not used since the last sweep. Every kubelet has such a cache, so idle entries would add up.
 
-        Every kubelet has such a cache, so idle entries would add up.
+        Each sweep appends a marker with the key None. Entries move to the end when they are used, so those before the marker are idle.
         """
         if None in self.cache:
             self.cache = dict(islice(self.cache.items(), list(self.cache).index(None) + 1, None))
@@ -122,6 +127,7 @@ cdef class Recorder:
         template = self.templates.get(namespace)
         if template is None:
             template = self.templates[namespace] = EventTemplate(self.user, namespace, self.prototype, self.fields)
+        # ``is_label`` tests for a DNS label. If the object's name is one, the Event's name is certain to be valid.
         return lazy_event(template, name.encode(), is_label(metadata["name"]), values, now_ns)
 
     cdef int send(self, LazyEvent event) except -1:
@@ -149,8 +155,8 @@ cdef class History:
         self.repeats, self.similar = {}, {}
         self.level_ns, self.level_time_ns = BURST * REFILL_NS, event.time_ns
         for event in first_events:
-            self.repeats[key_of(event)] = (1, event.values[3], event.name)
-            self.is_aggregated(key_of(event), event.time_ns)
+            self.repeats[key_of(event)] = (1, event.values[3], event.name)  # values[3] is the firstTimestamp
+            self.is_aggregated(key_of(event), event.time_ns)  # called only to record the message
             self.take_token(event.time_ns)
 
     cdef bint is_aggregated(self, tuple key, int64_t now_ns) except -1:
@@ -158,7 +164,7 @@ cdef class History:
 
         Aggregation begins with the 10th distinct message of one type and reason. The count restarts after 600 s without such an Event.
         """
-        cdef tuple cached = self.similar.get(key[:2])
+        cdef tuple cached = self.similar.get(key[:2])  # key[:2] is (type, reason), and key[2] is the message
         cdef dict messages = {} if cached is None or now_ns - <int64_t> cached[1] > SIMILAR_INTERVAL_NS else cached[0]
         messages[key[2]] = None
         self.similar[key[:2]] = (messages, now_ns)
@@ -180,7 +186,7 @@ cdef bint is_exempt_from_rules(tuple first_events, tuple key) except -1:
     """Whether an Event with this key can be sent as it is: the object has few earlier Events, and it repeats none."""
     cdef LazyEvent event
     for event in first_events:
-        if event.values[1] == key[1] and key_of(event) == key:
+        if event.values[1] == key[1] and key_of(event) == key:  # comparing the reasons first is cheaper
             return False
     return len(first_events) < SIMILAR_MAX
 
@@ -217,7 +223,7 @@ cdef class Correlator(Recorder):
         name = name or self.new_name(metadata, now_ns)
         values = (self.object_reference(obj, field_path), reason, message, first_timestamp, rfc3339(now_ns), type_)
         event = self.build(metadata, name, values, now_ns)
-        self.cache_put(object_id, history or cached + (event,))
+        self.cache_put(object_id, cached + (event,) if history is None else history)
         if history is not None:
             if not count and len(history.repeats) >= CACHE_SIZE:
                 history.repeats.clear()

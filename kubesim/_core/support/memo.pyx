@@ -10,8 +10,8 @@ from itertools import islice
 from weakref import WeakValueDictionary
 
 cdef int retained_depth = 0  # the number of open ``retained`` blocks
-cdef object memos = WeakValueDictionary()
-cdef list module_caches = []
+cdef object memos = WeakValueDictionary()  # every IdentityMemo, for ``clear_memos``
+cdef list module_caches = []               # every dict that ``module_cache`` has returned
 cdef object UNKNOWN = object()  # marks a cache miss, since None is a valid result
 
 
@@ -83,7 +83,7 @@ cdef class IdentityMemo:
         """Store ``value`` as the result for ``obj``, for example to record that a defaulted object needs no defaulting."""
         cdef object address = <Py_ssize_t> <void*> obj
         if address not in self.results:
-            make_room(self.results, self.size_max)  # first, so that no result outlives its object
+            make_room(self.results, self.size_max)  # evict the results first, so that none outlives its argument
             make_room(self.objects, self.size_max)
         self.objects[address] = obj
         self.results[address] = value

@@ -3,6 +3,10 @@
 ``cost.py`` calls this for each overload that a call may resolve to, and adds the cost of evaluating the arguments. The constants come from
 ``charges.py``, which computes the actual cost at run time. A helper returns None if it has no formula for the call.
 
+Costs and sizes are a ``Range`` from ``least`` to ``most``: FREE is exactly 0, ONE is exactly 1, and LIMIT (2**64 - 1) stands for no bound.
+``Estimate(cost, size)`` pairs a call's cost with the size of its result, which is None if unknown. TRAVERSAL is the cost of reading one
+character of a string, REGEX the cost per character of a pattern, and LIST_BASE the cost of creating a list.
+
 Upstream: cel-go checker/cost.go, ext/lists.go, ext/sets.go; apiserver/pkg/cel/library/cost.go.
 """
 
@@ -15,13 +19,13 @@ from kubesim.api.cel.parser import Node
 from kubesim.api.cel.sizes import FREE, LIMIT, ONE, Estimate, Range, exactly
 from kubesim.api.cel.types import BYTES, STRING, Type
 
-FORMAT_SIZE_MAX, FORMAT_PATTERN_SIZE_MAX = 64, 128
+FORMAT_SIZE_MAX, FORMAT_PATTERN_SIZE_MAX = 64, 128  # the sizes that upstream assumes for a named format and for its regex
 INCLUDES_ARGUMENT_COST = frozenset(("logical_and", "logical_or", "conditional"))  # overloads whose cost already includes their arguments
 COMPARISON_OVERLOADS = frozenset((
     "equals", "not_equals", "less_string", "greater_string", "less_equals_string", "greater_equals_string", "less_bytes", "greater_bytes",
     "less_equals_bytes", "greater_equals_bytes",
 ))  # fmt: skip
-PARSERS = frozenset(("cidr", "isIP", "isCIDR", "ip", "quantity", "isQuantity", "semver", "isSemver"))
+PARSING_FUNCTIONS = frozenset(("cidr", "isIP", "isCIDR", "ip", "quantity", "isQuantity", "semver", "isSemver"))
 # Name prefixes of the types for which ``==`` costs 1.
 CONSTANT_TIME_EQUALITY = ("net.", "kubernetes.Quantity", "kubernetes.Semver", "kubernetes.authorization.")
 
@@ -40,6 +44,7 @@ class Call(NamedTuple):
     def literal(self, index: int, default: int) -> int:
         """Return argument ``index`` if it is an integer literal (0 if negative), and ``default`` otherwise."""
         node = self.arguments[index]
+        # The value of a literal is ``parts[0]``.
         return max(node.parts[0], 0) if node.kind == "literal" and type(node.parts[0]) is int else default
 
 
@@ -55,7 +60,7 @@ def _list_extension_cost(call: Call) -> Estimate | None:
     if call.function == "lists.range":
         size = exactly(call.literal(0, LIMIT))
     elif call.function == "slice":
-        size = exactly((call.literal(1, size.most) - call.literal(0, 0)) % 2**64)
+        size = exactly((call.literal(1, size.most) - call.literal(0, 0)) % 2**64)  # end - start, wrapping like Go's uint64
     elif call.function == "flatten":
         factor = call.literal(0, LIMIT) if call.arguments else 1
     elif call.function in ("distinct", "sort", "@sortByAssociatedKeys"):
@@ -72,8 +77,8 @@ def _function_cost(call: Call) -> Estimate | None:
     size = call.operands[0].size_bounds if call.operands else FREE
     if function in ("url", "jsonpatch.escapeKey"):
         return Estimate(size.scaled(TRAVERSAL), size)
-    if function in PARSERS or function == "ip.isCanonical":
-        return Estimate(size.scaled(TRAVERSAL if function in PARSERS else 2 * TRAVERSAL), None)
+    if function in PARSING_FUNCTIONS or function == "ip.isCanonical":
+        return Estimate(size.scaled(TRAVERSAL if function in PARSING_FUNCTIONS else 2 * TRAVERSAL), None)
     if function in SETS:
         return Estimate(size.times(call.operands[1].size_bounds).scaled(SETS[function]).plus(ONE), None)
     if function == "==" and call.types[0] == call.types[1]:
@@ -96,9 +101,9 @@ def _method_cost(call: Call, size: Range) -> Estimate | None:
         item_type, item_size = call.item
         item_cost = ONE.plus(item_size.scaled(TRAVERSAL)) if item_type in (STRING, BYTES) else ONE
         return Estimate(size.times(item_cost), None)
-    if function == "check":
+    if function == "check":  # an authorizer check
         return Estimate(exactly(CHECK), None)
-    if function in ("fieldSelector", "labelSelector"):
+    if function in ("fieldSelector", "labelSelector"):  # a selector is assumed to have one requirement per two characters
         return Estimate(exactly(LIST_BASE).plus(argument_size.scaled(TRAVERSAL)).plus(argument_size.scaled(0.5).scaled(REQUIREMENT)), None)
     if function == "validate":
         return Estimate(argument_size.scaled(TRAVERSAL).scaled(FORMAT_PATTERN_SIZE_MAX * REGEX), None)
@@ -178,17 +183,21 @@ def _standard_cost(call: Call) -> Estimate | None:
 
 
 def _size_after_replace(size: Range, old: Range, new: Range) -> Range:
-    """Return the size of a string after ``replace``: the number of replacements times the size of ``new``, plus the text kept."""
+    """Return the size of a string after ``replace``: the number of replacements times the size of ``new``, plus the text kept.
+
+    The upper and the lower bound each have three cases. An empty ``old`` matches between all characters. A replacement that cannot move
+    the size towards that bound is assumed not to happen. Otherwise the whole string is assumed to consist of matches.
+    """
     if old.least == 0:
-        most, kept_most = min(size.most + 1, LIMIT), size.most
+        matches_most, kept_most = min(size.most + 1, LIMIT), size.most
     elif new.most <= old.least:
-        most, kept_most = 0, size.most
+        matches_most, kept_most = 0, size.most
     else:
-        most, kept_most = math.ceil(size.most / old.least), 0
+        matches_most, kept_most = math.ceil(size.most / old.least), 0
     if old.most == 0:
-        least, kept_least = min(size.least + 1, LIMIT), size.least
+        matches_least, kept_least = min(size.least + 1, LIMIT), size.least
     elif old.most <= new.least:
-        least, kept_least = 0, size.least
+        matches_least, kept_least = 0, size.least
     else:
-        least, kept_least = math.ceil(size.least / old.most), 0
-    return Range(least, most).times(new).plus(Range(kept_least, kept_most))
+        matches_least, kept_least = math.ceil(size.least / old.most), 0
+    return Range(matches_least, matches_most).times(new).plus(Range(kept_least, kept_most))

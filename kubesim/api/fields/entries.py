@@ -20,9 +20,9 @@ from kubesim.api.fields.versions import as_served, as_stored
 from kubesim.types import Object
 
 APPLY, UPDATE = "Apply", "Update"
-UPDATERS_MAX = 10
-ANCIENT = "ancient-changes"  # upstream's name for the manager into which the oldest updaters are merged
-paths_of: IdentityMemo[Paths] = IdentityMemo(from_fields, SETS_MAX)
+UPDATERS_MAX = 10  # an updater is a manager with the operation Update
+ANCIENT_MANAGER = "ancient-changes"  # upstream's name for the manager into which the oldest updaters are merged
+_parse_paths: IdentityMemo[Paths] = IdentityMemo(from_fields, SETS_MAX)  # parses a ``fieldsV1`` value; cached by object identity
 
 
 class Managed(NamedTuple):
@@ -33,7 +33,7 @@ class Managed(NamedTuple):
 
 
 def identity(manager: str, operation: str, version: str, subresource: str = "") -> str:
-    """The identifier of a manager."""
+    """Return the identifier of a manager, such as ``{"manager":"kubectl","operation":"Apply"}``."""
     entry: Object = {"manager": manager} if manager else {}
     entry["operation"] = operation
     if operation != APPLY:
@@ -55,14 +55,14 @@ def decode(entries: Any) -> Managed:
             raise ValueError("missing fieldsType in managed fields entry" if not entry.get("fieldsType") else "invalid fieldsType")
         version = entry["apiVersion"]
         name = identity(entry.get("manager", ""), entry["operation"], version, entry.get("subresource", ""))
-        managed.claims[name] = Claim(as_stored(paths_of(entry.get("fieldsV1") or {}), version), version, entry["operation"] == APPLY)
+        managed.claims[name] = Claim(as_stored(_parse_paths(entry.get("fieldsV1") or {}), version), version, entry["operation"] == APPLY)
         if entry.get("time"):
             managed.times[name] = entry["time"]
     return managed
 
 
 def encode(managed: Managed) -> list[Object]:
-    """The ``managedFields`` of an object: appliers first, then by time and name."""
+    """Return the ``managedFields`` of an object. Apply entries come before Update entries, and each are sorted by time and manager."""
     entries = []
     for name, claim in managed.claims.items():
         identifier = orjson.loads(name)
@@ -95,7 +95,7 @@ def cap_updaters(managed: Managed) -> Managed:
         oldest = oldest_by_version.setdefault(claim.version, name)
         if oldest == name:
             continue
-        bucket = identity(ANCIENT, UPDATE, claim.version)
+        bucket = identity(ANCIENT_MANAGER, UPDATE, claim.version)
         if bucket not in claims:
             claims[bucket] = claims.pop(oldest)
         claims[bucket] = claims[bucket]._replace(paths=claims[bucket].paths | claim.paths)

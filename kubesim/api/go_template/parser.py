@@ -171,6 +171,7 @@ class _Parser:
             raise self.error(f'unexpected "{self.tokens[self.token_index].text}"')
 
     def action(self, word: str) -> Node | None:
+        """Parse the current action, whose keyword ``word`` ("" for none) has been consumed. Return None for a ``define``."""
         line = self.line
         if word in ("if", "with", "range"):
             return self.branch(word)
@@ -192,7 +193,7 @@ class _Parser:
         return Node(OUTPUT, line, (self.pipeline(),))
 
     def branch(self, word: str) -> Node:
-        """``if``, ``with`` or ``range`` with its ``else``; ``else if`` is an ``if`` inside of the ``else``."""
+        """Parse an ``if``, ``with`` or ``range`` up to its ``end``. An ``else if`` becomes an ``if`` nested in the else branch."""
         line = self.line
         names, _ = self.assignment_targets()
         value = self.pipeline()
@@ -222,8 +223,8 @@ class _Parser:
         rest = self.tokens[self.token_index : self.token_index + 4]
         kinds = [token.kind for token in rest]
         texts = [token.text for token in rest]
-        count = 2 if kinds[:3] == ["variable", "operator", "variable"] and texts[1] == "," else 1
-        width = 2 * count - 1
+        variable_count = 2 if kinds[:3] == ["variable", "operator", "variable"] and texts[1] == "," else 1
+        width = 2 * variable_count - 1  # the number of tokens before the operator: the variables and the comma between them
         if kinds[:1] == ["variable"] and len(rest) > width and texts[width] in (":=", "="):
             self.token_index += width + 1
             return tuple(texts[0:width:2]), texts[width]
@@ -243,7 +244,7 @@ class _Parser:
         return ""
 
     def pipeline(self) -> Node:
-        """Commands joined by ``|``: each gets the value of the one before it as its last argument."""
+        """Parse commands joined by ``|``. Each gets the value of the previous command as its last argument."""
         commands = [self.command()]
         while self.peek_operator() == "|":
             self.token_index += 1

@@ -38,6 +38,7 @@ def merged(target: Any, patch: Any) -> Any:
             continue
         old = base.get(key)
         new = merged(old, value) if isinstance(value, dict) else value
+        # Skip an unchanged value: the same object, or an equal scalar of the same type (in Python, 1 == 1.0 == True).
         if key in base and (new is old or (not isinstance(new, (dict, list)) and new == old and type(new) is type(old))):
             continue
         result = dict(base) if result is None else result

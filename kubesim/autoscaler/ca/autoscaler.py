@@ -1,7 +1,11 @@
 """The main loop of Cluster Autoscaler: it keeps the timers, computes scale-up and scale-down decisions, and carries them out.
 
-Decisions are computed in a ``Trial``: tentative changes to the autoscaler's copy of the cluster, which are undone afterwards. A pool (a
-configured type of machine) has one node group per zone. Upstream: core/static_autoscaler.go.
+``view`` is the autoscaler's copy of the cluster state. Decisions are computed in a ``Trial``: tentative changes to that copy, which are
+undone afterwards. A *pool* is a configured type of machine, and has one node group per zone. A group's *offering* is the cloud's
+description of that machine in that zone, with its price and boot time. The ``fleet`` launches and removes the machines. The ``kernel`` is
+the simulation's event loop, and a ``stream`` is a random number generator.
+
+Upstream: core/static_autoscaler.go.
 """
 
 from collections import Counter
@@ -29,6 +33,7 @@ from kubesim.autoscaler.view import View
 from kubesim.kernel.time import SECOND, format_duration, parse_go_duration
 from kubesim.snapshot.model import some
 
+# A scale-up waits until the oldest pending Pod, and the oldest one that requests GPUs, have these ages.
 POD_AGE_NS_MIN, GPU_POD_AGE_NS_MIN = 2 * SECOND, 30 * SECOND
 SCALE_UP_DELAY = f"{CA_PREFIX}pod-scale-up-delay"
 UNHEALTHY = "too many nodes are unready, so Cluster Autoscaler does nothing"
@@ -48,8 +53,8 @@ class ClusterAutoscaler(Autoscaler):
         self.priorities: Mapping[int, list[str]] = options.priorities or {}
         self.groups = make_groups(cloud)
         self.scale_down = ScaleDownController(self, options, self.groups, self.wake_at)
-        self._alarm = Alarm(self.kernel, self.loop)
-        self._loop_ns = whole_tick(self.kernel.now_ns)
+        self._alarm = Alarm(self.kernel, self.loop)  # the timer that runs ``loop``
+        self._loop_ns = whole_tick(self.kernel.now_ns)  # the time of the last loop; the first one runs at the next multiple of 100 ms
         self._alarm.set(self._loop_ns)
 
     def group_of(self, node: Node) -> int:
@@ -74,20 +79,22 @@ class ClusterAutoscaler(Autoscaler):
 
     def loop(self) -> None:
         """Scale up if that helps any Pod, and look for nodes to remove."""
-        self._loop_ns, self.is_awake = self.kernel.now_ns, False
+        self._loop_ns = self.kernel.now_ns
+        self.is_awake = False  # no further loop is scheduled, so the next change must call ``wake``
         if not self._is_healthy():
             self.warn(UNHEALTHY)
             self.scale_down.reset()
             return
-        self.check_pools(())
-        may_add = self.adds_nodes and self.may_act()
+        self.check_pools(())  # warns of pools whose nodes can never run a Pod
+        may_add = self.adds_nodes and self.may_act()  # ``may_act`` is false while the autoscaler is paused for flapping
         with Trial(self.view) as trial:
             unplaced, placed = filter_out_schedulable(trial, self.decision_stream)
             pods = self._pods_past_delay(unplaced) if unplaced and may_add else []
             awaits_more_pods = bool(pods) and self._are_all_new(pods)
             chosen = self._choose_or_report(trial, pods) if pods and not awaits_more_pods else None
             self.scale_down.plan(trial)
-        if awaits_more_pods or (self.fleet.starting and len(placed) > 1):  # the next loop may pack them worse
+        # Pods that fit on the starting nodes now may not fit when the next loop packs them in another order, so that loop must run.
+        if awaits_more_pods or (self.fleet.starting and len(placed) > 1):
             self.wake_at(self._loop_ns)
         has_grown = chosen is not None and self._scale_up(*chosen)
         has_shrunk = self.scale_down.act(may_remove=not awaits_more_pods)
@@ -162,7 +169,7 @@ class ClusterAutoscaler(Autoscaler):
             pool = group.offering.pool
             if (missing := pool.min - self.fleet.sizes[pool.name]) > 0:
                 planner = self._scale_up_planner()
-                if planner.obstacle(group):
+                if planner.obstacle(group):  # a reason why the group cannot grow
                     self._wake_after_backoffs()
                     continue
                 other_zones = [
@@ -177,7 +184,7 @@ class ClusterAutoscaler(Autoscaler):
         resizes = []
         for group, count in self._scale_up_planner().distribute_nodes(option, self.stream).items():
             size = int(np.count_nonzero(self.view.columns.group_N == group.index))
-            if group.offering.stock_outs:
+            if group.offering.stock_outs:  # an injected fault has made this machine type sold out
                 self.fleet.failed(group.offering, "sold out")
                 self._scale_up_failed(group, "FailedToScaleUpGroup", f"Scale-up failed for group {group.name}: out of resources")
                 return False
@@ -215,7 +222,7 @@ class ClusterAutoscaler(Autoscaler):
             pod.hint = hint
 
     def managed_keep_reason(self, node: Node) -> KeepReason:
-        """See ``ScaleDownController.why_stays``."""
+        """Return why a node that this autoscaler manages has not been removed."""
         return self.scale_down.why_stays(node) if self._is_healthy() else KeepReason("ClusterUnhealthy", UNHEALTHY)
 
     def why_no_node(self, pod: Pod) -> str:
@@ -234,7 +241,8 @@ class ClusterAutoscaler(Autoscaler):
                 setting = SCALE_UP_DELAY if SCALE_UP_DELAY in pod.annotations else "new-pod-scale-up-delay"
                 return f"{setting} delays its scale-up for another {format_duration(round(wait_ns, -9))}"
             return f"a scale-up is due: it fits a new node of {', '.join(fitting_groups)}" + (f". Next, {best[1]}" if best else "")
-        groups: dict[str, list[str]] = {}
+        groups_by_reason: dict[str, list[str]] = {}
         for name, objections in reasons.items():
-            groups.setdefault(", ".join(objections), []).append(name)
-        return "no pool can give it a node: " + "; ".join(f"{some(names)}: {reason}" for reason, names in groups.items())
+            groups_by_reason.setdefault(", ".join(objections), []).append(name)
+        # ``some`` abbreviates a list of names, as in "a, b, c and 4 more".
+        return "no pool can give it a node: " + "; ".join(f"{some(names)}: {reason}" for reason, names in groups_by_reason.items())

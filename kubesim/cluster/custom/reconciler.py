@@ -1,7 +1,9 @@
-"""The controller behind ``Cluster.add_controller``. It runs a reconcile function as controller-runtime does.
+"""The controller behind ``Cluster.add_controller``. It runs a user's reconcile function as controller-runtime does.
 
 Watch events add keys to a work queue, an exception requeues the key with back-off, and a returned duration requeues it after that time. The
-controller also tracks which requeues the cluster must wait for before it counts as converged, and detects hot loops.
+controller also detects hot loops, and tracks which requeues the simulation must wait for before the cluster counts as converged.
+
+The ``Supervisor`` manages all of the user's controllers in one cluster, and the kernel is the simulation's event loop.
 """
 
 import inspect
@@ -26,9 +28,9 @@ from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.wake import Wakeup
 from kubesim.types import Object
 
-Mapper = Callable[[Client, Object], Sequence[tuple[str, str]]]
-HOT_GAP_NS = 50 * MILLISECOND
-HOT_RECONCILES = 5_000  # this many reconciles of one object, each within HOT_GAP_NS of the previous one, are a hot loop
+Mapper = Callable[[Client, Object], Sequence[tuple[str, str]]]  # maps a watched object to the (namespace, name) pairs to reconcile
+HOT_LOOP_GAP_NS = 50 * MILLISECOND
+HOT_LOOP_RECONCILES = 5_000  # this many reconciles of one object, each within HOT_GAP_NS of the previous one, are a hot loop
 
 
 class _Requeue(NamedTuple):
@@ -61,25 +63,26 @@ class Reconciler(Controller):
         ]
         self._supervisor = supervisor
         self._kernel = supervisor.kernel
-        self._source = reconcile
+        self._reconcile_or_class = reconcile
         self._wakeup = Wakeup(self._kernel, self._on_wakeup, 0, PRIORITY_LATE)  # after all watch events of the same timestamp
         self._connection: Connection | None = None
         self._requeues: dict[str, _Requeue] = {}
-        self._start_count = self._pause_count = 0
-        self.had_choice = False  # whether several objects were ever queued together
+        self._start_count = 0
+        self._pause_count = 0  # the number of active pauses; the controller works only while this is 0
+        self.had_choice = False  # whether several objects were ever queued together, so that their order could have mattered
         # The errors of each key since its last success, as (time of the first, time of the last, count).
         self.failures: dict[str, tuple[int, int, int]] = {}
 
     def start(self) -> None:
-        self._reconcile = _reconcile_function_of(self._source)
+        self._reconcile = _reconcile_function_of(self._reconcile_or_class)
         self._start_count += 1
         self._connection = Connection(self._supervisor, self.name, self._start_count)
         self._client = Client(self._connection)
         self._queue: WorkQueue = WorkQueue(self._kernel, self._wakeup.set)
         self._pending_watches = list(self._handlers)
         self._pending_mappings: list[tuple[Mapper, Object]] = []
-        self._streaks: dict[str, tuple[int, int]] = {}  # key -> (time of its last reconcile, number of rapid reconciles in a row)
-        if self._connection.is_remote:
+        self._rapid_reconciles: dict[str, tuple[int, int]] = {}  # key -> (time of its last reconcile, number of rapid reconciles in a row)
+        if self._connection.is_remote:  # requests cross the simulated network, so starting the watches would block
             self._wakeup.set()
         else:
             self._prepare(self._connection)
@@ -92,6 +95,7 @@ class Reconciler(Controller):
             self._requeues.clear()
 
     def pause(self) -> Callable[[], object]:
+        """Stop reconciling, and return the function that ends this pause."""
         self._pause_count += 1
         return self._resume
 
@@ -101,10 +105,11 @@ class Reconciler(Controller):
 
     @property
     def _change_count(self) -> int:
-        """Grows when the cluster changes, and again when that change reaches the controller's cache."""
+        """A counter that grows when the cluster changes, and again when that change reaches the controller's cache."""
         return self._supervisor.progress.count + (self._connection.delivered_count if self._connection else 0)
 
     def busy_until_ns(self) -> int:
+        """Return the time of the last requeue that convergence must wait for, or 0. Idle polls count only after a new change."""
         count = self._change_count
         awaited = (each for each in self._requeues.values() if not each.is_idle_poll or each.change_count != count)
         return max((each.due_ns for each in awaited), default=0)
@@ -122,7 +127,7 @@ class Reconciler(Controller):
         if delay_ns := self._supervisor.throttle_ns():
             self._kernel.after(delay_ns, self._wakeup.set)
         elif self._connection is not None and self._connection.is_remote:
-            self._supervisor.blocking.append(self._work)
+            self._supervisor.blocking.append(self._work)  # it will wait for the network, so it must run between kernel events
         else:
             self._work()
 
@@ -150,15 +155,15 @@ class Reconciler(Controller):
         try:
             if self._prepare(self._connection) and self._queue:
                 self.had_choice |= len(self._queue) > 1
-                if self._supervisor.shuffles_work:
+                if self._supervisor.shuffles_work:  # take a random key next, as if there were several workers
                     self._queue.keys.rotate(self._kernel.rng(f"{self.name}/order").below(len(self._queue)))
                 self._reconcile_next(self._connection, self._queue)
-        except Crashed:
+        except Crashed:  # the controller was killed in the middle of its work
             pass
 
     def _reconcile_next(self, connection: Connection, queue: WorkQueue) -> None:
         key = queue.get()
-        count = self._change_count
+        changes_before = self._change_count
         error_count = connection.transient_error_count
         try:
             result = self._reconcile(self._client, *meta.split_key(key))
@@ -175,7 +180,7 @@ class Reconciler(Controller):
             if queue:
                 self._wakeup.set()
         if not connection.is_closed:
-            self._requeue(key, result, count, has_failed=connection.transient_error_count > error_count)
+            self._requeue(key, result, changes_before, has_failed=connection.transient_error_count > error_count)
             self._check_hot_loop(key)
 
     def _is_live(self, connection: Connection, key: str) -> bool:
@@ -183,37 +188,38 @@ class Reconciler(Controller):
         obj = connection.informer(self._resource.name).objects.get(key)
         return obj is not None and not meta.is_terminating(obj)
 
-    def _requeue(self, key: str, result: Any, count: int, has_failed: bool) -> None:
+    def _requeue(self, key: str, result: Any, changes_before: int, has_failed: bool) -> None:
         """Requeue a key according to the result of its reconcile: True retries with back-off, and a duration requeues after that time.
 
-        ``count`` is the change count from before the reconcile. ``has_failed`` says whether one of its requests had a transient error.
+        ``changes_before`` is ``_change_count`` at its start. ``has_failed`` is true if one of its requests had a transient error.
         """
-        now_ns, timer = self._kernel.now_ns, self._requeues.get(key)
+        now_ns, requeue = self._kernel.now_ns, self._requeues.get(key)
         is_idle_poll = False
-        if timer is not None and timer.due_ns <= now_ns:
-            is_idle_poll = timer.change_count == count and not has_failed  # a failed request has left work undone
+        if requeue is not None and requeue.due_ns <= now_ns:
+            is_idle_poll = requeue.change_count == changes_before and not has_failed  # a failed request has left work undone
             del self._requeues[key]
         if result is True:
-            self._queue.set_after(key, None)  # a pending poll is a background timer, and would hide the retry from convergence
+            # Cancel any timer of an earlier poll. Idle detection ignores such timers, so the cluster would not wait for this retry.
+            self._queue.set_after(key, None)
             self._queue.add_rate_limited(key)
             return
-        if self._queue.retries(key):
+        if self._queue.retries(key):  # a success after failures: cancel the pending retry and reset the back-off
             self._queue.set_after(key, None)
             self._queue.forget(key)
             self._requeues.pop(key, None)
         if delay_ns := _delay_ns(result):
             self._queue.add_after(key, delay_ns, True)
-            if delay_ns <= TIMER_NS_MAX:
-                timer = _Requeue(now_ns + delay_ns, is_idle_poll and delay_ns >= HOT_GAP_NS, count)
-                self._requeues[key] = min(self._requeues.get(key, timer), timer)
+            if delay_ns <= TIMER_NS_MAX:  # convergence does not wait for a longer timer, such as an hourly resync
+                requeue = _Requeue(now_ns + delay_ns, is_idle_poll and delay_ns >= HOT_LOOP_GAP_NS, changes_before)
+                self._requeues[key] = min(self._requeues.get(key, requeue), requeue)  # keep the one that is due first
 
     def _check_hot_loop(self, key: str) -> None:
-        last_ns, count = self._streaks.pop(key, (0, 0))
+        last_ns, count = self._rapid_reconciles.pop(key, (0, 0))
         is_watch_delayed = self._supervisor.faults.held_until_ns > self._kernel.now_ns
-        count = count + 1 if self._kernel.now_ns - last_ns < HOT_GAP_NS and not is_watch_delayed else 1
-        if count >= HOT_RECONCILES:
+        count = count + 1 if self._kernel.now_ns - last_ns < HOT_LOOP_GAP_NS and not is_watch_delayed else 1
+        if count >= HOT_LOOP_RECONCILES:
             raise HotLoop(f"hot loop: {self.name} reconciled {key} {count} times without a pause")
-        self._streaks[key] = self._kernel.now_ns, count
+        self._rapid_reconciles[key] = self._kernel.now_ns, count
 
 
 def _call_with_old_and_new(handler: Callable[[Object], object], old: Object | None, new: Object | None) -> None:

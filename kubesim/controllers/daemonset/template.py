@@ -17,10 +17,10 @@ from kubesim.controllers.taint_eviction import tolerates
 from kubesim.types import Object
 
 TEMPLATE_GENERATION_LABEL = "pod-template-generation"
-TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
-NODE_NAME = "metadata.name"
+TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"  # an annotation of the DaemonSet
+NODE_NAME_FIELD = "metadata.name"
 NO_SCHEDULE, NO_EXECUTE = "NoSchedule", "NoExecute"
-TOLERATED = (
+ALWAYS_TOLERATED_TAINTS = (
     ("node.kubernetes.io/not-ready", NO_EXECUTE),
     ("node.kubernetes.io/unreachable", NO_EXECUTE),
     ("node.kubernetes.io/disk-pressure", NO_SCHEDULE),
@@ -37,7 +37,7 @@ Terms = Sequence[tuple[Selector, Sequence[Object]]] | None  # (matchExpressions,
 class Template:
     """The Pod template of one revision, with its node constraints parsed once."""
 
-    __slots__ = ("_affinity", "_metadata", "_node_name", "_selector", "_shared_spec", "_spec", "_terms", "hash", "tolerations")
+    __slots__ = ("_affinity", "_metadata", "_node_name", "_node_terms", "_selector", "_shared_spec", "_spec", "hash", "tolerations")
 
     def __init__(self, daemon_set: Object, hash_: str) -> None:
         template = daemon_set["spec"]["template"]
@@ -47,10 +47,10 @@ class Template:
         self._node_name = spec.get("nodeName", "")
         self._selector = spec.get("nodeSelector") or {}
         self._affinity = spec.get("affinity") or {}
-        self._terms = _terms((self._affinity.get("nodeAffinity") or {}).get(REQUIRED))
+        self._node_terms = _parse_node_terms((self._affinity.get("nodeAffinity") or {}).get(REQUIRED))
         generation = (daemon_set["metadata"].get("annotations") or {}).get(TEMPLATE_GENERATION)
         template_metadata = template.get("metadata") or {}
-        labels = {**(template_metadata.get("labels") or {}), POD_LABEL: hash_}
+        labels = {**(template_metadata.get("labels") or {}), POD_LABEL: hash_}  # controller-revision-hash
         if generation:
             labels[TEMPLATE_GENERATION_LABEL] = generation
         metadata: Object = {"generateName": f"{daemon_set['metadata']['name']}-", "namespace": daemon_set["metadata"]["namespace"]}
@@ -64,7 +64,7 @@ class Template:
         self._shared_spec = shared_part(self._spec)  # the spec fields that are the same in all Pods
 
     def pod_for(self, node_name: str) -> Object:
-        """Build the Pod for a node. All but its affinity is shared with the other Pods."""
+        """Build the Pod for a node. Only its affinity is specific to the node; all other values are shared among the Pods."""
         affinity = pinned_to(node_name)
         if self._affinity:
             affinity = {**self._affinity, "nodeAffinity": {**(self._affinity.get("nodeAffinity") or {}), **affinity["nodeAffinity"]}}
@@ -72,14 +72,14 @@ class Template:
         return {"kind": "Pod", "apiVersion": "v1", "metadata": self._metadata, "spec": spec}
 
     def fits(self, node: Object) -> tuple[bool, bool]:
-        """Return (shouldRun, shouldContinueRunning) for a node."""
+        """Return whether a Pod should be started on a node, and whether an existing one should continue to run there."""
         name, labels = node["metadata"]["name"], node["metadata"].get("labels") or {}
         if self._node_name and self._node_name != name:
             return False, False
         if self._selector and any(labels.get(key) != value for key, value in self._selector.items()):
             return False, False
-        if self._terms is not None and not any(
-            selector.matches(labels) and all(_matches_field(field, name) for field in fields) for selector, fields in self._terms
+        if self._node_terms is not None and not any(
+            selector.matches(labels) and all(_matches_field(field, name) for field in fields) for selector, fields in self._node_terms
         ):
             return False, False
         taints = (node.get("spec") or {}).get("taints") or ()
@@ -94,13 +94,13 @@ class Template:
 @lru_cache(AFFINITY_CACHE_SIZE)
 def pinned_to(node_name: str) -> Object:
     """Return the affinity that pins a Pod to a node. All DaemonSets share the object, so it is parsed only once."""
-    terms = [{"matchFields": [{"key": NODE_NAME, "operator": "In", "values": [node_name]}]}]
+    terms = [{"matchFields": [{"key": NODE_NAME_FIELD, "operator": "In", "values": [node_name]}]}]
     return {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}
 
 
 def tolerations_of(spec: Object) -> list[Object]:
     """Return the template's tolerations, plus those that the controller adds to every daemon Pod."""
-    added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in TOLERATED]
+    added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in ALWAYS_TOLERATED_TAINTS]
     if spec.get("hostNetwork"):
         added.append({"key": NETWORK_UNAVAILABLE, "operator": "Exists", "effect": NO_SCHEDULE})
     from_template = [
@@ -113,7 +113,7 @@ def _is_same_toleration(one: Object, other: Object) -> bool:
     return all(one.get(field) == other.get(field) for field in ("key", "effect", "operator", "value"))
 
 
-def _terms(required: Any) -> Terms:
+def _parse_node_terms(required: Any) -> Terms:
     """Parse the terms of a required node affinity, skipping empty ones. Return None if there is no such affinity."""
     if required is None:
         return None
@@ -126,7 +126,7 @@ def _terms(required: Any) -> Terms:
 
 def _matches_field(field: Object, name: str) -> bool:
     """Whether a node with this name satisfies a ``matchFields`` requirement."""
-    is_listed = field.get("key") == NODE_NAME and name in (field.get("values") or ())
+    is_listed = field.get("key") == NODE_NAME_FIELD and name in (field.get("values") or ())
     return is_listed if field["operator"] == "In" else not is_listed
 
 
@@ -139,7 +139,7 @@ def target_node(pod: Object) -> str:
     required = ((spec.get("affinity") or {}).get("nodeAffinity") or {}).get(REQUIRED) or {}
     for term in required.get("nodeSelectorTerms") or ():
         for field in term.get("matchFields") or ():
-            if field["key"] == NODE_NAME and field["operator"] == "In" and len(field["values"]) == 1:
+            if field["key"] == NODE_NAME_FIELD and field["operator"] == "In" and len(field["values"]) == 1:
                 pinned: str = field["values"][0]
                 return pinned
     return ""

@@ -4,6 +4,9 @@ Each reconcile performs the first step that is needed: adopt or release ReplicaS
 annotations; scale or roll out, and write the status. Upstream's single sync is thus several reconciles here, each of which sees the
 previous one's writes in the cache.
 
+``reconcile`` sends nothing itself: it reads the informer cache (``view``) and returns *actions*, which are API requests and Events. A
+``Rollout`` is a Deployment together with its new ReplicaSet, which has the current template, and its old ones.
+
 Upstream: pkg/controller/deployment (deployment_controller.go, sync.go, recreate.go).
 """
 
@@ -101,10 +104,10 @@ class DeploymentController(ControllerBase):
         "pods": deleted_pod_to_deployment,
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REPLICA_SETS: {"controller": by_controller, "orphan": orphans_by_namespace}}
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
+    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)  # an index of the Pods by their controller
     delete_only_watches = frozenset(("pods",))
     rate_limited_resources = frozenset((DEPLOYMENTS,))
-    defers_status = True
+    defers_status = True  # a status update over the rate limit is dropped, and the Deployment is requeued for later
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of a Deployment."""
@@ -206,13 +209,14 @@ def _create_new(rollout: Rollout, view: View) -> Result:
             actions.insert(0, _condition_update(deployment, progressing))
         return actions
 
-    def after(error: ApiError | None) -> Sequence[Action]:
+    def record_revision(error: ApiError | None) -> Sequence[Action]:
         if error is not None:
             return ()
         progressing = condition(PROGRESSING, "True", "NewReplicaSetCreated", f'Created new replica set "{name}"', rollout.now_ns)
         return [_revision_update(deployment, str(revision), progressing)]
 
-    return Result([RequestBatch([create(REPLICA_SETS, deployment["metadata"]["namespace"], replica_set)], on_created, on_failure, after)])
+    request = create(REPLICA_SETS, deployment["metadata"]["namespace"], replica_set)
+    return Result([RequestBatch([request], on_created, on_failure, record_revision)])
 
 
 def _handle_name_collision(deployment: Object, existing: Object | None) -> Sequence[Action]:

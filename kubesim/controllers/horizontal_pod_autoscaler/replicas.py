@@ -1,10 +1,13 @@
 """Computes the replica count that one metric of a HorizontalPodAutoscaler calls for.
 
-    ratio = utilization in whole percent (or mean usage in whole milli-units) / target        in float64
-    replicas = ceil(ratio * Pods that were measured)                                          unless the ratio is within the tolerances
+    ratio = utilization in whole percent (or mean usage in whole milli-units) / target
+    replicas = ceil(ratio * number of measured Pods)
 
-Pods without a sample dampen the change. When scaling up they count as idle, as do unready Pods, and when scaling down they count as busy.
-An *estimate* sums over the Pods once, when it is built. It can then compute the replicas for a changing load without visiting them again.
+The replica count does not change while the ratio is within the tolerances. Pods without a metric sample dampen a change. When scaling up
+they count as idle, as do unready Pods, and when scaling down they count as busy.
+
+``PodsEstimate`` and ``TotalEstimate`` go through the Pods once, when they are created. They can then compute the replicas for a changing
+load without visiting the Pods again.
 
 Upstream: pkg/controller/podautoscaler (replica_calculator.go, metrics/utilization.go). Unlike upstream's, a sample here is instantaneous
 and not an average over a window.
@@ -21,8 +24,8 @@ from kubesim.controllers.owned_pods import ready_condition, ready_since_ns
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
 from kubesim.types import Object
 
-WARM_UP_NS = 5 * MINUTE  # --horizontal-pod-autoscaler-cpu-initialization-period
-FIRST_READINESS_NS = 30 * SECOND  # --horizontal-pod-autoscaler-initial-readiness-delay
+CPU_INITIALIZATION_NS = 5 * MINUTE  # --horizontal-pod-autoscaler-cpu-initialization-period
+READINESS_DELAY_NS = 30 * SECOND  # --horizontal-pod-autoscaler-initial-readiness-delay
 Samples = Mapping[str, Sequence[Sample]]  # Pod name -> the samples of its containers
 Tolerances = tuple[float, float]  # the lowest and highest ratio at which the replica count does not change
 
@@ -32,7 +35,10 @@ class MetricUnavailable(Exception):
 
 
 class PodsEstimate:
-    """Computes the replicas for a Resource, ContainerResource or Pods metric. Raises NoMetric if the metric cannot be computed."""
+    """Computes the replicas for a Resource, ContainerResource or Pods metric. Raises MetricUnavailable if that is impossible.
+
+    ``source`` is the metric's entry in the HorizontalPodAutoscaler's spec, and ``current`` is the current replica count.
+    """
 
     def __init__(self, source: Object, pods: Sequence[Object], samples: Samples, current: int, tolerances: Tolerances, now_ns: int) -> None:
         self._resource = source.get("name", "")
@@ -134,8 +140,8 @@ Estimate = PodsEstimate | TotalEstimate
 
 
 def cpu_sample_counts_later(pod: Object, now_ns: int) -> bool:
-    """Whether the end of a Pod's CPU initialization period will make its CPU sample count, without any change to the Pod."""
-    return _is_warming_up(pod, now_ns) and not _is_warming_up(pod, now_ns + WARM_UP_NS)
+    """Whether a Pod's CPU sample is ignored now, but will be used once its CPU initialization period has passed."""
+    return _is_warming_up(pod, now_ns) and not _is_warming_up(pod, now_ns + CPU_INITIALIZATION_NS)
 
 
 def _group_pods(pods: Sequence[Object], samples: Samples, is_cpu: bool, now_ns: int) -> tuple[list[str], list[str], list[str]]:
@@ -160,7 +166,9 @@ def _is_warming_up(pod: Object, now_ns: int) -> bool:
     if condition is None or not start:
         return True
     start_ns = parse_time(start)
-    return condition["status"] == "False" and (now_ns < start_ns + WARM_UP_NS or ready_since_ns(pod) < start_ns + FIRST_READINESS_NS)
+    if condition["status"] != "False":
+        return False
+    return now_ns < start_ns + CPU_INITIALIZATION_NS or ready_since_ns(pod) < start_ns + READINESS_DELAY_NS
 
 
 def containers_and_sidecars(pod: Object) -> list[Object]:
@@ -170,7 +178,10 @@ def containers_and_sidecars(pod: Object) -> list[Object]:
 
 
 def _request(pod: Object, resource: str, container: str) -> int:
-    """Return a request in milli-units: one container's, or for "" the pod-level request or the containers' sum. Raises NoMetric."""
+    """Return a Pod's request for ``resource`` in milli-units. Raises MetricUnavailable if it has none.
+
+    If ``container`` is given, this is that container's request. Otherwise it is the pod-level request, or else the sum over all containers.
+    """
     name = pod["metadata"]["name"]
     if not container and any(map(resources.is_pod_level, _requests_of(pod["spec"]))):
         pod_requests = resources.pod_requests(pod["spec"])

@@ -3,6 +3,9 @@
 A synced watch gets one response per revision. A watch that is catching up gets batches of at most 1,000 revisions. While the send buffer is
 full, no changes are read from the store, so the stream's watches fall behind and catch up later without losing events.
 
+Protobuf messages are dicts (``Fields``). A ``Watch`` is a client's watch on this stream, and its ``Watcher`` reads the changes from the
+store. ``Context`` gives access to the etcd member and its store.
+
 Upstream: etcd ``server/etcdserver/api/v3rpc/watch.go``, ``server/storage/mvcc/watchable_store.go``. Differs: a watch catches up at once,
 rather than every 100 ms.
 """
@@ -50,7 +53,7 @@ class Watch:
         self.request = request
         self.watcher = watcher
         self.start_revision = request.get("start_revision", 0)
-        self.backlog: Iterator[list[Change]] | None = None  # batches that are to be sent before anything else
+        self.backlog: Iterator[list[Change]] | None = None  # batches of missed changes, which are sent before any newer ones
         self.is_behind = False  # it is catching up, so its events are sent in batches
         self.wants_previous = request.get("prev_kv", False)
         self.wants_fragments = request.get("fragment", False)
@@ -59,7 +62,10 @@ class Watch:
 
 
 class WatchStream:
-    """The watches of one stream. The transport supplies ``send`` and ``is_full``, and calls ``resume`` when its buffer drains."""
+    """The watches of one stream. The transport supplies ``send`` and ``is_full``, and calls ``resume`` when its buffer drains.
+
+    The default of ``is_full``, ``bool``, always returns False.
+    """
 
     def __init__(self, context: Context, call: Call, send: Callable[[Fields], object], is_full: Callable[[], bool] = bool) -> None:
         self._context = context
@@ -71,7 +77,7 @@ class WatchStream:
         self._is_open = True
         self._blocked_ids: dict[int, None] = {}  # watches with events that did not fit into the send buffer
         self._progress_timer = 0
-        context.on_state.append(self._move_to_new_store)
+        context.on_state.append(self._move_to_new_store)  # called when a restart or a snapshot replaces the member's store
 
     # -- requests
 
@@ -306,7 +312,7 @@ def event_of(change: Change, wants_previous: bool) -> Fields:
     event: dict[str, Any] = {"type": "DELETE", "kv": change} if change.is_delete else {"kv": change}
     if wants_previous and (change.is_delete or change.create_revision != change.mod_revision):
         previous = change.previous
-        while previous is not None and previous.mod_revision == change.mod_revision:
+        while previous is not None and previous.mod_revision == change.mod_revision:  # skip earlier writes of the same transaction
             previous = previous.previous
         if previous is not None and not previous.is_delete:
             event["prev_kv"] = previous

@@ -1,6 +1,7 @@
-"""Faults of etcd members: partitions between members, lossy Raft links and drifting clocks.
+"""The kinds of faults that can be injected into etcd members: partitions between members, lossy Raft links and drifting clocks.
 
-Each fault function returns a function that ends the fault.
+``FAULTS`` lists each kind with its name, its parameters and the function that injects it. Such a function receives the cluster
+(``target``), the validated parameters and a random number generator (``stream``). It returns a function that ends the fault.
 """
 
 from collections.abc import Iterator
@@ -44,9 +45,11 @@ def _check_member(target: Target, parameters: Parameters) -> Iterator[tuple[str,
         yield "host", f"{parameters['host']} runs no etcd member"
 
 
+# Each parameter has a name, a validator and a default. The first three are probabilities per message.
 LOSS = Parameter("loss", ignoring_target(checker.number(0, 1)), 0.1)
 DUPLICATION = Parameter("duplication", ignoring_target(checker.number(0, DUPLICATION_MAX)), 0.0)
 REORDER = Parameter("reorder", ignoring_target(checker.number(0, 1)), 0.0)
+# The fraction by which the clock runs fast, or slow if it is negative. PARTS is one million.
 RATE = Parameter("rate", ignoring_target(checker.number(-RATE_PPM_MAX / PARTS, RATE_PPM_MAX / PARTS)), required=True)
 FAULTS = (
     Kind("partition-members", "etcd members reach only their own group", _partition, (GROUPS,)),

@@ -1,7 +1,7 @@
-"""Parses eviction thresholds, and decides which are met.
+"""Parses the kubelet's node-pressure eviction thresholds, such as ``memory.available<100Mi``, and decides which are met.
 
-A threshold is met when less than its amount is available, and stays met until its minimum reclaim is available on top. A hard threshold
-acts at once, and a soft one after its grace period.
+A threshold is met when less than its amount is available. It stays met until that amount plus the minimum reclaim is available. A hard
+threshold triggers evictions at once, and a soft one after its grace period.
 
 Upstream: pkg/kubelet/eviction/helpers.go (ParseThresholdConfig, thresholdsMet, thresholdsFirstObservedAt, thresholdsMetGracePeriod).
 """

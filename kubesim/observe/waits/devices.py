@@ -1,7 +1,7 @@
 """Explain why the ResourceClaims of a pending Pod cannot be allocated (Dynamic Resource Allocation), for ``Cluster.waits``.
 
 The scheduler reports the same message for every cause. This module applies its device filters one at a time, and names the first that
-leaves too few devices.
+leaves too few devices. A request's ``body`` is its ``exactly`` field, or one entry of its ``firstAvailable`` list.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -31,7 +31,10 @@ DeviceFilter = Callable[[Device], str]  # returns why a device is unsuitable, or
 
 
 class DeviceCauses:
-    """Explains the Pods among ``objects`` whose claims cannot be allocated. O(devices) for each distinct set of requests."""
+    """Explains why a Pod's claims cannot be allocated. ``objects(resource)`` lists the cluster's objects of one resource.
+
+    The cost is O(devices) for each distinct set of requests.
+    """
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
@@ -74,6 +77,7 @@ class DeviceCauses:
         return ""
 
     def _filters(self, body: Object) -> Iterator[DeviceFilter]:
+        """Yield the checks in the order in which they apply. In their messages, "they" are the devices and "it" is the request."""
         yield self._missing_node
         yield lambda device: self._unusable[f"{device.driver}/{device.pool}"]
         yield lambda device: "" if consumed(device, body) is not None else "they lack the capacity that it asks for"
@@ -91,6 +95,7 @@ class DeviceCauses:
 
     @cached_property
     def _devices(self) -> list[Device]:
+        """All devices of each pool's newest generation. Computing this also fills ``_unusable``."""
         pools: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
         for each in self._objects("resourceslices.resource.k8s.io"):
             pools.setdefault((each["spec"]["driver"], each["spec"]["pool"]["name"]), []).append(each["spec"])

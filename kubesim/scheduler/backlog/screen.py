@@ -1,10 +1,12 @@
-"""The backlog screen decides which unschedulable Pods are worth another scheduling attempt, so that the queue can skip the others.
+"""Decide which unschedulable Pods are worth another scheduling attempt, so that the scheduling queue can skip retries that must fail.
 
-The screen takes charge of a Pod only if it finds that no node can take the Pod, with or without preemption. From then on, it checks the Pod
-only against nodes that change. It may release a Pod that then fails, but never keeps one that could be placed or could preempt.
+This check is called the *screen*, and the Pods that it tracks are the *backlog*. A failed Pod enters the backlog only if no node can take
+it, with or without preemption. From then on, it is checked only against nodes that change. The screen may let a Pod be retried in vain, but
+it never holds back one that could be placed or could preempt.
 
-Each such Pod has a *slot* in the compiled ``Backlog``, and belongs to a *class* of Pods that share a *mask* of candidate nodes
-(classes.py). A row is a node's index in the node table.
+Each Pod of the backlog has a *slot*, the index of its record in the compiled ``Backlog``. Pods that differ only in their resource requests
+form a *class* (classes.py) and share a *mask*, which has one flag per node and marks the nodes that could take them if enough resources
+were free. A *row* is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec.
 """
 
 from collections.abc import Hashable
@@ -23,7 +25,7 @@ from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.pod_facts import DEVICES, POD_TERMS, SPREAD, PodInfo
 from kubesim.types import Object
 
-# While at most this many Pods wait, all are retried after a node changes, so that the node counts in their messages stay correct.
+# While at most this many Pods wait, all are retried after a node changes. This keeps their "0/N nodes are available" messages correct.
 REPORTED_PODS_MAX = 100
 
 
@@ -43,29 +45,35 @@ class BacklogScreen:
         return {name: ProfileFilters(framework) for name, framework in self._frameworks.items()}
 
     def admit(self, pod: PodInfo, rejected_by: tuple[str, ...], copies: int, key: Hashable | None) -> int:
-        """Return a slot for a Pod that has just failed, or ``NO_SLOT`` if it cannot be screened. This is the general path of
-        ``Backlog.admit``.
+        """Add a Pod that has just failed to the backlog and return its slot. Return ``NO_SLOT`` if it must be retried in the normal way.
 
-        ``copies`` is how many copies of the Pod must fit, for a gang. If the class depends only on the Pod's tolerations and node
-        selectors, it is cached under ``key`` for the fast path.
+        ``rejected_by`` names the plugins that rejected the Pod. For a gang, ``copies`` is how many copies of the Pod must fit.
+
+        ``Backlog.admit`` calls this when it has no class cached for the Pod. If the class depends only on the Pod's tolerations and node
+        selectors, it is cached under ``key``.
         """
-        backlog, filters = self.backlog, self._filters[pod.facts.scheduler_name]
-        local, nominated_row = filters.local(pod, rejected_by), self._nominated_row(pod)
-        if local is None or nominated_row is None or filters.has_custom_post_filter or pod.facts.features & DEVICES:
+        backlog = self.backlog
+        filters = self._filters[pod.facts.scheduler_name]
+        # The rejecting plugins that a mask does not cover, which must be called for each node. None if that would not be enough.
+        per_node_plugins = filters.local(pod, rejected_by)
+        nominated_row = self._nominated_row(pod)
+        if per_node_plugins is None or nominated_row is None or filters.has_custom_post_filter or pod.facts.features & DEVICES:
             return NO_SLOT
         preempts = filters.preempts and pod.facts.preemption_policy != "Never" and nominated_row < 0
-        base_class, fitted = PodClass(pod.copy(), filters, preempts, local), filters.fitted(pod)
-        slot = backlog.new_slot(fitted, copies, 0 if filters.gpu_devices is None else backlog.gpu_need(pod, rejected_by))
-        number = self._classes.join(replace(base_class)).number
-        if self._fits_nowhere_in_class(slot, number, pod):
-            if key is not None and not local and fitted is pod.facts.demand:
-                backlog.shortcuts[key] = number
+        base_class = PodClass(pod.copy(), filters, preempts, per_node_plugins)
+        checked_requests = filters.fitted(pod)  # the requests that NodeResourcesFit does not ignore
+        gpu_milli = 0 if filters.gpu_devices is None else backlog.gpu_need(pod, rejected_by)
+        slot = backlog.new_slot(checked_requests, copies, gpu_milli)
+        class_index = self._classes.join(replace(base_class)).number  # joins with a copy, because ``base_class`` may be changed below
+        if self._fits_nowhere_in_class(slot, class_index, pod):
+            if key is not None and not per_node_plugins and checked_requests is pod.facts.demand:
+                backlog.shortcuts[key] = class_index
         elif copies > 1 or not self._fits_nowhere_with_topology(slot, base_class, pod):
             backlog.release(slot)
             return NO_SLOT
         backlog.nominate(slot, nominated_row)
-        for plugin in local:
-            backlog.events.update(plugin.events())
+        for plugin in per_node_plugins:
+            backlog.events.update(plugin.events())  # the cluster events after which the backlog is checked again
         return slot
 
     def _nominated_row(self, pod: PodInfo) -> int | None:
@@ -78,23 +86,24 @@ class BacklogScreen:
         row = self._table.find(name)
         return row if row >= 0 and awaits_victims(pod, self._table.pods[row].values()) else None
 
-    def _fits_nowhere_in_class(self, slot: int, number: int, pod: PodInfo) -> bool:
+    def _fits_nowhere_in_class(self, slot: int, class_index: int, pod: PodInfo) -> bool:
         """Move a slot to a class; return whether its Pod then fits on no node."""
-        self.backlog.assign(slot, number)
-        _, found, _ = self.backlog.cut(slot, pod.facts.priority, 0)
-        return found == NO_SLOT
+        self.backlog.assign(slot, class_index)
+        _, slot_worth_retrying, _ = self.backlog.cut(slot, pod.facts.priority, 0)  # searches a sequence of slots, here only this one
+        return slot_worth_retrying == NO_SLOT
 
     def _fits_nowhere_with_topology(self, slot: int, base_class: PodClass, pod: PodInfo) -> bool:
         """Move a slot to a class whose mask includes topology spread and Pod affinity; return whether its Pod then fits on no node.
 
         Such masks are expensive to keep current, so this is tried only for Pods that seem to fit without them.
         """
+        # There is nothing to gain unless this Pod has such constraints, or a Pod on some node has affinity terms.
         if not (pod.facts.features & (SPREAD | POD_TERMS) or self._table.index_of_pods.carriers):
             return False
         if self._on_nomination not in self._nominator.listeners:
             self._nominator.listeners.append(self._on_nomination)
         base_class.topology = TopologyFilter(base_class.pod, base_class.filters, self._handle, base_class.preempts)
-        self.backlog.assign(slot, RETRY)
+        self.backlog.assign(slot, RETRY)  # leave the first class; RETRY is the class without a mask
         return self._fits_nowhere_in_class(slot, self._classes.join(base_class).number, pod)
 
     def refresh(self) -> None:
@@ -102,19 +111,20 @@ class BacklogScreen:
         self._classes.refresh()
 
     def drop_class(self, number: int) -> None:
-        """Handle a class that has lost its last Pod."""
+        """Handle the class with index ``number``, which has lost its last Pod."""
         self._classes.drop(number)
 
     def narrowed(self, number: int, mask: bytes, rows: Ints, priority: int) -> bytes:
-        """Return the mask of a class without those ``rows`` that fail the filters which the mask does not include."""
+        """Return the mask of the class with index ``number``, minus those ``rows`` that its per-node plugins reject."""
         return self._classes.narrowed(self._classes.by_number[number], mask, rows, priority)
 
-    # ---- what changes ----------------------------------------------------------------------------------------------------------
+    # ---- reacting to changes in the cluster ------------------------------------------------------------------------------------
 
     def wakes(self, event: ClusterEvent, old: Object | None, new: Object | None) -> bool:
         """Apply a cluster event, and return whether the waiting Pods must be screened again.
 
-        ``Backlog.wakes`` calls this for node events, and for all events while some mask depends on other Pods.
+        ``Backlog.wakes`` calls this for node events, and for all events while some mask depends on other Pods. To dissolve a class is to
+        discard its mask, so that all its Pods are retried.
         """
         classes, backlog = self._classes, self.backlog
         if event.resource == "Node" and event != NODE_CONDITION:

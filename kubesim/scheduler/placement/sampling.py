@@ -3,8 +3,9 @@
 A search begins where the last one ended, in an order that alternates between zones, and stops when it has found enough feasible nodes.
 By default kubesim scores all nodes. With a KubeSchedulerConfiguration it uses that percentage, or upstream's adaptive one if none is set.
 
-A row is a node's index in the node table. Array suffix: A allowed nodes, in search order. Upstream: pkg/scheduler/schedule_one.go
-(findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
+A row is a node's index in the scheduler's node table.
+
+Upstream: pkg/scheduler/schedule_one.go (findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
 """
 
 from collections.abc import Mapping
@@ -16,8 +17,8 @@ from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.node_table import NodeTable
 
 ALL = 100  # the percentage that disables sampling
-WANTED_MIN = 100  # feasible nodes; smaller clusters are not sampled
-ADAPTIVE_START, ADAPTIVE_STEP, ADAPTIVE_MIN = 50, 125, 5
+WANTED_MIN = 100  # a search looks for at least this many feasible nodes, so smaller clusters are not sampled
+ADAPTIVE_START, ADAPTIVE_STEP, ADAPTIVE_MIN = 50, 125, 5  # see the formula in ``wanted_count``
 ZONE_LABELS = ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone")
 REGION_LABELS = ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region")
 
@@ -96,12 +97,12 @@ class Sampler:
     def __init__(self, table: NodeTable) -> None:
         self.order = NodeOrder()
         self._table = table
-        self._step = Sample()
+        self._step = Sample()  # the compiled filter that takes the sample; it stores where the next search begins
         self._rows: tuple[list[str], Ints] = ([], np.zeros(0, np.int64))  # the last result of ``order.names``, and those nodes' rows
 
     @property
     def next_start(self) -> int:
-        """The place in the order where the next search begins."""
+        """The index in the search order at which the next search begins."""
         return self._step.start
 
     @next_start.setter
@@ -109,7 +110,7 @@ class Sampler:
         self._step.start = start
 
     def save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
-        """Record in the table's undo log how to restore the order, before a node gets these labels or is removed (None)."""
+        """Call this before a node gets these labels or is removed (None). It records in the table's undo log how to restore the order."""
         log = self._table.undo_log
         if self.order.changes_with(name, labels):
             log.record(setattr, self, "order", self.order.copy())
@@ -117,18 +118,23 @@ class Sampler:
             log.record(lambda: self.order.remove(name))
 
     def restart(self) -> None:
-        """Begin the next search at the first node, as after a search among one node."""
+        """Begin the next search at the first node. Upstream does so after a search that had only one candidate node."""
         self._step.start = 0
 
     def step(self, node_names: frozenset[str] | None, percentage: int, has_scores: bool) -> Sample:
-        """Return the compiled step that keeps only a sample of the feasible nodes. Without score plugins, one node is enough."""
+        """Prepare and return the compiled filter that keeps only a sample of the feasible nodes, for one Pod's search.
+
+        ``node_names`` limits the search to those nodes, unless it is None. If the profile has no score plugins (``has_scores``), the first
+        feasible node is enough.
+        """
         names = self.order.names()
         if self._rows[0] is not names:
             rows = np.array([self._table.find(name) for name in names], np.int64)
             self._rows = (names, rows[rows >= 0])
-        rows_A = self._rows[1]
+        search_rows = self._rows[1]
         if node_names is not None:
-            rows_A = rows_A[self._table.named_N(node_names)[rows_A]]
-        self._step.set_order(rows_A)
-        self._step.wanted = wanted_count(len(rows_A), percentage) if has_scores else 1
+            is_allowed = self._table.named_N(node_names)  # one flag per row
+            search_rows = search_rows[is_allowed[search_rows]]
+        self._step.set_order(search_rows)
+        self._step.wanted = wanted_count(len(search_rows), percentage) if has_scores else 1
         return self._step

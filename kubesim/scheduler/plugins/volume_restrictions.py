@@ -1,7 +1,12 @@
-"""VolumeRestrictions: reject nodes where an inline disk of the Pod conflicts with another Pod's, and reject every node while another Pod
-uses one of its ReadWriteOncePod claims.
+"""The scheduler's VolumeRestrictions plugin, which enforces two rules on volumes that cannot be shared.
 
-A row is a node's index in the scheduler's node table. Upstream: plugins/volumerestrictions/volume_restrictions.go.
+A node is rejected if an inline disk of the Pod (a GCE, EBS, RBD or iSCSI volume in its spec) conflicts with that of a Pod on the node.
+Every node is rejected while another Pod uses one of the Pod's ReadWriteOncePod claims.
+
+A row is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec. The filter methods return a reason code for
+each node, which is 0 if the node passes.
+
+Upstream: plugins/volumerestrictions/volume_restrictions.go.
 """
 
 from collections.abc import Hashable, Mapping
@@ -56,6 +61,7 @@ class VolumeRestrictions(Plugin):
     filter_scope = Scope.CLUSTER
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """A Pod with storage volumes cannot share cached filter results with other Pods."""
         return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
@@ -74,11 +80,11 @@ class VolumeRestrictions(Plugin):
         return Prepared(RestrictedVolumes(disks, tuple(exclusive)))
 
     def filter(self, state: RestrictedVolumes, rows: RowsOrAll) -> Ints:
-        index = self.table.index(rows)
+        row_indexes = self.table.index(rows)
         code = CLAIM_IN_USE if any(self.table.claims.count(claim) for claim in state.exclusive) else 0
-        codes = np.full(len(index), code, np.int64)
+        codes = np.full(len(row_indexes), code, np.int64)
         if state.disks:
-            codes[[self._has_conflict(state, row) for row in index.tolist()]] = DISK_CONFLICT
+            codes[[self._has_conflict(state, row) for row in row_indexes.tolist()]] = DISK_CONFLICT
         return codes
 
     def _has_conflict(self, state: RestrictedVolumes, row: int) -> bool:
@@ -86,13 +92,14 @@ class VolumeRestrictions(Plugin):
         return any(conflict(disk, other) for disk in state.disks for other in others)
 
     def row_counts(self, state: RestrictedVolumes, row: int) -> tuple[int, int]:
-        """Return how many of the ReadWriteOncePod claims are in use, and how often the Pods of this row refer to one."""
+        """Return how many of the Pod's ReadWriteOncePod claims are in use, and how many references to them the node's Pods have."""
         return sum(self.table.claims.count(claim) > 0 for claim in state.exclusive), self._claim_reference_count(state, row)
 
     def filter_changed(self, state: RestrictedVolumes, row: int, before: tuple[int, int]) -> int:
-        """Return the reason code of a row after preemption or nomination has removed or added Pods there.
+        """Return the reason code of a node after preemption has removed Pods from it, or nominated Pods were added to it.
 
-        As upstream, each claim in use is one conflict, and each removed Pod with a claim of that name, in any namespace, cancels one.
+        ``before`` is the result of ``row_counts`` before that change. As upstream, each claim in use counts as one conflict. Removing a
+        Pod that has a claim of the same name cancels one conflict, even if that Pod is in another namespace.
         """
         if self._has_conflict(state, row):
             return DISK_CONFLICT
@@ -104,6 +111,7 @@ class VolumeRestrictions(Plugin):
         return sum(claim in names for info in self.table.pods[row].values() for claim in info.facts.claims)
 
     def filter_row(self, state: RestrictedVolumes, row: int) -> int:
+        """Return the reason code of one node. Unlike ``filter``, this finds the claims in use by scanning all Pods."""
         if self._has_conflict(state, row):
             return DISK_CONFLICT
         in_use = {
@@ -120,13 +128,13 @@ class VolumeRestrictions(Plugin):
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {
-            ASSIGNED_POD_DELETE: _shares_a_disk,
+            ASSIGNED_POD_DELETE: _deleted_pod_shared_a_volume,
             NODE_ADD: always,
             CLAIM_ADD: names_claim,
         }
 
 
-def _shares_a_disk(pod: PodInfo, old: Volume, new: None) -> bool:
+def _deleted_pod_shared_a_volume(pod: PodInfo, old: Volume, new: None) -> bool:
     """Queueing hint: the deleted Pod held a conflicting disk, or a claim of this Pod."""
     if (old["metadata"].get("namespace") or "default") != pod.namespace:
         return False

@@ -1,7 +1,8 @@
 """The plugin instances of one scheduler profile, ordered by extension point, and the methods that run them.
 
-A row is a node's index in the node table. A Pod's features are bit flags (host ports, storage and so on) that decide which built-in plugins
-are relevant to it; the others are not called.
+A row is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec. A Pod's *features* are bit flags (host
+ports, storage and so on). A built-in plugin declares the ``feature`` that it needs, and is not called for Pods without it. Pods with an
+equal *signature* look the same to all plugins, so they share cached filter and score results.
 
 Upstream: pkg/scheduler/framework/runtime/framework.go.
 """
@@ -79,19 +80,21 @@ class Framework:
             self.plugins.append(known[config.name](config.arguments, handle))
         for plugin in self.plugins:
             if not type(plugin).__module__.startswith("kubesim."):
-                plugin.checks = PluginChecks(plugin)
+                plugin.checks = PluginChecks(plugin)  # validates what the methods of a user's plugin return
         self._by_extension_point: defaultdict[str, list[Plugin]] = defaultdict(list)
         for plugin in self.plugins:
             for point in plugin.extends:
                 self._by_extension_point[point].append(plugin)
-        self.row_results = RowResultCache(handle.table)
+        self.row_results = RowResultCache(handle.table)  # caches the plugins' results for each node
         self.pre_enqueue = self._plugins_at("preEnqueue")
         self.pre_filter = self._plugins_at("preFilter")
+        # As upstream, some plugins fail at Filter or Score if the profile has disabled their PreFilter or PreScore.
         self.filter = with_missing_state_errors(self._plugins_at("filter"), self.pre_filter, FILTER_ERRORS)
         self.pre_filter += [plugin for plugin in self.filter if "preFilter" in plugin.extends and plugin not in self.pre_filter]
         self.post_filter = self._plugins_at("postFilter")
         self.pre_score = self._plugins_at("preScore")
         self.score = with_missing_state_errors(self._plugins_at("score"), self.pre_score, SCORE_ERRORS)
+        # Caches the results of the filters and scores that depend only on the Node object.
         self.verdicts = NodeVerdictCache(handle.table, self.filter, {plugin: self.weights[plugin.name] for plugin in self.score})
         self.queue_sort = next(iter(self._plugins_at("queueSort")), None)
         self.reserve = self._plugins_at("reserve")
@@ -111,13 +114,13 @@ class Framework:
         self._active_by_features: dict[int, ActivePlugins] = {}
 
     def features(self, pod: PodInfo) -> int:
-        """Return the feature bits of the Pod's spec, plus those due to other Pods' affinity terms, Services, owners and node images."""
+        """Return the feature bits of the Pod's spec, plus the bits of plugins that the state of the cluster makes relevant to every Pod."""
         features = pod.facts.features
         if pod.node_name:
             features |= NODE_NAME
-        if self.table.index_of_pods.carriers:
+        if self.table.index_of_pods.carriers:  # other Pods have affinity terms, which may select this one
             features |= POD_TERMS
-        if self.objects.signature_version:
+        if self.objects.signature_version:  # a Service or an owner may exist, which would give the Pod default spread constraints
             features |= SPREAD
         return features | IMAGES if self.table.has_images else features
 
@@ -133,6 +136,7 @@ class Framework:
         with_signature = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature]
         after_selection = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
         points = (self.pre_filter, self.filter, self.score, with_signature, after_selection, self.reserve, self.pre_bind)
+        # Keep a plugin if the Pod has all the feature bits that it needs. Custom plugins are always kept.
         kept = [[each for each in point if not each.feature & ~features or each in self.custom] for point in points]
         return self._active_by_features.setdefault(features, ActivePlugins(*kept))
 
@@ -157,7 +161,7 @@ class Framework:
         """Run PreEnqueue. Return (plugin name, message) of the first plugin that keeps the Pod out of the queue, or None."""
         spec = pod.facts.spec
         for plugin in self.pre_enqueue:
-            if plugin.gated_by and plugin.gated_by not in spec:
+            if plugin.gated_by and plugin.gated_by not in spec:  # the Pod lacks the spec field that the plugin checks
                 continue
             message = plugin.pre_enqueue(pod)
             if message is not None:
@@ -177,7 +181,7 @@ class Framework:
         return False
 
     def only_row(self, pod: PodInfo) -> int:
-        """If PreFilter leaves one node and all filters pass there, return its row; else -1. O(plugins)."""
+        """Return the row of the only node that PreFilter allows, if all filters pass there. Otherwise return -1. O(plugins)."""
         states: dict[str, Any] = {}
         names: frozenset[str] | None = None
         active = self.plugins_for(pod)
@@ -203,10 +207,13 @@ class Framework:
         return row
 
     def _filter_code(self, plugin: Plugin, state: Any, row: int) -> int:
-        """Return a filter's result code for one row."""
-        kernel = plugin.filter_kernel(state) if plugin.filter_scope is Scope.ROW else None
-        if kernel is not None:
-            return kernel.at(row)
+        """Return a filter's result code for one node, which is 0 if the node passes.
+
+        The filter's scope says what it reads: with ``Scope.ROW`` one node and its Pods, and with ``Scope.CLUSTER`` anything.
+        """
+        compiled_filter = plugin.filter_kernel(state) if plugin.filter_scope is Scope.ROW else None
+        if compiled_filter is not None:
+            return compiled_filter.at(row)
         # A custom plugin may lack ``filter_row``, and the ``filter_row`` of a CLUSTER-scoped plugin may scan the whole cluster.
         if type(plugin).filter_row is Plugin.filter_row or plugin.filter_scope is Scope.CLUSTER:
             return int(plugin.filter(state, np.array([row], np.int64))[0])
@@ -215,12 +222,15 @@ class Framework:
     # ---- after node selection ------------------------------------------------------------------------------------------------
 
     def binding_hooks(self) -> BindingHooks:
-        """Return which parts of the binding cycle the compiled code must leave to this profile's Python plugins."""
+        """Return which parts of the binding cycle the compiled code must leave to this profile's Python plugins.
+
+        The compiled code does the work of ``DefaultBinder`` and of ``GpuDevices``, the plugin that assigns individual GPUs.
+        """
         reserves_gpus = any(type(plugin) is GpuDevices for plugin in self.reserve)
         has_plugins = any(type(plugin) is not GpuDevices for plugin in self.plugins_with(0).after_selection)
         binders = {type(plugin) for plugin in self.bind} - {GpuDevices}
-        binds_itself = bool(self.post_bind or self.extenders) or binders != {DefaultBinder}
-        return BindingHooks(self, self.table.gpus if reserves_gpus else None, has_plugins, binds_itself)
+        has_custom_binding = bool(self.post_bind or self.extenders) or binders != {DefaultBinder}
+        return BindingHooks(self, self.table.gpus if reserves_gpus else None, has_plugins, has_custom_binding)
 
     def run_reserve(self, pod: PodInfo, row: int) -> tuple[str, Rejection] | None:
         """Run Reserve. If a plugin rejects the Pod, run Unreserve and return (plugin, rejection)."""
@@ -242,7 +252,7 @@ class Framework:
             plugin.unreserve(pod, row)
 
     def run_permit(self, pod: PodInfo, row: int, now_ns: int) -> tuple[str, Rejection] | dict[str, int]:
-        """Run Permit. Return the first (plugin, rejection), or else the deadline of each plugin that holds the Pod."""
+        """Run Permit. Return the first (plugin name, rejection), or else the deadline of each plugin that makes the Pod wait."""
         waits: dict[str, int] = {}
         for plugin in self.permit:
             outcome = plugin.permit(pod, row)
@@ -253,13 +263,13 @@ class Framework:
         return waits
 
     def run_pre_bind(self, pod: PodInfo, row: int) -> Generator[Any, Any, tuple[str, Rejection] | None] | None:
-        """Return the PreBind steps of all plugins in sequence, or None if there are none."""
+        """Return a generator that runs the PreBind work of all plugins in sequence, or None if no plugin has any."""
         plugins = self._plugins_for_binding(pod).pre_bind
         work = [(plugin.name, steps) for plugin in plugins if (steps := plugin.pre_bind(pod, row)) is not None]
         return _chain_pre_binds(work) if work else None
 
     def run_bind(self, pod: PodInfo, row: int) -> tuple[str, Request]:
-        """(plugin, request) of the first plugin that binds the Pod. Raises AssertionError when none does."""
+        """Return the name of the first plugin that binds the Pod, and its API request. Raises AssertionError if none does."""
         for plugin in self.bind:
             request = plugin.bind(pod, row)
             if request is not None:
@@ -277,7 +287,7 @@ class Framework:
             plugin.post_bind(pod, row)
 
     def hints(self) -> dict[ClusterEvent, list[tuple[str, Hint]]]:
-        """Event -> (plugin, hint) of every plugin that registered for it, in plugin order."""
+        """Return the queueing hints for each cluster event, as (plugin name, hint) in plugin order."""
         found: dict[ClusterEvent, list[tuple[str, Hint]]] = {}
         for plugin in self.plugins:
             for event, hint in plugin.events().items():

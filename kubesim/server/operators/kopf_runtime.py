@@ -1,7 +1,9 @@
 """One run of a kopf operator, from its start until it exits or is killed. A restart creates a new ``KopfRuntime``, which reloads the
 handlers.
 
-The base class ``Runtime`` simulates a process. It runs threads one at a time on a virtual clock, in rounds that last until all are blocked.
+The operator runs inside this interpreter. The base class ``Runtime`` simulates its process: it runs the operator's threads one at a time on
+a virtual clock. A *round* runs them until all are blocked. The ``Environment`` loads the operator's code and points it at the simulated API
+server; ``environment.turn()`` installs the operator's configuration for the duration of a block.
 """
 
 import asyncio
@@ -46,12 +48,12 @@ def check_kopf() -> None:
 
 
 class KopfRuntime(Runtime):
-    """Runs ``kopf.operator`` in its main thread, and each synchronous handler in a further one.
+    """Runs ``kopf.operator`` in its main thread, and each synchronous handler in a separate thread.
 
     Attributes:
         exit: Why the operator has ended; None while it runs.
         on_output: Gets each text that the operator logs or prints, with its level.
-        is_stalled: Whether to stop waiting for a handler that is blocked on something outside the simulation.
+        is_stalled: A function that returns whether to stop waiting for a handler that is blocked on something outside the simulation.
     """
 
     # Threads that the operator starts run on the real clock, since a library may reuse them for the next operator or for the test.
@@ -70,7 +72,7 @@ class KopfRuntime(Runtime):
         self.environment = environment
         self.exit: BaseException | None = None
         self.on_output: Callable[[str, int], object] = lambda text, level: None
-        self.is_stalled: Callable[[], bool] = bool
+        self.is_stalled: Callable[[], bool] = lambda: False
         self.ready, self.stopping = asyncio.Event(), asyncio.Event()
         self._settings = settings
         self.loop = ProcessLoop(self)
@@ -142,4 +144,5 @@ class KopfRuntime(Runtime):
         """Return whether ``thread`` runs the operator's own code. A library's threads are kept for the next operator."""
         target = getattr(thread, "_target", None) or getattr(thread, "function", None) or type(thread).run
         module = getattr(target.func if isinstance(target, partial) else target, "__module__", None) or ""
+        # SCRIPT is the prefix of the module names under which the operator's files are loaded.
         return module.startswith(SCRIPT) or top_package(module) in self.environment.packages

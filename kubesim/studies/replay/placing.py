@@ -1,7 +1,7 @@
 """Place several Pods, such as a gang, one after another in a scheduler transaction that is always rolled back.
 
 Trace replays use this to test whether a gang fits, and to let user code choose a node for each of its Pods. A node is identified by its
-row in the scheduler's node table (N rows).
+*row*, its index in the scheduler's node table. An array with the suffix ``_N`` has one item per row.
 """
 
 from collections.abc import Sequence
@@ -28,9 +28,10 @@ class TrialPlacement:
     def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limit_N: Ints | None) -> None:
         self._engine, self.infos = engine, infos
         count = engine.table.row_count
+        # How many more Pods each node may take. ``limit_N`` is padded with zeros, or cut, to the current number of nodes.
         self._remaining_N = None if limit_N is None else np.append(limit_N, np.zeros(count, np.int64))[:count]
         self.rows: list[int] = []
-        self.trial = engine.trial().__enter__()
+        self.trial = engine.trial().__enter__()  # the scheduler transaction
 
     def __enter__(self) -> Self:
         return self
@@ -60,7 +61,10 @@ class TrialPlacement:
     def choose(self, row: int | None) -> bool:
         """Place the next Pod on the feasible node at ``row``, or on the scheduler's choice if it is None. Return whether that worked."""
         row = self._best_row() if row is None else row
-        if row < 0 or self.trial.reserve(self.info, str(self._engine.table.names[row])) is not None:
+        if row < 0:
+            return False
+        rejection = self.trial.reserve(self.info, str(self._engine.table.names[row]))
+        if rejection is not None:
             return False
         self.rows.append(row)
         if self._remaining_N is not None:
@@ -75,12 +79,13 @@ class TrialPlacement:
 
     def _best_row(self) -> int:
         """Return the scheduler's choice if the limits allow it, or else the allowed node with the highest score; -1 if none fits."""
-        rows = None if self._remaining_N is None else np.flatnonzero(self.feasible())
-        if rows is not None and len(rows) <= 1:
-            return int(rows[0]) if len(rows) else -1
+        allowed_rows = None if self._remaining_N is None else np.flatnonzero(self.feasible())
+        if allowed_rows is not None and len(allowed_rows) <= 1:
+            return int(allowed_rows[0]) if len(allowed_rows) else -1
         node_name = self._engine.decide(self.info, brief=True).node_name
         row = self._engine.table.find(node_name) if node_name else -1
-        if rows is None or row in rows:
+        if allowed_rows is None or row in allowed_rows:
             return row
-        scores = self._engine.state(self.info.obj).scores().values()
-        return int(rows[np.argmax(sum((scores_N[rows] for scores_N in scores), np.zeros(len(rows))))])
+        plugin_scores = self._engine.state(self.info.obj).scores().values()
+        total_scores = sum((scores_N[allowed_rows] for scores_N in plugin_scores), np.zeros(len(allowed_rows)))
+        return int(allowed_rows[np.argmax(total_scores)])

@@ -4,4 +4,5 @@ from functools import partial
 
 from kubesim._moved import forward
 
+# The package's public names, such as ``sweep``, are looked up in ``run.py``, which is imported on first use.
 __getattr__ = partial(forward, "kubesim.studies.sweep.run")

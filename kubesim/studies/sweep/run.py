@@ -20,8 +20,8 @@ from kubesim.studies.sweep.packing import fingerprint, pack
 from kubesim.studies.sweep.task import Outcome, failure, run_task
 from kubesim.version import VERSION
 
-IN_FLIGHT_MAX = 2048
-OnProgress = Callable[[int, int], object]
+IN_FLIGHT_MAX = 2048  # submitting waits while more than this many tasks are unfinished
+OnProgress = Callable[[int, int], object]  # receives the number of finished runs and the total
 
 
 def sweep(
@@ -38,9 +38,9 @@ def sweep(
     Args:
         function: Returns ``Results`` (whose metrics are kept), a dict of JSON values, or one value. It is sent to the workers together
             with what it uses from your own modules.
-        grid: Argument name to a list of values, or to a dict from label to value; every combination is a point. Or a list of points.
-            A ``pathlib.Path`` to a file is copied to the worker.
-        seeds: A count (0, 1, ...), or the seeds.
+        grid: A dict that maps each argument name to its values, given as a list or as a dict from label to value. Every combination
+            of values is a *point*. ``grid`` may also be a list of points. A file given as a ``pathlib.Path`` is copied to the worker.
+        seeds: A list of seeds, or a count n for the seeds 0 to n - 1.
         executor: None for a process per CPU, a number of processes, "serial", the address of a Dask scheduler, a Dask client,
             or any ``concurrent.futures.Executor``.
         output: A folder to write each result to as it arrives. Repeating the call runs only what is missing or failed.
@@ -51,7 +51,7 @@ def sweep(
         failed). The table is the same on every executor.
 
     Raises:
-        ValueError: Before any run, for a bad argument or an output folder that holds something else.
+        ValueError: Before any run, for a bad argument or an output folder that belongs to a different sweep or holds other files.
     """
     table = run_sweep(function, grid, seeds, executor, output, progress)
     if output is not None:
@@ -70,15 +70,17 @@ def run_sweep(
     """Run a sweep like ``sweep``, but do not write ``runs.csv``."""
     points, seed_numbers = expand(grid, seeds)
     _check_signature(function, points)
-    packed = pack(function)
-    arguments = [pack(point.arguments) for point in points]
+    pickled_function = pack(function)
+    pickled_arguments = [pack(point.arguments) for point in points]
     keys = [(index, seed) for index in range(len(points)) for seed in seed_numbers]
     with ExitStack() as stack:
         pool = stack.enter_context(open_executor(executor))
-        append = None if output is None else stack.enter_context(open_journal(Path(output), _identity(function, points, Path(output))))
+        append = None  # the function that adds a record to the journal
+        if output is not None:
+            append = stack.enter_context(open_journal(Path(output), _identity(function, points, Path(output))))
         records = {} if output is None else read_journal(Path(output))
         to_run = [key for key in keys if "values" not in records.get(key, {})]  # missing or failed
-        tasks = {(index, seed): (VERSION, packed, arguments[index], seed) for index, seed in to_run}
+        tasks = {(index, seed): (VERSION, pickled_function, pickled_arguments[index], seed) for index, seed in to_run}
         report = progress if callable(progress) else stack.enter_context(_progress_bar(progress))
         done = len(keys) - len(tasks)
         report(done, len(keys))

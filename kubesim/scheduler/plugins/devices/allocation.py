@@ -1,4 +1,6 @@
-"""Allocate devices to a Pod's claims on one node. As upstream, the result is the first solution of a backtracking search.
+"""Allocate devices to a Pod's ResourceClaims on one node, for Dynamic Resource Allocation.
+
+As upstream, the result is the first solution of a backtracking search.
 
 The search goes through claims, requests and devices in order, and tries combinations, not permutations. ``firstAvailable`` takes the first
 sub-request that leads to a solution. After a device fails, equivalent devices are skipped, which changes no result.
@@ -69,7 +71,7 @@ class Constraint:
         self.name: str = body.get("matchAttribute") or body.get("distinctAttribute") or ""
         if not self.name:
             raise DeviceError(f"claim {owner}, constraint #{index}: empty constraint (unsupported constraint type?)")
-        self.values: list[Mapping[str, Any]] = []
+        self.values: list[Mapping[str, Any]] = []  # the attribute's value on each device that has been added
 
     def concerns(self, device_request: DeviceRequest) -> bool:
         """Whether the constraint is about the request."""
@@ -81,7 +83,8 @@ class Constraint:
             return True
         value = attribute(device, self.name)
         # matchAttribute needs the value of the earlier devices, if there are any. distinctAttribute needs a new value.
-        if value is None or (value in self.values) != (self.is_match and bool(self.values)):
+        must_repeat = self.is_match and bool(self.values)
+        if value is None or (value in self.values) != must_repeat:
             return False
         self.values.append(value)
         return True
@@ -109,7 +112,7 @@ class Allocator:
         self._claims: list[Object] = []
         self._requests: list[list[list[DeviceRequest]]] = []  # by claim and request: the alternatives
         self._constraints: list[list[Constraint]] = []
-        self._chosen: list[list[Assignment]] = []
+        self._chosen: list[list[Assignment]] = []  # by claim: the devices of the current partial solution
 
     def allocate(self, claims: Sequence[Object]) -> list[Object] | None:
         """Return an AllocationResult for each claim, or None if there is no solution.
@@ -221,10 +224,14 @@ class Allocator:
         return self._traits_by_device[name], name in self._in_use, *self._taken_by_claims.get(name, ())
 
     def _traits_of(self, device: Device) -> Hashable:
+        """Return what the search can observe of a device: which requests it suits, and its values of the constrained attributes.
+
+        A device that is shared or consumes counters is not interchangeable with any other, so its id is returned instead.
+        """
         if is_shared(device) or device.obj.get("consumesCounters"):
             return device.id
         try:
-            serves = tuple(
+            suitability = tuple(
                 (self._is_selectable(index, request, device), self._has_capacity(request, device), _is_tolerated(request, device))
                 for index, requests in enumerate(self._requests)
                 for alternatives in requests
@@ -232,13 +239,15 @@ class Allocator:
             )
         except DeviceError:  # an error counts only if the search gets that far
             return device.id
-        return serves, repr([attribute(device, each.name) for constraints in self._constraints for each in constraints])
+        return suitability, repr([attribute(device, each.name) for constraints in self._constraints for each in constraints])
 
     def _is_free(self, claim_index: int, device_request: DeviceRequest, device: Device) -> bool:
         taken = self._taken_by_claims.get(device.id) or ()
         if is_shared(device) and not device_request.has_admin_access:
             return True
-        return claim_index not in taken if device_request.has_admin_access else device.id not in self._in_use and not taken
+        if device_request.has_admin_access:  # it may use an allocated device, but not twice in one claim
+            return claim_index not in taken
+        return device.id not in self._in_use and not taken
 
     def _try_device(self, claim_index: int, request_index: int, request: DeviceRequest, number: int, start: int, device: Device) -> bool:
         """Take a device and continue the search; release it if no solution follows."""
@@ -248,7 +257,8 @@ class Allocator:
         if not self._is_free(claim_index, request, device) or not _is_tolerated(request, device):
             return False
         share = consumed(device, request.body)
-        takes_counters = bool(device.obj.get("consumesCounters")) and not self._shares.get(device.id)  # only the first share does
+        # A shared device consumes its counters only once, with its first share.
+        takes_counters = bool(device.obj.get("consumesCounters")) and not self._shares.get(device.id)
         if share is None or (takes_counters and not self._counters.have_enough_for(device)):
             return False
         is_share = is_shared(device) and not request.has_admin_access
@@ -317,27 +327,27 @@ class Allocator:
 
         An entry that applies to all requests omits ``requests``.
         """
-        found: list[Object] = []
+        configs: list[Object] = []
         requests = _device_spec(claim).get("requests") or ()
-        names: dict[str, list[str]] = {}
+        requests_by_class: dict[str, list[str]] = {}
         classes: dict[str, Object] = {}
         for device_request in {each.device_request.name: each.device_request for each in chosen}.values():
             name = device_request.device_class["metadata"]["name"]
             classes[name] = device_request.device_class
-            names.setdefault(name, []).append(device_request.name)
+            requests_by_class.setdefault(name, []).append(device_request.name)
         for name, device_class in classes.items():
             for config in (device_class.get("spec") or {}).get("config") or ():
-                found.append({"source": "FromClass", "requests": names[name], **config})
-        used = [name for found_names in names.values() for name in found_names]
-        bases = [name.partition("/")[0] for name in used]
+                configs.append({"source": "FromClass", "requests": requests_by_class[name], **config})
+        used_requests = [name for request_names in requests_by_class.values() for name in request_names]
+        parent_requests = [name.partition("/")[0] for name in used_requests]
         for config in _device_spec(claim).get("config") or ():
             config_requests = config.get("requests") or ()
-            if not config_requests or any(name in config_requests for name in (*used, *bases)):
-                found.append({"source": "FromClaim", **config})
-        for config in found:
+            if not config_requests or any(name in config_requests for name in (*used_requests, *parent_requests)):
+                configs.append({"source": "FromClaim", **config})
+        for config in configs:
             if len(config.get("requests") or ()) == len(requests):
                 config.pop("requests", None)
-        return found
+        return configs
 
     def _node_selector(self, chosen: Sequence[Assignment]) -> Object | None:
         """Return the node selector of an allocation: one node if any device is local to it, else the devices' combined requirements."""

@@ -22,7 +22,7 @@ class DeviceError(ValueError):
 
 
 class NodeFailure(DeviceError):
-    """The search failed on one node; others may still succeed."""
+    """The search for devices failed on one node. It may still succeed on other nodes."""
 
 
 class Device(NamedTuple):
@@ -61,22 +61,25 @@ def node_matches(selection: Mapping[str, Any], labels: Mapping[str, str], name: 
     return terms is not None and any(term_matches(term, labels, name) for term in terms)
 
 
-def pools_of(slices: Iterable[Object], labels: Mapping[str, str], name: str) -> list[Pool]:
-    """The pools with devices for a node, by driver and name, those with binding conditions last; outdated slices are left out."""
+def pools_of(slices: Iterable[Object], labels: Mapping[str, str], node_name: str) -> list[Pool]:
+    """Return the pools that have devices for the node with these labels and this name. Slices of outdated generations are ignored.
+
+    The pools are sorted by driver and name, except that pools with binding conditions come last.
+    """
     by_pool: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
     for obj in sorted(slices, key=lambda each: each["metadata"]["name"]):
         spec = obj["spec"]
         by_pool.setdefault((spec["driver"], spec["pool"]["name"]), []).append(spec)
-    found = []
+    pools = []
     for (driver, pool_name), specs in sorted(by_pool.items(), key=lambda item: item[0]):
         current = current_slices(specs)
-        for_node = [spec for spec in current if _slice_serves_node(spec, labels, name)]
+        for_node = [spec for spec in current if _slice_serves_node(spec, labels, node_name)]
         devices = [Device(driver, pool_name, obj["name"], obj, spec, {}) for spec in for_node for obj in spec.get("devices") or ()]
-        devices = [device for device in devices if _device_serves_node(device, labels, name)]
+        devices = [device for device in devices if _device_serves_node(device, labels, node_name)]
         if devices:
             is_complete = len(current) == (current[0]["pool"].get("resourceSliceCount") or 0)
-            found.append(Pool(f"{driver}/{pool_name}", tuple(devices), tuple(current), is_complete, not pool_conflict(current)))
-    return sorted(found, key=lambda pool: any(device.obj.get("bindingConditions") for device in pool.devices))
+            pools.append(Pool(f"{driver}/{pool_name}", tuple(devices), tuple(current), is_complete, not pool_conflict(current)))
+    return sorted(pools, key=lambda pool: any(device.obj.get("bindingConditions") for device in pool.devices))
 
 
 def current_slices(specs: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
@@ -94,7 +97,8 @@ def pool_conflict(specs: Sequence[Mapping[str, Any]]) -> str:
             if count > 1:
                 return f'it has the {what} "{name}" more than once'
     counters = {each.get("name"): each.get("counters") or {} for each in sets}
-    for used in (used for device in devices for used in device.get("consumesCounters") or ()):
+    consumptions = (each for device in devices for each in device.get("consumesCounters") or ())
+    for used in consumptions:
         for name in used.get("counters") or ():
             if name not in counters.get(used.get("counterSet"), ()):
                 return f'it has no counter "{name}" in a set "{used.get("counterSet")}"'
@@ -145,8 +149,8 @@ def _attribute_value(value: Mapping[str, Any]) -> Any:
     return FUNCTIONS["semver"](found) if kind == "version" else found
 
 
-def view_of(device: Device) -> dict[str, Any]:
-    """What CEL sees as ``device``."""
+def cel_value_of(device: Device) -> dict[str, Any]:
+    """Return the value of the variable ``device`` in a CEL selector."""
     attributes = {name: _attribute_value(value) for name, value in (device.obj.get("attributes") or {}).items()}
     capacity = {name: Quantity(str(value["value"])) for name, value in (device.obj.get("capacity") or {}).items()}
     return {
@@ -163,23 +167,27 @@ def _compiled(expression: str) -> cel.Program:
 
 
 def selected(device: Device, view: Mapping[str, Any] | None, selectors: Iterable[Mapping[str, Any]], owner: str) -> bool:
-    """Whether a device satisfies all selectors of ``owner`` ("claim default/c" or "class gpu"). Raises DeviceError."""
-    known = {} if device.matches is None else device.matches
+    """Return whether a device satisfies all ``selectors``. Raises DeviceError.
+
+    ``view`` is the device's CEL value, or None to build it when needed. ``owner`` names the source of the selectors in error messages, such
+    as "claim default/c" or "class gpu".
+    """
+    cached_results = {} if device.matches is None else device.matches
     for index, selector in enumerate(selectors):
         expression = (selector.get("cel") or {}).get("expression")
         if expression is None:
             raise DeviceError(f"{owner}, selector #{index}: CEL expression empty (unsupported selector type?)")
         try:
-            if expression not in known:
-                known[expression] = _compiled(expression).evaluate({"device": view or view_of(device)})
-            found = known[expression]
+            if expression not in cached_results:
+                cached_results[expression] = _compiled(expression).evaluate({"device": view or cel_value_of(device)})
+            result = cached_results[expression]
         except cel.CompileError as error:
             raise DeviceError(f"{owner}: selector #{index}: CEL compile error: compilation failed: {error}") from error
         except cel.CelError as error:
             raise DeviceError(f"{owner}: selector #{index} on device {device.id}: CEL runtime error: {error}") from error
-        if not isinstance(found, bool):
+        if not isinstance(result, bool):
             raise DeviceError(f"{owner}: selector #{index}: CEL compile error: must evaluate to bool")
-        if not found:
+        if not result:
             return False
     return True
 

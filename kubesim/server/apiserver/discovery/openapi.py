@@ -101,7 +101,7 @@ class OpenApi:
         path = "/".join(parts[1:])
         if not path:
             return Response(200, self._cached_document("index", lambda: orjson.dumps(self._index())), TEXT)
-        if path not in self._paths():
+        if path not in self._v3_paths():
             return None
         fmt = negotiate(accept, (JSON, "application/com.github.proto-openapi.spec.v3@v1.0+protobuf"), ())
         if fmt is None or fmt.media == PROTOBUF:
@@ -120,7 +120,7 @@ class OpenApi:
 
     # -- version 3 --
 
-    def _paths(self) -> dict[str, tuple[str, str]]:
+    def _v3_paths(self) -> dict[str, tuple[str, str]]:
         """Map the path of each v3 document to its (group, version). The version is "" for a document that lists no resources."""
         paths = {".well-known/openid-configuration": ("", ""), "api": ("", ""), "api/v1": ("", "v1"), "apis": ("", "")}
         paths |= {"openid/v1/jwks": ("", ""), "version": ("", "")}
@@ -133,7 +133,7 @@ class OpenApi:
 
     def _index(self) -> Object:
         paths = {path: {"serverRelativeURL": url} for path, url in self._backend_documents.urls.items()}
-        for path, (group, version) in self._paths().items():
+        for path, (group, version) in self._v3_paths().items():
             # Clients cache a document forever by its hash, even if another server later uses the port. So the hash must reflect content.
             rows = [route.row for route in self._routes.of_version(group, version)]
             content_hash = hashlib.sha512(orjson.dumps([VERSION, path, rows])).hexdigest().upper()
@@ -141,7 +141,8 @@ class OpenApi:
         return {"paths": dict(sorted(paths.items()))}
 
     def _version_3(self, path: str) -> Object:
-        group, version = self._paths()[path]
+        """Build the OpenAPI v3 document at ``path``, such as ``apis/apps/v1``."""
+        group, version = self._v3_paths()[path]
         referenced: set[str] = set()
         paths: Object = {}
         if version:
@@ -154,20 +155,25 @@ class OpenApi:
         return {**document, "components": {"schemas": self._schemas(referenced, self._routes.of_version(group, version), False)}}
 
     def _schemas(self, referenced: set[str], routes: Iterable[Route], is_version_2: bool) -> Object:
+        """Return the ``referenced`` built-in schemas, together with those of the custom resources among ``routes``."""
         custom: Object = {}
         for route in routes:
             if route.is_custom:
                 custom |= custom_schemas(schema_of(route.group, route.version, route.kind, True), route.row, is_version_2)
-        return schemas(referenced | {f"{META}ObjectMeta", f"{META}ListMeta"} if custom else referenced, self._routes) | custom
+        if custom:
+            referenced = referenced | {f"{META}ObjectMeta", f"{META}ListMeta"}
+        return schemas(referenced, self._routes) | custom
 
     # -- version 2 --
 
     def _version_2(self) -> Object:
+        """Build the OpenAPI v2 document, by converting the v3 form of all routes."""
         referenced: set[str] = set()
         v3_paths: Object = {}
         for route in self._routes.all():
             path = f"apis/{route.group}/{route.version}" if route.group else f"api/{route.version}"
             _add_route(v3_paths, route, referenced, path)
+        # v2 keeps its schemas under another path. Replacing the prefix in the JSON text rewrites all references at once.
         text = orjson.dumps(self._schemas(referenced, self._routes.all(), True)).replace(REFERENCE.encode(), b"#/definitions/")
         paths = {path: {method: _to_v2_operation(operation) for method, operation in item.items() if method != "parameters"}
                  for path, item in v3_paths.items()}  # fmt: skip
@@ -191,7 +197,7 @@ def _to_v2_operation(operation: Object) -> Object:
     """Convert an operation from OpenAPI v3 to v2."""
     parameters = [{**{key: value for key, value in each.items() if key != "schema"}, **each["schema"]} for each in operation["parameters"]]
     content = (operation.get("requestBody") or {}).get("content") or {}
-    for body in content.values():
+    for body in content.values():  # v2 has one body schema for all media types, so take the first
         reference = orjson.loads(orjson.dumps(body["schema"]).replace(REFERENCE.encode(), b"#/definitions/"))
         parameters.append({"name": "body", "in": "body", "schema": reference})
         break
@@ -224,7 +230,7 @@ def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -
         collection["delete"] = _operation(
             route,
             "deletecollection",
-            namespace_parameters + LIST_PARAMETERS[:6] + DELETE_PARAMETERS,
+            namespace_parameters + LIST_PARAMETERS[:6] + DELETE_PARAMETERS,  # the list parameters up to ``limit``
             f"{META}Status",
             referenced,
             f"{META}DeleteOptions",

@@ -1,7 +1,9 @@
 """The API server's routing table: each served resource by group and version, with its verbs and subresources.
 
 The built-in routes come from upstream's discovery data, and ``custom_routes.py`` adds those of CRDs. Most routes name a stored resource.
-The others are another version of a stored resource (a view, see ``kubesim.api.views``), or reviews, which are not stored at all.
+Some serve a stored resource in another API version (see ``kubesim.api.views``), and some, such as TokenReview, store nothing.
+
+A ``Target`` is the parsed URL of a request: its group, version, resource, namespace, name and verb.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,6 +16,9 @@ from kubesim.apiserver.registry import no_such_method, no_such_resource
 from kubesim.server.apiserver.target import Target
 
 Row = dict[str, Any]  # a resource's entry in the discovery data: its names, verbs, subresources and so on
+# The API verb for each HTTP method, on the URL of one object and on the URL of a collection.
+ITEM_VERBS = {"GET": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+COLLECTION_VERBS = {"GET": "list", "POST": "create", "DELETE": "deletecollection"}
 
 
 class Route(NamedTuple):
@@ -101,7 +106,7 @@ class Routes:
     def resolve(self, target: Target, method: str) -> Route:
         """Return the route for a request. Raises ApiError 404 for an unknown path, or 405 for an unsupported method."""
         route = self._routes.get((target.group, target.version, target.resource))
-        if route is None or (target.prefix == "api") != (not target.group):
+        if route is None or (target.prefix == "api") != (not target.group):  # /api is for the core group only, and /apis for all others
             raise no_such_resource()
         if route.is_custom:
             return _resolve_custom(route, target)
@@ -151,6 +156,4 @@ def _resolve_custom(route: Route, target: Target) -> Route:
     return route
 
 
-ITEM_VERBS = {"GET": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
-COLLECTION_VERBS = {"GET": "list", "POST": "create", "DELETE": "deletecollection"}
 __all__ = ["ApiError", "Route", "Routes", "route_of"]

@@ -27,8 +27,8 @@ def check_include(include: str) -> None:
         )
 
 
-def go_kind(kind: Kind, is_list: bool) -> str:
-    """The name of the internal Go type, which two negotiation errors include."""
+def _go_type(kind: Kind, is_list: bool) -> str:
+    """Return the name of upstream's internal Go type, such as ``*core.PodList``, for the 406 errors of ``partial_response``."""
     group = kind.group.partition(".")[0] or "core"
     return f"*{group}.{kind.kind}{'List' if is_list else ''}"
 
@@ -39,7 +39,7 @@ def partial(obj: Object, version: str = "v1", kind: Kind | None = None) -> Objec
 
 
 def _internal_metadata(metadata: Object, kind: Kind | None) -> Object:
-    """Remove the annotations that are real fields in upstream's internal type, because it builds these responses from that type."""
+    """Remove the annotations that upstream's internal Go type stores as fields. Upstream's responses of this form lack them too."""
     annotations = metadata.get("annotations")
     if kind is None or not kind.field_annotations or not annotations or annotations.keys().isdisjoint(kind.field_annotations):
         return metadata
@@ -52,10 +52,10 @@ def partial_response(result: Object, kind: Kind, fmt: ResponseFormat, is_list: b
     """An object or list as PartialObjectMetadata(List). Raises 406 if a list is requested as a single object, or the reverse."""
     if fmt.transform == PARTIAL:
         if is_list:
-            raise _not_acceptable(f"you requested PartialObjectMetadata, but the requested object is a list ({go_kind(kind, True)})")
+            raise _not_acceptable(f"you requested PartialObjectMetadata, but the requested object is a list ({_go_type(kind, True)})")
         return partial(result, fmt.version, kind)
     if not is_list:
-        raise _not_acceptable(f"you requested PartialObjectMetadataList, but the requested object is not a list ({go_kind(kind, False)})")
+        raise _not_acceptable(f"you requested PartialObjectMetadataList, but the requested object is not a list ({_go_type(kind, False)})")
     items = [partial(item, fmt.version, kind) for item in result["items"]] or None
     return {"kind": PARTIAL_LIST, "apiVersion": f"meta.k8s.io/{fmt.version}", "metadata": result["metadata"], "items": items}
 
@@ -112,10 +112,10 @@ def table(objects: Sequence[Object], metadata: Object, kind: Kind, now_ns: int, 
     """Build a Table with the columns and the row order of ``kind``."""
     if kind.row_order is not None:
         objects = sorted(objects, key=kind.row_order)
-    found = table_with_columns(objects, metadata, kind.columns, now_ns, include, fmt, kind)
+    result = table_with_columns(objects, metadata, kind.columns, now_ns, include, fmt, kind)
     if not objects and (kind.resource in _NIL_ROWS or any(column.name == "Created At" for column in kind.columns)):
-        found["rows"] = None
-    return found
+        result["rows"] = None
+    return result
 
 
 def table_with_columns(

@@ -30,7 +30,7 @@ class Shell(Session):
     """Runs commands in a container."""
 
     wants_session = False  # the command started a shell without a script, so an interactive session should follow
-    _depth = 0
+    _depth = 0  # how many shells and built-ins are running inside one another
 
     def __init__(self, files: ContainerFiles, now_text: str, rules: Sequence[ExecRule] = ()) -> None:
         super().__init__(files, now_text)
@@ -47,7 +47,8 @@ class Shell(Session):
         """Run a command, given as a list of arguments. Raises ApiError 500 if the function of an ``on_exec`` rule fails."""
         if rule_result := first_result(self._rules, self._exec_call(command, stdin)):
             return CommandResult(_as_bytes(rule_result.stdout), _as_bytes(rule_result.stderr), rule_result.exit_code)
-        name, arguments = (command[0].rpartition("/")[2], list(command[1:])) if command else ("", [])
+        name = command[0].rpartition("/")[2] if command else ""
+        arguments = list(command[1:])
         if name in (*SHELLS, *BUILT_INS):
             if self._depth == DEPTH_MAX:
                 return failure(f"sh: commands are nested more than {DEPTH_MAX} deep", MISUSED)
@@ -82,7 +83,8 @@ class Shell(Session):
         if not arguments:
             return CommandResult()
         result = self.run(arguments, stdin)
-        self.has_ended |= name == "exec" and not self.wants_session
+        if name == "exec" and not self.wants_session:  # exec replaces the shell, so the shell ends with the command
+            self.has_ended = True
         return result
 
     def _env(self, arguments: list[str], stdin: bytes) -> CommandResult:
@@ -128,6 +130,7 @@ class Shell(Session):
         return CommandResult(stdout, stderr, self.code)
 
     def _run_pipeline(self, words: list[str]) -> CommandResult:
+        """Run the commands between the ``|`` operators, passing each one's output to the next."""
         stdin, stderr = b"", b""
         result = CommandResult()
         while words:
@@ -145,24 +148,24 @@ class Shell(Session):
         targets = {"1": "1", "2": "2"}  # file descriptor -> the descriptor or path that it is redirected to
         outputs = {"1": b"", "2": b""}  # descriptor or path -> the bytes that it gets
         for word in rest:
-            if word[:1] != "\0":
+            if word[:1] != "\0":  # not an operator
                 command.append(self._expand(word))
                 continue
-            # For example, "2>&1" gives source "2" and mode "&1", ">>" gives "" and ">", and "<" gives "<" and "".
+            # Split the operator into (source, mode): "2>&1" is ("2", "&1"), ">>" is ("", ">"), "&>" is ("&", "") and "<" is ("<", "").
             source, _, mode = word[1:].partition(">")
             if mode[:1] == "&":
                 targets[source or "1"] = targets[mode[1]]
                 continue
             path = self.path(self._expand(next(rest, "")))
-            found = self.files.all().get(path)
+            content = self.files.all().get(path)
             if source != "<":
-                descriptors = "12" if source == "&" else source or "1"
+                descriptors = ("1", "2") if source == "&" else (source or "1",)
                 targets |= dict.fromkeys(descriptors, path)
-                outputs[path] = (found or b"") if mode == ">" else b""
-            elif found is None:
+                outputs[path] = (content or b"") if mode == ">" else b""  # ">>" appends
+            elif content is None:
                 return failure(f"sh: can't open {path}: no such file")
             else:
-                stdin = found
+                stdin = content
         while command and (assignment := _ASSIGNMENT.fullmatch(command[0])):
             self.variables[assignment[1]] = assignment[2]
             del command[0]

@@ -11,14 +11,14 @@ from kubesim.studies.replay.batch.jobs import Order, Rank
 from kubesim.workload.traces.reading import SPAN_NS_MAX
 
 KUBERNETES, CONSERVATIVE = "kubernetes", "conservative"
-RANKS = ("fifo", "sjf", "srtf", "las")
+BUILT_IN_RANKS = ("fifo", "sjf", "srtf", "las")
 
 
 class BatchQueue(NamedTuple):
-    """A queue in front of the scheduler. The smallest key goes first, and equal keys go by arrival.
+    """A queue in front of the scheduler. Each job has a sort key. The smallest key goes first, and ties go by order of arrival.
 
     Attributes:
-        order: Returns a ``Job``'s key. It is called once for each job.
+        order: A function that returns a ``Job``'s sort key. It is called once for each job.
         backfill: With True (EASY backfilling), a later job may start if it does not delay the first job. With ``"conservative"``, it may
             start if it delays no earlier job.
         rank: An alternative to ``order`` that is evaluated for each pass over the queue. ``rank(jobs, now)`` receives ``QueuedJobs`` and
@@ -71,7 +71,7 @@ def read_queue(value: QueueSource) -> BatchQueue | None:
 
 
 def _validated(queue: BatchQueue) -> BatchQueue:
-    _check_keys(queue)
+    _check_sort_keys(queue)
     if queue.backfill not in (False, True, CONSERVATIVE):
         raise ValueError(f'backfill is {queue.backfill!r}; expected False, True (EASY) or "conservative"')
     for name, value in (("blocking", queue.blocking), ("suspend", queue.suspend)):
@@ -79,27 +79,30 @@ def _validated(queue: BatchQueue) -> BatchQueue:
             raise ValueError(f"{name} is {value!r}; expected True or False")
     if queue.suspend and queue.backfill:
         raise ValueError("suspend and backfill cannot be combined: a queue that suspends needs no reservations; use blocking=False")
-    cost_ns = _span_ns("resume_cost", queue.resume_cost)
+    cost_ns = _bounded_duration_ns("resume_cost", queue.resume_cost)
     if cost_ns and not queue.suspend:
         raise ValueError("resume_cost needs suspend=True")
-    interval_ns = None if queue.interval is None else _span_ns("interval", queue.interval)
+    interval_ns = None if queue.interval is None else _bounded_duration_ns("interval", queue.interval)
     if interval_ns == 0:
         raise ValueError(f"interval is {queue.interval!r}; expected a time above 0, or None to decide at each arrival and end")
     return queue._replace(interval=interval_ns, resume_cost=cost_ns)
 
 
-def _check_keys(queue: BatchQueue) -> None:
+def _check_sort_keys(queue: BatchQueue) -> None:
+    """Raise ValueError if both ``order`` and ``rank`` are set, or if one is invalid. ``check_plain`` rejects async functions and
+    generators.
+    """
     if queue.order is not None and queue.rank is not None:
         raise ValueError("a queue has both order and rank; expected one of them")
     if queue.order is not None:
         check_plain("the queue's order", queue.order)
     if callable(queue.rank):
         check_plain("the queue's rank", queue.rank)
-    elif queue.rank is not None and not (isinstance(queue.rank, str) and queue.rank in RANKS):
-        raise ValueError(f"rank is {queue.rank!r}; expected a function of (jobs, now), or one of {', '.join(RANKS)}")
+    elif queue.rank is not None and not (isinstance(queue.rank, str) and queue.rank in BUILT_IN_RANKS):
+        raise ValueError(f"rank is {queue.rank!r}; expected a function of (jobs, now), or one of {', '.join(BUILT_IN_RANKS)}")
 
 
-def _span_ns(name: str, value: Duration) -> Nanoseconds:
+def _bounded_duration_ns(name: str, value: Duration) -> Nanoseconds:
     span_ns = duration_ns(name, value)
     if span_ns > SPAN_NS_MAX:
         raise ValueError(f"{name} is {value!r}; expected at most 10 years")

@@ -1,6 +1,8 @@
-"""Connect a node autoscaler to a direct replay, which runs a trace on the scheduler alone, without an apiserver or kubelets.
+"""Connect a node autoscaler to a direct replay, which runs a workload trace on the scheduler alone, without an apiserver or kubelets.
 
-The autoscaler receives each change after the watch latency, as it would in a cluster. Its actions go to the replay's ``Player``.
+The replay's ``Player`` submits the trace's Pods to the scheduler and owns the nodes. The autoscaler learns of each change after the watch
+latency, as it would in a cluster, and records it in its own copy of the cluster state (``autoscaler.view``). Its actions are carried out by
+calling the ``Player``.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,7 +23,8 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.studies.replay.player import Player
 
-NOT_READY, CORDONED = ({"key": f"node.kubernetes.io/{name}", "effect": "NoSchedule"} for name in ("not-ready", "unschedulable"))
+NOT_READY_TAINT = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
+CORDON_TAINT = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 
 
 class DirectEnvironment:
@@ -31,7 +34,7 @@ class DirectEnvironment:
 
     def __init__(self, player: "Player", config: ClusterConfig, nodes: Sequence[Object]) -> None:
         assert config.autoscaler is not None
-        self.kernel = player.kernel
+        self.kernel = player.kernel  # the simulation's event loop
         self._player = player
         self._latency_ns = config.watch_latency_ns
         self._nodes = {name_of(node): node for node in nodes}
@@ -55,33 +58,39 @@ class DirectEnvironment:
 
     def _copy_gpu_assignment(self, info: PodInfo, node_name: str) -> None:
         """Copy the GPUs that the scheduler chose for a Pod into the autoscaler's record of that Pod, ``info``."""
-        table = self._player.engine.table
-        row = table.find(node_name) if self.autoscaler.view.table.gpus.need(info) else -1
-        for other in table.pods[row].values() if row >= 0 else ():
-            if other.index == info.index and other.gpus is not None:
-                info.gpus = other.gpus
+        if not self.autoscaler.view.table.gpus.need(info):  # the Pod requests no GPUs
+            return
+        scheduler_nodes = self._player.engine.table
+        row = scheduler_nodes.find(node_name)  # the node's index, or -1
+        if row < 0:
+            return
+        for scheduled in scheduler_nodes.pods[row].values():
+            if scheduled.index == info.index and scheduled.gpus is not None:  # ``index`` identifies a Pod of the trace
+                info.gpus = scheduled.gpus
                 if self.autoscaler.view.filters.gpu_checker is None:  # a custom plugin may read the annotation
-                    info.obj = with_annotations(info.obj, devices_annotation(other.gpus[0]))
+                    info.obj = with_annotations(info.obj, devices_annotation(scheduled.gpus[0]))
 
     # ---- actions -------------------------------------------------------------------------------------------------------------
 
     def register_node(self, node: Object, template: NodeTemplate) -> None:
         """Add a node. As in a cluster, it starts with the not-ready taint, whose removal makes the scheduler retry Pods."""
         self._nodes[name_of(node)] = node
-        self._change_node(name_of(node), [NOT_READY], (), None)
-        self.kernel.after(self._latency_ns, self._change_node, name_of(node), [CORDONED], [NOT_READY["key"]], None)
+        self._change_node(name_of(node), add=[NOT_READY_TAINT], remove=(), cordoned=None)
+        self.kernel.after(self._latency_ns, self._change_node, name_of(node), [CORDON_TAINT], [NOT_READY_TAINT["key"]], None)
 
     def update_node(self, node: Node, add: Sequence[Object] = (), remove: Sequence[str] = (), cordoned: bool | None = None) -> None:
         """Add and remove taints, and cordon or uncordon the node unless ``cordoned`` is None."""
         # The taints' values are timestamps that nothing reads. Clearing them lets the scheduler share work between equal taints.
         added = [{**taint, "value": ""} for taint in add]
-        removed = [*remove, CORDONED["key"]] if cordoned is False else remove
+        removed = [*remove, CORDON_TAINT["key"]] if cordoned is False else remove
         self._change_node(node.name, added, removed, cordoned)
         if cordoned:
-            self.kernel.after(self._latency_ns, self._change_node, node.name, [CORDONED], (), None)
+            self.kernel.after(self._latency_ns, self._change_node, node.name, [CORDON_TAINT], (), None)
 
     def _change_node(self, name: str, add: Sequence[Object], remove: Sequence[str], cordoned: bool | None) -> None:
-        if (stored := self._nodes.get(name)) is not None:
+        """Add the taints ``add`` and remove those with the keys ``remove``. The scheduler sees this at once, the autoscaler later."""
+        stored = self._nodes.get(name)
+        if stored is not None:
             spec = stored.get("spec") or {}
             is_cordoned = spec.get("unschedulable", False) if cordoned is None else cordoned
             node = self._nodes[name] = {**stored, "spec": {**spec, "taints": with_taints(spec, add, remove), "unschedulable": is_cordoned}}
@@ -95,7 +104,7 @@ class DirectEnvironment:
         self.kernel.after(self._latency_ns, self.autoscaler.node_removed, node.name)
 
     def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], forces: bool = False) -> None:
-        """End a Pod, which is then submitted again. A trace has no PodDisruptionBudgets."""
+        """End a Pod, which is then submitted again. This always succeeds, because a trace has no PodDisruptionBudgets."""
         self._player.evict(pod.info.index)
         done(True)
 
