@@ -1,3 +1,3 @@
-"""The version, kept alone so that the build reads it without importing the package."""
+"""kubesim's version. It has its own module so that the build can read it without importing the package."""
 
 VERSION = "0.4.0"

@@ -1,7 +1,10 @@
 """The write pipeline of every create, update and patch: prepare, admit, validate, commit.
 
-Request handlers call ``Pipeline.write``, a generator that yields etcd requests and webhook calls. Defaulting, validation (``api/kinds``)
-and admission (``admission/chain.py``) cache their results by the identity of the spec, which the Pods of one template share.
+Request handlers call ``Pipeline.write``. It is a generator: it yields webhook calls and etcd requests, such as ``("get", key)``, and is
+resumed with each response. *Dynamic* admission means webhooks and admission policies, as opposed to the built-in plugins.
+
+Defaulting, validation (``api/kinds``) and admission (``admission/chain.py``) cache their results by the identity of the spec dict, which
+the Pods of one template share.
 
 Upstream: endpoints/handlers, registry/rest and registry/generic/registry/store.go.
 """
@@ -32,7 +35,8 @@ from kubesim.apiserver.warnings import warn
 from kubesim.types import Object
 
 GENERATED_NAME_TRIES_MAX = 8
-# Upstream first stores these with an empty status and defaults the phase on every read, so even a no-op first update is a write.
+# Upstream stores a new object of these resources with an empty status, and fills in the default phase when it is read. The first update
+# therefore always differs from what is stored, and is written even if the client changed nothing.
 FILLED_WHEN_READ = ("persistentvolumeclaims",)
 
 
@@ -48,7 +52,7 @@ IDENTITY_VIEW = View(lambda obj: obj, lambda obj, changed: changed)
 
 @dataclass(frozen=True, slots=True)
 class Strategy:
-    """The step in which a create, an update and the updates of each subresource differ.
+    """The part of a write that depends on its type: a create, an update, or an update of a subresource.
 
     ``complete(api, resource, request, new, old)`` is upstream's BeforeCreate or BeforeUpdate: it returns the object to store or raises 422.
     Built-in admission plugins and warnings apply only if ``is_main_resource``, which is false for subresources such as status.
@@ -68,9 +72,10 @@ class Pipeline:
         self.fields = FieldTracker(storage.now_text, track_fields)
         self.admission = AdmissionChain(plugins, storage)
         self.dynamic = DynamicAdmission(storage, versions_of, self.admission)
+        # By resource, the hooks that run around a commit. Those of Services allocate and release cluster IPs and node ports.
         self.extensions = {"services": ServiceExtension(kernel.rng(f"{storage.name}/service"), service_cidr)}
-        self.name_stream = kernel.rng(f"{storage.name}/generated-name")
-        self.event_leases = EventLeases(kernel)
+        self.name_stream = kernel.rng(f"{storage.name}/generated-name")  # the random numbers for ``generateName`` suffixes
+        self.event_leases = EventLeases(kernel)  # the etcd leases that make Events expire
         self._has_quotas = bool(storage.peek_all(QUOTAS))
 
     def write(
@@ -82,7 +87,7 @@ class Pipeline:
             old = resource.kind.default(old)
         versioned = _in_request_version(resource, request) if resource.kind.is_custom else resource
         obj = self._prepare(versioned, request, obj, old)
-        name = request.name if old else obj["metadata"].get("name") or obj["metadata"].get("generateName") or ""
+        name = request.name if old else (obj["metadata"].get("name") or obj["metadata"].get("generateName") or "")
         write = Attributes(UPDATE if old else CREATE, resource, request, name, obj, old)
         admitted = self.admission.mutate(write) if strategy.is_main_resource else obj
         review = None
@@ -99,11 +104,12 @@ class Pipeline:
             stored = yield from (self._replace(write, record) if old else self._insert(write))
             if stored is not None or old:
                 return stored
+        # Only a create gets here, when the name was taken on every try.
         existing = yield ("get", resource.key(write.namespace, write.name))
         raise _already_exists_error(write, existing)
 
     def _prepare(self, resource: Resource, request: Request, obj: Object, old: Object | None) -> Object:
-        """Set defaults and managed fields."""
+        """Set defaults and managed fields. A status update by a simulated component needs no defaults."""
         if old is None or request.subresource != "status" or is_from_client(request, obj, old):
             obj = resource.kind.default(obj)
         is_tracked = "managedFields" in obj["metadata"]
@@ -112,7 +118,7 @@ class Pipeline:
         return self.fields.track_update(resource, request, obj, old) if is_tracked or "managedFields" in old["metadata"] else obj
 
     def _admit_dynamic(self, write: Attributes, strategy: Strategy) -> Generator[Any, Any, tuple[Object, Operation]]:
-        """Run mutating policies and webhooks. Return the object, and the review that the validating ones continue."""
+        """Run mutating policies and webhooks. Return the mutated object, and the review to pass to the validating ones."""
         obj, view = write.obj, strategy.view
         metadata = obj["metadata"]
         if write.resource.namespaced and not metadata.get("namespace"):
@@ -124,6 +130,7 @@ class Pipeline:
         return view.merge(obj, mutated), review
 
     def _reinvoke(self, write: Attributes, obj: Object) -> Object:
+        """Run the built-in mutating plugins again, on an object that dynamic admission has changed."""
         write.obj = obj
         return self.admission.mutate(write)
 
@@ -198,7 +205,7 @@ class Pipeline:
             self.admission.policy_revision = max(self.admission.policy_revision, revision)
 
     def admit_events_like(self, event: Object) -> Mapping[str, int] | None:
-        """Check whether the fast path for Events (``ServerSink``) may store Events like this one without calling ``write``.
+        """Check whether Events like this one may skip ``write``. ``ServerSink`` stores such Events directly, which is faster.
 
         Return the size limits within which ``write`` would store them unchanged, or None if they must go through ``write``.
         """

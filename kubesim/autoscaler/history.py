@@ -15,7 +15,7 @@ from kubesim.types import Object
 from kubesim.workload.node_pool import PRICE_ANNOTATION
 
 LAUNCHED, REMOVED, FAILED = "launched", "removed", "failed"
-ROUNDS_MAX = 8  # this many rounds of launches without progress count as flapping
+ROUNDS_MAX = 8  # this many rounds of launches without progress count as flapping; see ``History.launched``
 
 
 class Change(NamedTuple):
@@ -57,7 +57,7 @@ class History:
         lifetimes: The lifetime of every node by name, including nodes that are not autoscaled.
         waits_ns: The wait of each Pod that was bound to a node that became ready while the Pod was unschedulable.
         lost_pods: The Pods without a controller that were evicted or deleted with their node.
-        diagnosis: A message that is set while flapping is detected. The autoscaler pauses during that time.
+        diagnosis: A description of the flapping while it is detected, and otherwise "". The autoscaler pauses while it is set.
         has_acted: Whether a launched node became ready, or the autoscaler chose to remove a node, since ``restart``.
     """
 
@@ -72,7 +72,8 @@ class History:
 
     def restart(self) -> None:
         """Reset the detection of flapping. Call this when the workload or the cloud has changed."""
-        self.diagnosis, self.has_acted = "", False
+        self.diagnosis = ""
+        self.has_acted = False
         self._rounds = 0  # consecutive rounds without progress
         self._fewest_pending = self._lowest_price = math.inf  # the best values at the start of any round
         self._removal = ""  # describes the last removal, for the diagnosis
@@ -97,9 +98,11 @@ class History:
         self._fewest_pending = min(self._fewest_pending, pending_count)
         self._lowest_price = min(self._lowest_price, total_price)
         if self._rounds >= ROUNDS_MAX:
+            and_removed = " and removed" if self._removal else ""
+            last_removal = f"; the last removal was {self._removal}" if self._removal else ""
             self.diagnosis = (
-                f"nodes are launched{' and removed' * bool(self._removal)} without end, while the workload stays the same. The last "
-                f"launch was {change.node}, {change.reason}{self._removal and f'; the last removal was {self._removal}'}. Pods do not "
+                f"nodes are launched{and_removed} without end, while the workload stays the same. The last "
+                f"launch was {change.node}, {change.reason}{last_removal}. Pods do not "
                 "land where the autoscaler plans them: the nodes are so full that the scheduler's choices matter, the Pods have "
                 "preferences, or a new node's taints and labels differ from its pool's"
             )
@@ -114,9 +117,10 @@ class History:
             self.restart()
 
     def billed(self, states: Mapping[str, Sequence[NodeState]], origin_ns: int) -> dict[str, list[NodeState]]:
-        """Return the recorded states of the nodes with what billing needs: missing prices, and the time between launch and registration.
+        """Return a copy of ``states``, the recorded versions of each Node by name, completed for the computation of costs.
 
-        The times of the states count from ``origin_ns``.
+        A Node without a price annotation gets one. A launched machine gets a first state at its launch, because it is paid for before its
+        Node exists. The times of the states count from ``origin_ns``.
         """
         billed = {name: list(each) for name, each in states.items()}
         for name, lifetime in self.lifetimes.items():
@@ -129,6 +133,7 @@ class History:
                 for index in unpriced:
                     node_states[index] = node_states[index]._replace(node=with_annotations(node_states[index].node or {}, price))
             if lifetime.starting is not None:
+                # A machine that was removed before it registered has no recorded states, so its end is added too.
                 ended = [NodeState(lifetime.end_ns - origin_ns, None, False)] if lifetime.end_ns and not node_states else []
                 node_states[:0] = [NodeState(lifetime.start_ns - origin_ns, lifetime.starting, False), *ended]
         return {name: each for name, each in billed.items() if each}

@@ -10,6 +10,6 @@ class Interrupted(click.ClickException):
 
 
 class BadInput(click.ClickException):
-    """A bad option or a bad file: exit status 2, one sentence per line."""
+    """An invalid option or file: exit status 2. The message has one line for each problem."""
 
     exit_code = 2

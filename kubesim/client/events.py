@@ -9,7 +9,7 @@
 ``SeriesRecorder`` (events.k8s.io/v1, used by the scheduler): equal Events within 6 minutes form one series.
 
 The state is an LRU cache of 4096 objects. Upstream has a cache for each rule; here all state of an object is evicted together. The rules
-are implemented in ``_core/support/correlator.pyx``.
+are implemented by the compiled base classes (``_core/support/correlator.pyx``), which call the methods here to send requests.
 
 Upstream: client-go/tools/record (event.go, events_cache.go), client-go/tools/events (event_recorder.go, event_broadcaster.go). Not
 modelled: retries, the queue of 1000 Events before the sink, and the refresh of a running series every 30 minutes.
@@ -92,6 +92,8 @@ class SeriesRecorder(SeriesCorrelator):
         self.component = component
 
     def series_began(self, namespace: str, name: str) -> None:
-        """Patch an Event that has occurred twice. Upstream writes further growth only when it refreshes or ends the series."""
+        """Patch an Event that has now occurred twice. Later repeats are not sent: upstream reports them only when it refreshes or ends a
+        series.
+        """
         series = {"count": 2, "lastObservedTime": format_micro_time(self.link.now_ns)}
         self.link.send(Request("patch", "events", namespace, name, {"series": series}, "", NO_OPTIONS, self.user))

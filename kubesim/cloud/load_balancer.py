@@ -7,6 +7,9 @@ The client gets ``("closed", connection)`` if this balancer does not know the co
 down or closed it. It gets ``("refused", connection)`` if no backend is healthy, which guarantees that the request had no effect.
 
 A health check is ``("health", number)``, with the reply ``("healthy", number, is_ready)``. Peers exchange ``("vrrp", priority)``.
+
+The balancer stands in front of the apiservers of a highly available control plane. Several balancers elect, by VRRP, the one that holds the
+virtual IP. In the messages above, "c" marks data from a client and "s" data from a server.
 """
 
 from collections.abc import Collection, Sequence
@@ -18,7 +21,7 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import Network
 from kubesim.kernel.timer import Timer, done_until_ns
 
-Connection = tuple[str, Any]  # (client's host, its number)
+Connection = tuple[str, Any]  # (the client's host, the client's number for the connection)
 
 
 class VirtualAddress:
@@ -67,7 +70,7 @@ class LoadBalancer:
         self.connection_count = 0  # ever opened
         self.health: dict[str, Health] = {}
         self.connections: dict[Connection, str] = {}  # open connection -> its backend
-        self.open_counts: dict[str, int] = {}
+        self.open_counts: dict[str, int] = {}  # backend -> the number of its open connections
         self._kernel = kernel
         self._network = network
         self._vrrp = Vrrp(self.settings, kernel.now_ns)
@@ -82,7 +85,7 @@ class LoadBalancer:
 
     def start(self) -> None:
         """Start the balancer. As in HAProxy, backends count as healthy until checks fail."""
-        self._network.announce_fault()
+        self._network.announce_fault()  # notifies the components that skip periodic messages while nothing changes
         self._epoch += 1
         self.is_running = True
         self.health = {backend: Health(self.check) for backend in self.backends}
@@ -150,9 +153,11 @@ class LoadBalancer:
         """Go on as if the skipped advertisements and health checks had taken place."""
         self._check_timer.resume(self.check.interval_ns)
         interval_ns, deadline_ns = self.settings.interval_ns, self._vrrp.deadline_ns
-        # The next advertisement was due at a master's deadline, and one interval after the last that a backup heard.
+        # Find when the first skipped advertisement was due. For a master, that is its deadline. A backup's deadline lies ``down_ns`` after
+        # the last advertisement that it received, and the next was due one interval after that one.
         next_ns = deadline_ns if self._vrrp.is_master else deadline_ns - self.settings.down_ns + interval_ns
-        skipped_ns = len(range(next_ns, done_until_ns(self._kernel) + 1, interval_ns)) * interval_ns
+        skipped_count = len(range(next_ns, done_until_ns(self._kernel) + 1, interval_ns))
+        skipped_ns = skipped_count * interval_ns
         self._vrrp.deadline_ns += skipped_ns
         self._vrrp_timer.resume_later(skipped_ns)
 
@@ -219,12 +224,14 @@ class LoadBalancer:
             if message[0] == "c":
                 self._network.send(self.host, source, ("refused", message[1]))
             return
+        # ``key`` is the connection, except in "healthy" (the number of the check) and in "vrrp" (the peer's priority).
         kind, key = message[0], message[1]
         if kind == "c":
             self._from_client((source, key), message[2])
         elif kind == "s":
             if key in self.connections:
-                self._network.send(self.host, key[0], ("s", key[1], message[2]))
+                client, number = key
+                self._network.send(self.host, client, ("s", number, message[2]))
         elif kind == "healthy":
             if self._unanswered.get(source) == key:
                 self._record_check(source, message[2])
@@ -251,10 +258,12 @@ class LoadBalancer:
         self._network.send(self.host, backend, ("c", connection, payload))
 
     def _close(self, connection: Connection) -> None:
+        """Close a connection on both the backend's and the client's side."""
         if self._forget(connection):
             self._network.send(self.host, connection[0], ("closed", connection[1]))
 
     def _forget(self, connection: Connection) -> bool:
+        """Drop a connection and close its backend's side. Return whether it was open."""
         backend = self.connections.pop(connection, None)
         if backend is None:
             return False

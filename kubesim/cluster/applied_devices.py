@@ -11,7 +11,7 @@ from kubesim.cluster.workload_checks import TEMPLATES
 
 
 def device_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> Iterator[Problem]:
-    """Yield each distinct warning only once, for the first object concerned. Otherwise it could repeat for every node's ResourceSlice."""
+    """Yield the warnings for the applied objects. Each is reported once, for the first object concerned, and not for every node's slice."""
     objects_by_message: dict[str, list[Decoded]] = {}
     for each in objects:
         for text in dict.fromkeys(_warning_messages(apiserver, each)):
@@ -21,8 +21,9 @@ def device_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> Iterato
 
 
 def _warning_messages(apiserver: ApiClient, decoded: Decoded) -> Iterator[str]:
+    """Yield a message for each DRA feature of an object that kubesim does not model, and for a ResourceSlice of an unknown node."""
     resource, obj = decoded.key[0], decoded.object
-    if resource in TEMPLATES:
+    if resource in TEMPLATES:  # a Pod or a workload; ``TEMPLATES`` gives the path of its Pod template
         template = obj if resource == "pods" else value_at(obj, TEMPLATES[resource]) or {}
         yield from unmodelled_in_pod(template.get("spec") or {})
     elif "spec" in obj:

@@ -24,7 +24,7 @@ from kubesim.workload.node_sources import Nodes, make_nodes
 from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones
 from kubesim.workload.pools import PoolSource, describes_pools, pool_groups, pools_without_nodes, read_pools
 
-if TYPE_CHECKING:  # slow to import, and a direct replay needs neither
+if TYPE_CHECKING:  # these are slow to import, and a trace replay that runs only the scheduler needs neither
     from kubesim.api.kinds import KindRegistry
     from kubesim.snapshot.model import Snapshot
 else:
@@ -34,7 +34,7 @@ SHARED_NODES_MAX = 16  # clusters with up to this many default nodes share the s
 DEFAULT_NODES = 10
 CONTROL_PLANES_MAX = 9
 ETCD_MEMBERS_MAX = 7
-YEARS = range(1971, 2100)
+YEARS = range(1971, 2100)  # the years in which a simulation may start
 SEED_MAX = 2**64 - 1
 LATENCY_NS_MAX = 60 * SECOND
 
@@ -53,20 +53,20 @@ class ClusterConfig:
     watch_latency_ns: int = MILLISECOND
     timeline_entries_max: int = 100_000
     proxy_mode: str = "iptables"
-    model: Model | None = None
+    model: Model | None = None  # decides how simulated containers behave
     kubelet: KubeletConfig | None = None
     control_planes: int = 1
     etcd_members: int = 0
-    balancing: str = ROUND_ROBIN
+    balancing: str = ROUND_ROBIN  # the algorithm of the load balancer in front of the apiservers
     election: ElectionSettings | None = None
-    shuffle_ties: bool = False
+    shuffle_ties: bool = False  # whether events that are due at the same time run in random order
     debug: bool = False
     scheduler: SchedulerConfig | None = None
     scheduler_plugins: tuple[type[Plugin], ...] = ()
-    scheduler_door: Transport = no_transport
-    record: bool = True
+    scheduler_door: Transport = no_transport  # sends the scheduler's requests to its extenders
+    record: bool = True  # whether to record what ``Cluster.results()`` reports
     start_ns: int = EPOCH_NS
-    snapshot: Snapshot | None = None
+    snapshot: Snapshot | None = None  # the objects to start from: a dump of a real cluster, or a saved simulation
     warnings: tuple[Problem, ...] = field(default=(), compare=False)  # from reading the options
     autoscaler: AutoscalerSettings | None = None
 
@@ -158,7 +158,8 @@ def configure(
     """
     _check_names(rest)
     warnings: list[Problem] = []
-    if isinstance(watch_latency, int) and 0 < watch_latency < MICROSECOND:  # a fraction of a millisecond may be meant
+    # An integer is read as nanoseconds. Warn only if it is so small that the user probably meant another unit.
+    if isinstance(watch_latency, int) and 0 < watch_latency < MICROSECOND:
         warnings += filter(None, [unit_warning("watch_latency", watch_latency)])
     rest = {name: _from_numpy(value) for name, value in rest.items()}
     if start_time is not None:
@@ -191,9 +192,10 @@ def _nodes_and_autoscaler(
         warnings.append(Problem("nodes", text.removeprefix("nodes: ")))
 
     if name is not None and source is None and describes_pools(nodes):
-        nodes, source = None, cast("PoolSource", nodes)
+        nodes, source = None, cast("PoolSource", nodes)  # the user has passed the pools as ``nodes``
     pools = [] if source is None else read_pools(source)
-    nodes = (0 if pools else DEFAULT_NODES) if nodes is None else nodes
+    if nodes is None:
+        nodes = 0 if pools else DEFAULT_NODES
     if type(nodes) is int and nodes <= SHARED_NODES_MAX:
         node_objects = list(_default_nodes(nodes))
     else:

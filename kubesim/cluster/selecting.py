@@ -20,8 +20,8 @@ def select_nodes(apiserver: ApiClient, names: Sequence[str], selector: str = "")
     for name in names:
         if apiserver.peek("nodes", "", name) is None:
             known = [name_of(node) for node in apiserver.peek_all("nodes")]
-            close = [each for each in known if each.startswith(f"{name}.")] or get_close_matches(str(name), known, 1)
-            hint = f", such as {(close or known)[0]}" if known else ""
+            similar = [each for each in known if each.startswith(f"{name}.")] or get_close_matches(str(name), known, 1)
+            hint = f", such as {(similar or known)[0]}" if known else ""
             raise ValueError(f"there is no node called {name!r}; expected one of the {len(known)} nodes of this cluster{hint}")
     if names:
         return list(dict.fromkeys(names))
@@ -36,7 +36,7 @@ def select_nodes(apiserver: ApiClient, names: Sequence[str], selector: str = "")
 
 
 def stored_object(apiserver: ApiClient, resource: Resource, namespace: str, name: str) -> Object:
-    """One object. Raises ApiError 404."""
+    """Return one stored object. Raises ApiError 404 if it does not exist."""
     obj = apiserver.peek(resource.name, namespace, name)
     if obj is None:
         raise not_found(resource.name, name)
@@ -52,6 +52,7 @@ def stored_objects(apiserver: ApiClient, resource: Resource, namespace: str, lab
 def _renewed(lease: Object, now_ns: int) -> Object:
     """Return a Lease with an up-to-date ``renewTime``.
 
-    Lazily renewed Leases are only written when they are read through the apiserver. This computes the same value without a write.
+    To save time, the simulation skips the periodic renewals of some Leases, and writes the new time only when a request reads the Lease.
+    This function computes the same value without a write.
     """
     return {**renewed(lease, now_ns), "metadata": lease["metadata"]}

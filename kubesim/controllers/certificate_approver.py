@@ -1,5 +1,8 @@
 """Auto-approves CSRs for kubelet client certificates if the requesting user is authorized.
 
+A CSR is a CertificateSigningRequest. ``self.authority`` is the cluster's certificate authority, if it has one. It parses the request, and
+checks the user's permissions as a SubjectAccessReview would.
+
 Upstream: pkg/controller/certificates/approver/sarapprove.go.
 """
 

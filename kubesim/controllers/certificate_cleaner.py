@@ -1,5 +1,6 @@
-"""Deletes old CSRs: issued, denied or failed ones after an hour, pending ones after a day, and those whose certificate expired.
+"""The controller that deletes old CertificateSigningRequests (CSRs).
 
+It deletes an issued, denied or failed CSR after an hour, a pending one after a day, and any whose certificate has expired.
 Upstream polls once an hour; here each CSR is requeued for its expiry time.
 
 Upstream: pkg/controller/certificates/cleaner/cleaner.go.

@@ -4,6 +4,9 @@ The scheduler reads these objects. A topology segment is one value of the driver
 capacity objects, for example in a cluster dump, the controller publishes none and instead shrinks those as volumes are provisioned. A
 supplied object records its full size in the ``TOTAL`` annotation.
 
+The functions named ``x_to_y`` map a watch event to the work queue keys to reconcile, which are driver names. ``@looks_at`` skips updates
+that change none of the listed fields. ``view`` reads the informer caches, and ``view.derived(X)`` returns the shared index ``X`` over them.
+
 Upstream: kubernetes-csi/external-provisioner, pkg/capacity (capacity.go), which polls its driver.
 """
 
@@ -63,6 +66,7 @@ class CsiCapacity(ControllerBase):
         CLASSES: class_to_driver,
         CAPACITIES: enqueue_nothing,
     }
+    # These resources change often, so their events are collected for ``batch_period_ns`` before a reconcile.
     batched_watches: Mapping[str, Mapper] = {VOLUMES: volume_to_driver, "nodes": node_to_drivers}
     batch_period_ns = SECOND
 
@@ -91,10 +95,10 @@ class CsiCapacity(ControllerBase):
         return Result([*actions, RequestBatch(creates, expected=("AlreadyExists",))]) if actions or creates else DONE
 
 
-def _with_capacity(capacity: Object, left_bytes: int) -> Object:
-    """Return a copy with ``left_bytes`` of capacity. The scheduler prefers ``maximumVolumeSize``, so that is capped too."""
-    text = quantity.from_value(left_bytes, quantity.BINARY)
-    is_larger = quantity.value(capacity.get("maximumVolumeSize", "0")) > left_bytes
+def _with_capacity(capacity: Object, free_bytes: int) -> Object:
+    """Return a copy with ``free_bytes`` of capacity. The scheduler prefers ``maximumVolumeSize``, so that is capped too."""
+    text = quantity.from_value(free_bytes, quantity.BINARY)
+    is_larger = quantity.value(capacity.get("maximumVolumeSize", "0")) > free_bytes
     return {**capacity, "capacity": text, **({"maximumVolumeSize": text} if is_larger else {})}
 
 

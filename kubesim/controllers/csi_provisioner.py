@@ -5,6 +5,9 @@ It serves every provisioner that a StorageClass names, except kubernetes.io/no-p
 CSIDriver configures the simulated driver (api/storage_driver.py). A failure is retried when the driver, the data source or the free
 capacity changes. Capacity is tracked per topology segment, which is one value of the driver's topology label, such as a zone.
 
+The functions named ``x_to_y`` map a watch event to the work queue keys to reconcile. ``@looks_at`` skips updates that change none of the
+listed fields. ``view`` reads the informer caches, and ``view.derived(X)`` returns the shared index ``X`` over them.
+
 Upstream: kubernetes-csi/external-provisioner (controller.go, topology.go), sig-storage-lib-external-provisioner.
 """
 
@@ -73,7 +76,7 @@ def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterabl
     key = key_of(new)
     if provisioner_of(new):
         return (f"{CLAIM}{key}",)
-    return [f"{CLAIM}{copy}" for copy in view.indexed(CLAIMS, "source", f"PersistentVolumeClaim {key}")]
+    return [f"{CLAIM}{clone_key}" for clone_key in view.indexed(CLAIMS, "source", f"PersistentVolumeClaim {key}")]
 
 
 def volume_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -115,11 +118,11 @@ class CsiProvisioner(ControllerBase):
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
         CLAIMS: {"provisioner": provisioner_of, "source": source_of},
-        CAPACITIES: {"place": class_segments_of},
+        CAPACITIES: {"class-and-segment": class_segments_of},
     }
 
     def __init__(self) -> None:
-        self._operations = PendingOperations()
+        self._operations = PendingOperations()  # the simulated driver calls that are in progress, by work queue key
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Watch VolumeSnapshots, which can be data sources."""
@@ -191,6 +194,7 @@ def _driver_settings(claim: Object, storage_class: Object, view: View) -> Storag
     if key is None:
         csi_node = view.get(CSI_NODES, annotations_of(claim).get(SELECTED_NODE, "")) or {"spec": {}}
         keys = [key for each in csi_node["spec"].get("drivers") or () if each["name"] == name for key in each.get("topologyKeys") or ()]
+        # Of several topology keys, use the most fine-grained one.
         key = finest_key(keys, view.derived(TopologySegments).counts()) if keys else ""
     return driver._replace(topology_key=key)
 
@@ -198,7 +202,8 @@ def _driver_settings(claim: Object, storage_class: Object, view: View) -> Storag
 def _free_bytes(storage_class: Object, driver: StorageDriver, segment: str, view: View) -> int | None:
     """Return the free bytes in a segment, or None if unlimited. User-supplied CSIStorageCapacities override the driver's size."""
     usage, name = view.derived(ProvisionedStorage), storage_class["metadata"]["name"]
-    supplied = [view.get(CAPACITIES, key) for each in (segment, "") for key in view.indexed(CAPACITIES, "place", f"{name} {each}")]
+    index_values = (f"{name} {segment}", f"{name} ")  # the second finds the capacities that are not limited to a segment
+    supplied = [view.get(CAPACITIES, key) for value in index_values for key in view.indexed(CAPACITIES, "class-and-segment", value)]
     driver_free_bytes = usage.free_bytes(storage_class["provisioner"], driver, segment)
     return max((usage.free_bytes_of(each) for each in supplied if each), default=driver_free_bytes)
 

@@ -13,8 +13,8 @@ from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
 
 
-@only_for("volumes")
-@looks_at()
+@only_for("volumes")  # called only for Pods that have spec.volumes
+@looks_at()  # no field is listed, so it is called for adds and deletes but not for updates
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a new Pod that has an ephemeral volume."""
     if new is None or old is not None or not any("ephemeral" in volume for volume in new["spec"].get("volumes") or ()):

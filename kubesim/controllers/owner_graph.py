@@ -1,8 +1,11 @@
 """The garbage collector's dependency graph: dependents by owner uid, updated incrementally from all resources' events.
 
-It holds only objects with owner references. ``touched`` lists the work queue keys that the current informer event produced;
-if there are any, the OWNER_GRAPH bit is set in ``informer.changed``. There are two forms of key:
-"delete <resource> <key>" checks whether to delete an object, and "orphan <resource> <key>" orphans its dependents.
+It holds only objects with owner references. While it handles an informer event, the graph collects in ``touched`` the keys that the
+garbage collector must enqueue. If there are any, it sets the OWNER_GRAPH bit in ``informer.changed``, which makes the informer call the
+collector's handler for the same event. There are two forms of key:
+
+- "delete <resource> <key>" checks whether to delete an object.
+- "orphan <resource> <key>" orphans its dependents.
 
 Upstream: pkg/controller/garbagecollector/{graph,graph_builder}.go. Unlike this graph, upstream's has a node for every object,
 and virtual nodes for owners that it has not seen.
@@ -52,9 +55,9 @@ class OwnerGraph:
         # A cache for ``_is_live_owner``: owner uid -> the last (reference, namespace) that resolved to it, until the owner's deletion.
         self._live_owners: dict[str, tuple[Object, str]] = {}
         self._caches = caches
-        self._discovery = caches.derived(Discovery)
-        caches.when_needed(watched_resources(), self._add_handler)
-        self._discovery.on_new.append(self._watch)
+        self._discovery = caches.derived(Discovery)  # maps an apiVersion and a kind to their resource
+        caches.when_needed(watched_resources(), self._add_handler)  # informers are set up lazily, so each handler is added later
+        self._discovery.on_new.append(self._watch)  # also watch the resources of CRDs that are installed later
 
     def _watch(self, resource: str) -> None:
         self._caches.when_needed((resource,), self._add_handler)

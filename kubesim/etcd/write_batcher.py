@@ -4,7 +4,10 @@ Otherwise a thousand simultaneous writes would be a thousand entries for each me
 and each has its own result. They are committed or lost together, as separate writes in one Raft message nearly always are.
 
 Identical lease grants that are in flight together are merged too. Otherwise a caller that shares one lease among many keys would get a new
-lease for each concurrent write. The request tuples are described in ``requests.py``.
+lease for each concurrent write.
+
+A request is a tuple whose first item is its type (see ``requests.py``). ``("put_if", key, value, mod_revision[, lease])`` writes a key if
+its mod revision matches. ``("put_each", writes)`` does so for several keys, and returns a result for each.
 """
 
 from collections.abc import Callable
@@ -26,7 +29,7 @@ class WriteBatcher:
         self._client = client
         self._unsent: list[tuple[Request, Done]] = []
         self._grants: dict[Request, list[Done]] = {}  # the grants in flight, and the callbacks of each
-        self._wakeup = Wakeup(kernel, self._send_unsent)
+        self._wakeup = Wakeup(kernel, self._send_unsent)  # once set, it makes one call later at the same virtual time
 
     def submit(self, request: Request, done: Done) -> None:
         """Send a request, and call ``done(response, error)`` once. Conditional puts wait to be batched with simultaneous ones."""

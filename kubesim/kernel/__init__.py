@@ -1,4 +1,8 @@
-"""The simulation kernel: virtual time, the event queue, named random streams, a network and a digest. It knows nothing of Kubernetes."""
+"""The discrete-event simulation kernel, which is independent of Kubernetes.
+
+It provides virtual time, the event queue, named streams of seeded random numbers, a simulated network, and ``Trace``, a hash of a run's
+history that shows whether two runs were identical.
+"""
 
 from kubesim._core.kernel.trace import Trace
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_EARLY, PRIORITY_LATE, PRIORITY_NORMAL, Kernel

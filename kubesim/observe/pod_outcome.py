@@ -12,7 +12,7 @@ from kubesim.types import Object
 FINISHED = ("Succeeded", "Failed")
 PREEMPTED = "PreemptionByScheduler"
 _INSUFFICIENT = "Insufficient "
-_COUNT = re.compile(r"(?:^|, )\d+ ")
+_COUNT = re.compile(r"(?:^|, )\d+ ")  # the number of nodes before each reason, as in "3 Insufficient cpu"
 _NO_NODE = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: |$)", re.DOTALL)
 
 
@@ -25,9 +25,9 @@ class PodOutcome(NamedTuple):
     node: str
     priority: int
     phase: str
-    reason: str
-    wait_reason: str
-    amounts: Mapping[str, int]
+    reason: str  # why it ended, or why it is not ready; "" for a ready Pod
+    wait_reason: str  # why the scheduler could not place it at first, or ""
+    amounts: Mapping[str, int]  # its resource requests
     shared_gpu: int | None  # the index of the GPU that it has a share of
     is_daemon: bool  # a DaemonSet Pod or static Pod; a node that has only such Pods counts as unused
     is_batch: bool  # its restartPolicy is not Always
@@ -49,7 +49,7 @@ def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOu
     """Summarise a Pod. ``unbound_status`` is its last status before it was bound."""
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     owner = next((f"{each['kind']}/{each['name']}" for each in metadata.get("ownerReferences") or () if each.get("controller")), "")
-    scheduled = _condition(unbound_status or {}, "PodScheduled", "False")
+    scheduled = _find_condition(unbound_status or {}, "PodScheduled", "False")
     interruption = _interruption(metadata, status) if ended else ""
     return PodOutcome(
         namespace=metadata["namespace"],
@@ -85,14 +85,15 @@ def _join_reasons(raw_reasons: tuple[str, ...]) -> str:
     return "; ".join(filter(None, [shortage, *others]))
 
 
-def _condition(status: Object, kind: str, value: str) -> Object:
+def _find_condition(status: Object, kind: str, value: str) -> Object:
+    """Return the condition of type ``kind`` if its status is ``value``, and otherwise {}."""
     return next((each for each in status.get("conditions") or () if each["type"] == kind and each["status"] == value), {})
 
 
 def _interruption(metadata: Object, status: Object) -> str:
     """Return why an ended Pod was disrupted or deleted, or "" if it finished by itself."""
     deleted = "deletionTimestamp" in metadata or status.get("phase") not in FINISHED
-    return _condition(status, "DisruptionTarget", "True").get("reason") or ("Deleted" if deleted else "")
+    return _find_condition(status, "DisruptionTarget", "True").get("reason") or ("Deleted" if deleted else "")
 
 
 def _container_reasons(status: Object, state: str) -> list[str]:
@@ -108,5 +109,5 @@ def _exit_reason(status: Object) -> str:
 
 def _unready_reason(spec: Object, status: Object) -> str:
     if not spec.get("nodeName"):
-        return _condition(status, "PodScheduled", "False").get("reason") or "NotScheduled"
-    return "" if _condition(status, "Ready", "True") else next(iter(_container_reasons(status, "waiting")), "NotReady")
+        return _find_condition(status, "PodScheduled", "False").get("reason") or "NotScheduled"
+    return "" if _find_condition(status, "Ready", "True") else next(iter(_container_reasons(status, "waiting")), "NotReady")

@@ -10,7 +10,7 @@ import random
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from queue import Empty, SimpleQueue  # bound before the patches replace it
+from queue import Empty, SimpleQueue  # imported now, before ``patched`` replaces it with a virtual-time version
 from typing import Any
 
 from kubesim.kernel.loop import Kernel
@@ -22,7 +22,7 @@ from kubesim.process.thread import ProcessThread, interrupt, serves_forever
 
 # A thread that has not yielded after this many real seconds may be blocked in C code, waiting for a simulated server. From then on, the
 # servers run concurrently with it.
-UNANNOUNCED_WAIT_SECONDS = 0.25
+ASSUME_BLOCKED_SECONDS = 0.25
 EXIT_SECONDS = 1.0  # how long to wait for a killed thread to unwind, and again after interrupting it
 
 
@@ -45,6 +45,7 @@ class Runtime:
         unmanaged_threads: The threads that the process has started, but that run unscheduled on the real clock.
         has_real_time_helpers: The process has started or waited for a subprocess or an unmanaged thread.
         entropy: The seeded source of ``uuid4`` and ``secrets``.
+        is_dead: The process has failed or was killed.
         is_suspended: The process is paused, so no thread is resumed.
         error: The first exception that has ended one of its threads.
     """
@@ -57,7 +58,7 @@ class Runtime:
         self.name = name
         self.clock = clock
         self.on_wake = on_wake
-        self.on_connect: Callable[[int], object] = bool
+        self.on_connect: Callable[[int], object] = bool  # ``bool`` serves as a callback that does nothing
         self.on_real_wait: Callable[[], object] = bool
         self.pid = os.getpid()
         self.servers: list[SteppedLoop] = []
@@ -73,7 +74,7 @@ class Runtime:
         self._signals: SimpleQueue[None] = SimpleQueue()
         self._is_serving_concurrently = self._must_close = False
         self.after_close = ExitStack()
-        self.after_close.enter_context(patched())
+        self.after_close.enter_context(patched())  # patches the standard library to use virtual time, until the process is closed
         open_runtimes.append(self)
         self.after_close.callback(open_runtimes.remove, self)
 
@@ -152,6 +153,7 @@ class Runtime:
             current.thread = caller
 
     def _run_until_blocked(self, deadline: float) -> None:
+        # First wait for threads that are still running from an earlier round. A detached thread waits in real time, and is not waited for.
         for thread in [each for each in self.threads if each.is_running and not each.is_detached]:
             self._wait_for_yield(thread, deadline)
         self._run_runnable_threads(deadline)
@@ -188,7 +190,7 @@ class Runtime:
 
     def _wait_for_yield(self, thread: ProcessThread, deadline: float) -> None:
         """Wait until the thread blocks or finishes, or ``should_stop_waiting`` is true. Raises Hang at ``deadline``."""
-        self._wait(thread, min(UNANNOUNCED_WAIT_SECONDS, deadline - real_seconds()), until_real_wait=True)
+        self._wait(thread, min(ASSUME_BLOCKED_SECONDS, deadline - real_seconds()), until_real_wait=True)
         while thread.is_running and not self.is_dead:
             if real_seconds() > deadline:
                 raise Hang(thread.stack())
@@ -198,6 +200,7 @@ class Runtime:
                 return
 
     def _wait(self, thread: ProcessThread, seconds: float, until_real_wait: bool = False) -> None:
+        """Wait up to ``seconds`` of real time until the thread stops running or, with ``until_real_wait``, begins to wait in real time."""
         end = real_seconds() + seconds
         while thread.is_running and not (until_real_wait and thread.is_in_real_wait):
             try:
@@ -244,10 +247,11 @@ class Runtime:
             while self.threads:
                 self._unwind(self.threads[-1])
             self.cleanups.close()
-            for server in [each for each in self.unmanaged_threads if serves_forever(each)]:  # its socket is closed now
+            for server in [each for each in self.unmanaged_threads if serves_forever(each)]:  # they end, since their sockets are closed
                 server.join(EXIT_SECONDS)
 
     def _unwind(self, thread: ProcessThread) -> None:
+        """End one thread of a killed process: resume it so that it can exit, and interrupt it if it does not."""
         if not thread.is_running and not thread.is_finished:
             thread.resume()
             self._wait(thread, EXIT_SECONDS)

@@ -22,16 +22,16 @@ def heat_map(
 
     ``views`` maps a title to one fraction per node. Buttons switch between the views, and the first view determines the tiles' order.
     """
-    first = next(iter(views.values()))
+    first_view = next(iter(views.values()))
     keys = list(zip(_merge_small_groups(zones, ZONES_MAX), _merge_small_groups(pools, POOLS_MAX)))
     blocks: Blocks = defaultdict(list)
-    for node in sorted(range(len(names)), key=lambda node: -(first[node] or 0)):
+    for node in sorted(range(len(names)), key=lambda node: -(first_view[node] or 0)):
         blocks[keys[node]].append(node)
     stride = ceil(len(names) / TILES_MAX)
     grid, layout = _arrange({key: nodes[::stride] for key, nodes in blocks.items()})
     layers = [[[_percent(None if node is None else view[node]) for node in row] for row in grid] for view in views.values()]
     gap = 3 if len(names) < 300 else 1
-    trace = {
+    trace = {  # in Plotly's JSON format, like the layout
         "type": "heatmap", "z": layers[0], "zmin": 0, "zmax": 100, "colorscale": COLOURS, "xgap": gap, "ygap": gap,
         "text": [["" if node is None else label(names[node]) for node in row] for row in grid],
         "hovertemplate": "%{text}: %{z} %<extra></extra>", "hoverongaps": False, "texttemplate": "%{z:.0f}" if len(names) <= 60 else "",
@@ -56,11 +56,13 @@ def _merge_small_groups(groups: Sequence[str], count_max: int) -> list[str]:
 def _arrange(blocks: Blocks) -> tuple[list[list[int | None]], dict[str, Any]]:
     """Return the node of each tile (None between blocks), and the axes that name the blocks."""
     zones, pools = (sorted(set(part)) for part in zip(*blocks))
-    largest = [max(len(blocks.get((zone, pool), ())) for zone in zones) for pool in pools]
-    columns = max(20, sqrt(4 * sum(largest) * len(zones)))  # about four times as wide as high
-    width = min(ceil(columns / len(zones)), max(largest))
+    # Sizes and positions are in tiles, unless they end in ``_px``. All blocks have the same width, and one empty tile separates them.
+    largest = [max(len(blocks.get((zone, pool), ())) for zone in zones) for pool in pools]  # the size of each pool's largest block
+    columns = max(20, sqrt(4 * sum(largest) * len(zones)))  # makes the whole map about four times as wide as high
+    width = min(ceil(columns / len(zones)), max(largest))  # of one block
     tile_px = min(WIDTH_PX / (len(zones) * (width + 1)), 44)
     heights = [ceil(count / width) for count in largest]
+    # The first grid row of each pool. A pool gets at least the height of its label.
     tops = [0, *accumulate(max(height + 1, ceil(LABEL_PX / tile_px)) for height in heights)]
     grid: list[list[int | None]] = [[None] * (len(zones) * (width + 1) - 1) for _ in range(tops[-1] - 1)]
     for (zone, pool), nodes in blocks.items():

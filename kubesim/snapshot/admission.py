@@ -2,6 +2,9 @@
 
 The real cluster's mutating webhooks cannot be called. Instead, this plugin infers their mutations from the differences between the dumped
 Pods and their templates, and applies the same mutations to new Pods.
+
+A ``DumpedWorkload`` (called ``owner`` in the code) is a workload of the dump with its Pods. ``owner.newest`` is the newest Pod of its
+current template, and ``owner.changes(pod)`` returns the mutations that turned the template into that Pod.
 """
 
 from collections import Counter, defaultdict
@@ -18,8 +21,9 @@ from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, PodMutat
 from kubesim.types import Object
 
 ADMIT_AS = "kubesim.dev/admit-like"  # annotation on a new Pod: the Kind/name of the dumped workload whose mutations it gets
+# The annotations with which a namespace imposes a node selector on its Pods.
 NODE_SELECTORS = ("scheduler.alpha.kubernetes.io/node-selector", "openshift.io/node-selector")
-INTERMEDIATE_OWNERS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}
+INTERMEDIATE_OWNERS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}  # kinds that a Deployment or CronJob may own
 
 
 def admission_profile(snapshot: Snapshot | None) -> Sequence[str | Plugin]:
@@ -45,34 +49,35 @@ class LearnedAdmission:
         self._replaced_owners = snapshot.replaced_owners
         self._mutations_by_namespace: dict[str, PodMutations | None] = {}
 
-    def mutate(self, attributes: Attributes, policy: ClusterReader) -> Object:
+    def mutate(self, attributes: Attributes, cluster: ClusterReader) -> Object:
         """Return the Pod as the dumped cluster would have admitted it."""
         pod: Object = attributes.obj
         reference = controller_of(pod) or {}
+        # Skip mirror Pods, and replacements that are copies of dumped Pods and so have the mutations already.
         if MIRROR in annotations_of(pod) or reference.get("uid") in self._replaced_owners:
             return pod
-        owner = self._owners.get(reference.get("uid", "")) or self._find_owner_by_name(pod, attributes.namespace, policy)
+        owner = self._owners.get(reference.get("uid", "")) or self._find_owner_by_name(pod, attributes.namespace, cluster)
         if owner:
-            return owner.changes(_replaced_pod(owner, pod, policy)).apply_to(pod)
+            return owner.changes(_pod_being_replaced(owner, pod, cluster)).apply_to(pod)
         if attributes.namespace not in self._mutations_by_namespace:
-            self._mutations_by_namespace[attributes.namespace] = self._namespace_mutations(attributes.namespace, policy)
+            self._mutations_by_namespace[attributes.namespace] = self._namespace_mutations(attributes.namespace, cluster)
         changes = self._mutations_by_namespace[attributes.namespace]
         return changes.apply_to(pod) if changes else pod
 
-    def _find_owner_by_name(self, pod: Object, namespace: str, policy: ClusterReader) -> DumpedWorkload | None:
+    def _find_owner_by_name(self, pod: Object, namespace: str, cluster: ClusterReader) -> DumpedWorkload | None:
         """Find the dumped workload by name, so that a new ReplicaSet or Job gets the mutations of its Deployment or CronJob."""
         reference = controller_of(pod) or {"kind": "", "name": ""}
         resource = INTERMEDIATE_OWNERS.get(reference["kind"])
-        parent = policy.peek(resource, namespace, reference["name"]) if resource else None
+        parent = cluster.peek(resource, namespace, reference["name"]) if resource else None
         name = workload_name(parent) if parent else f"{reference['kind']}/{reference['name']}"
         return self._workloads[namespace].get(annotations_of(pod).get(ADMIT_AS, name))
 
-    def _namespace_mutations(self, name: str, policy: ClusterReader) -> PodMutations | None:
+    def _namespace_mutations(self, name: str, cluster: ClusterReader) -> PodMutations | None:
         """Return the mutations for a new workload: those common to the namespace's workloads, and its node selector annotation."""
         owners = list(self._workloads[name].values())
         changes = [owner.changes(owner.newest) for owner in owners if owner.object["kind"] != "DaemonSet"]
         spec = _common_additions(changes) if len(changes) > 1 else {}
-        annotations = annotations_of(policy.peek("namespaces", "", name) or NO_TEMPLATE)
+        annotations = annotations_of(cluster.peek("namespaces", "", name) or NO_TEMPLATE)
         terms = (term.partition("=") for key in NODE_SELECTORS for term in annotations.get(key, "").split(",") if "=" in term)
         selector = {key.strip(): value.strip() for key, _, value in terms}
         # The annotation works only with an optional admission plugin, so ignore it if the newest Pod lacks the selector.
@@ -90,19 +95,20 @@ class LearnedAdmission:
         return False
 
 
-def _replaced_pod(owner: DumpedWorkload, new: Object, policy: ClusterReader) -> Object:
+def _pod_being_replaced(owner: DumpedWorkload, new: Object, cluster: ClusterReader) -> Object:
     """Return the dumped Pod that ``new`` replaces.
 
     In a StatefulSet this is the Pod of the same name. Otherwise it is a Pod whose set of labels is now rarer than in the dump. The fallback
     is the newest Pod with the most common labels.
     """
+    fallback = owner.by_labels[0][-1]  # ``by_labels`` groups the Pods by label set: the largest group first, and each oldest first
     if owner.object["kind"] == "StatefulSet":
-        return next((pod for pod in owner.pods if name_of(pod) == name_of(new)), owner.by_labels[0][-1])
+        return next((pod for pod in owner.pods if name_of(pod) == name_of(new)), fallback)
     if len(owner.by_labels) > 1 and controller_of(new) == controller_of(owner.newest):
-        pods = (pod for pod in policy.peek_all("pods", namespace_of(owner.object)) if controller_of(pod) == controller_of(new))
+        pods = (pod for pod in cluster.peek_all("pods", namespace_of(owner.object)) if controller_of(pod) == controller_of(new))
         live = Counter(shared_labels(pod) for pod in pods if not is_terminal(pod) and not is_terminating(pod))
-        return next((group[-1] for group in owner.by_labels if live[shared_labels(group[0])] < len(group)), owner.by_labels[0][-1])
-    return owner.by_labels[0][-1]
+        return next((group[-1] for group in owner.by_labels if live[shared_labels(group[0])] < len(group)), fallback)
+    return fallback
 
 
 def _common_additions(changes: Sequence[PodMutations]) -> Object:
@@ -110,13 +116,14 @@ def _common_additions(changes: Sequence[PodMutations]) -> Object:
     added = [_additions(each) for each in changes]
     common = {key: value for key, value in added[-1].items() if all(key in other for other in added)}
     spec: Object = {}
-    for (field, *inner), value in common.items():
+    for (field, *identity), value in common.items():
         if field == "nodeSelector":
             spec.setdefault(field, {}).update(value)
-        elif inner and isinstance(value, dict):
+        elif identity and isinstance(value, dict):
             spec.setdefault(field, []).append(value)
         else:
             spec[field] = value
+    # The added containers may mount volumes, for which emptyDirs stand in.
     containers = [*spec.get("containers", ()), *spec.get("initContainers", ())]
     mounted = {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}
     volumes = [each for each in changes[-1].pod["spec"].get("volumes", ()) if each["name"] in mounted]

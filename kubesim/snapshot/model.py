@@ -26,16 +26,16 @@ class SnapshotError(Error, ValueError):
 
 @dataclass(eq=False, repr=False)
 class Snapshot:
-    """Plain data from which any number of clusters can start. The objects share their parts and are read-only.
+    """Plain data from which any number of clusters can start. The objects share nested dicts and lists, so they are read-only.
 
     Attributes:
         source: The files, for messages.
         objects: By resource (``pods``, ``deployments.apps``), then by ``namespace/name``.
         now_ns: The time at which the clock starts.
-        warnings: One sentence for each assumption.
+        warnings: One sentence for each assumption that was made where the dump lacks information.
         subjects: Maps a warning about specific objects to (assumption, object names). Warnings not listed here apply to the whole cluster.
         kinds: The kinds that were dumped, even if only as an empty list. None if the snapshot is known to be complete.
-        held: Uids of the objects that their controller or kubelet leaves alone until they are affected by a change.
+        held: Uids of the objects that stay as they were dumped. Their controller or kubelet ignores them until a change affects them.
         absent_owners: Uids of owners that the dump lacks but that are treated as existing, so their dependents are not collected.
         replaced_owners: Uids of owners without a simulated controller, whose Pods are replaced by copies.
         expected_pods: The dumped ``status.expectedPods`` of each PodDisruptionBudget by uid, used when its Pods' owners cannot be read.
@@ -67,7 +67,8 @@ class Snapshot:
 
     @property
     def arguments(self) -> Object:
-        """The saved ``options`` as arguments of ``Cluster``. The file has the watch latency in nanoseconds."""
+        """The saved ``options`` as arguments of ``Cluster``. The watch latency is saved as an integer, so it is marked as nanoseconds here.
+        """
         return {name: Nanoseconds(value) if name == "watch_latency" else value for name, value in self.options.items()}
 
     def all(self, *resources: str) -> list[Object]:

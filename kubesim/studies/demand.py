@@ -47,11 +47,12 @@ class DemandTable(NamedTuple):
 
 def _resolve_workload(cluster: "Cluster", text: str) -> tuple[str, str, str]:
     """Return the kind, name and namespace that ``text`` refers to. Raises ValueError unless a bare name matches exactly one workload."""
+    # ``text`` is NAME, KIND/NAME or NAMESPACE/KIND/NAME, so ``namespace`` is a list of at most one item.
     *namespace, kind, name = ["", text] if "/" not in text else text.split("/", 2)
     if kind:
         return kind, name, namespace[0] if namespace else "default"
     found = [(kind, name_of(obj), namespace_of(obj)) for kind, resource in KINDS.items() for obj in cluster.objects(resource)]
-    found = [each for each in found if name in ("", each[1])]
+    found = [each for each in found if name in ("", each[1])]  # an empty name matches every workload
     if len(found) != 1:
         expected = "NAMESPACE/KIND/NAME" if name else "a column called workload"
         raise ValueError(f"{len(found)} Deployments or StatefulSets fit; expected {expected}")

@@ -1,4 +1,7 @@
-"""``whatif.outage``: simulate the sudden loss of nodes or zones, and report which Services and workloads are disrupted."""
+"""``whatif.outage``: simulate the sudden loss of nodes or zones, and report which Services and workloads are disrupted.
+
+Each *scenario* is one set of nodes that fail together. It runs on its own copy of the cluster, so the user's cluster does not change.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -26,6 +29,10 @@ from kubesim.whatif.self_check import placement_warnings
 class Scenario(Impact):
     """The ``Impact`` of losing some nodes together.
 
+    It inherits these fields, among others. ``services`` and ``budgets`` map each interrupted Service and each violated PodDisruptionBudget
+    to the seconds that this lasted, or to None if it never recovered. ``degraded`` has the number of ready Pods that each workload lacks
+    at the end. ``moved`` lists the Pods that were replaced, and ``lost`` those that have no controller to replace them.
+
     Attributes:
         settled: False if the cluster was still changing at the end.
         stops_control_plane: Whether a real control plane would stop. The simulated one keeps running, so in that case the
@@ -38,17 +45,21 @@ class Scenario(Impact):
     stops_control_plane: bool = False
 
     @property
-    def is_stranding(self) -> bool:
-        """Whether Pods need replacing while the real control plane would be down."""
+    def blocks_recovery(self) -> bool:
+        """Whether Pods need replacing, but a real control plane would be down and could not replace them."""
         return self.stops_control_plane and bool(self.moved or self.degraded)
 
     @property
     def severity(self) -> tuple[float, ...]:
-        """The sort key: counts of Services that never recover, interrupted Services, Pods that never recover and violated
-        PodDisruptionBudgets, then the seconds of interruption.
-        """
-        seconds, pods = list(self.services.values()), sum(self.degraded.values()) + len(self.lost)
-        return seconds.count(None), len(seconds), pods, len(self.budgets), sum(filter(None, seconds))
+        """The key by which scenarios are sorted; a greater one is worse."""
+        seconds = list(self.services.values())
+        return (
+            seconds.count(None),  # Services that never recover
+            len(seconds),  # interrupted Services
+            sum(self.degraded.values()) + len(self.lost),  # Pods that never recover
+            len(self.budgets),  # violated PodDisruptionBudgets
+            sum(filter(None, seconds)),  # the total seconds of interruption
+        )
 
 
 @dataclass(kw_only=True)
@@ -67,7 +78,7 @@ class Outage(Answer):
     @property
     def harmful(self) -> bool:
         """Whether any scenario interrupts a Service, breaks a PodDisruptionBudget, or has Pods that never recover."""
-        return self.scenarios[0].is_stranding or any(self.scenarios[0].severity)
+        return self.scenarios[0].blocks_recovery or any(self.scenarios[0].severity)
 
     def __str__(self) -> str:
         worst = self.scenarios[0]
@@ -130,16 +141,19 @@ def outage(
 
     def experiment(show_progress: Progress) -> Outage:
         lost = [node for group in groups.values() for node in group]
-        observer, scenarios, pods = ImpactTracker(cluster), [], pods_on(cluster, lost)
+        observer = ImpactTracker(cluster)
+        scenarios = []
+        pods = pods_on(cluster, lost)
         for number, name in enumerate(groups, 1):
             show_progress(f"outage {number:,} of {len(groups):,}: {name}")
             scenarios.append(cluster.branch(partial(run_scenario, observer, name)))
-        scenarios.sort(key=lambda scenario: (scenario.is_stranding, scenario.severity), reverse=True)
-        points = [each.name for each in scenarios if each.services or each.budgets or each.is_stranding]
+        scenarios.sort(key=lambda scenario: (scenario.blocks_recovery, scenario.severity), reverse=True)
+        points = [each.name for each in scenarios if each.services or each.budgets or each.blocks_recovery]
         answer = Outage(single_points_of_failure=points, scenarios=scenarios)
         has_pending_pods = any(scenario.pending for scenario in scenarios)
         answer.warnings = [*_scenario_warnings(cluster, scenarios, horizon_ns), *(autoscaler_caveat(cluster) if has_pending_pods else ())]
         answer.warnings += placement_warnings(cluster, pods)
+        # Also add the warnings about the cluster's dump that concern the objects involved.
         names = [*lost, *(competing_pod_keys(cluster) if has_pending_pods else ())]
         add_warnings(answer, cluster, pods, ("Service", "PersistentVolume", "PodDisruptionBudget"), names)
         return answer
@@ -166,10 +180,10 @@ def _scenario_nodes(cluster: Cluster, nodes: Sequence[str], selector: str, each:
 
 def _scenario_warnings(cluster: Cluster, scenarios: list[Scenario], horizon_ns: int) -> list[str]:
     lost = {name for scenario in scenarios for name in scenario.nodes}
-    found = {
+    names_by_warning = {
         f"the cluster was still busy after {format_duration(horizon_ns)}": [each.name for each in scenarios if not each.settled],
         "the simulated control plane survives the loss of its nodes": [
             name_of(node) for node in cluster.objects("nodes") if name_of(node) in lost and is_control_plane(node)
         ],
     }
-    return [f"{text}: {some(names)}" for text, names in found.items() if names]
+    return [f"{text}: {some(names)}" for text, names in names_by_warning.items() if names]

@@ -4,9 +4,9 @@ import re
 from collections.abc import Mapping
 
 NAME = re.compile(r"(?P<family>(?P<category>[a-z]+)(?P<generation>\d+)[a-z0-9-]*)\.(?P<size>[a-z0-9-]+)")
-GRAVITON = re.compile(r"a1\.|[a-z]+\d+g")
+GRAVITON = re.compile(r"a1\.|[a-z]+\d+g")  # the types with AWS's ARM processors
 EBS_ZONE = "topology.ebs.csi.aws.com/zone"
-MIB_PER_CPU = {"c": 2048, "m": 4096, "r": 8192}  # from the fifth generation on; c5n has more
+MIB_PER_CPU = {"c": 2048, "m": 4096, "r": 8192}  # by instance category, from the fifth generation on; the family c5n has more
 
 
 def node_labels(name: str, zone: str) -> dict[str, str]:
@@ -24,9 +24,10 @@ def properties(name: str, capacity: Mapping[str, int]) -> dict[str, str]:
     match = NAME.fullmatch(name)
     if match is None:
         return {}
-    cpu_count = -(-capacity["cpu"] // 1000)
+    cpu_count = -(-capacity["cpu"] // 1000)  # millicores, rounded up to whole CPUs
     per_cpu = MIB_PER_CPU.get(match["category"], 0) if int(match["generation"]) >= 5 else 0
     if match["category"] == "t" and match["size"].endswith("large"):
         per_cpu = MIB_PER_CPU["m"]
-    memory_mib = max(per_cpu * cpu_count, -(-capacity["memory"] // 2**30) * 1024)
+    reported_gib = -(-capacity["memory"] // 2**30)  # rounded up
+    memory_mib = max(per_cpu * cpu_count, reported_gib * 1024)
     return match.groupdict() | {"cpu": str(cpu_count), "memory": str(memory_mib)}

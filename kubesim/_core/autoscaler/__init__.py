@@ -1,1 +1,1 @@
-"""The compiled parts of the node autoscalers: the work for each Pod, and the passes over all nodes."""
+"""The compiled (Cython) hot paths of the node autoscalers: per-Pod bookkeeping, and searches over all nodes."""

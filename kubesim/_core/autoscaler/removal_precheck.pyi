@@ -1,3 +1,5 @@
+"""Type stubs for the check that rules out node removals early. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Container
 from typing import Any
 
@@ -5,7 +7,7 @@ from kubesim._core.autoscaler.search import Search
 
 class ReplacementNodes:
     width: int
-    def __init__(self, room_CR: Any, price_C: Any, type_C: Any) -> None: ...
+    def __init__(self, free_CR: Any, price_C: Any, type_C: Any) -> None: ...
 
 class RemovalPrecheck:
     def __init__(

@@ -1,9 +1,14 @@
 """A fast check that rules out node removals before Karpenter's consolidation simulates them in full. Most such simulations would fail.
 
-The check places the Pods of the removed nodes on the other rows (nodes) by first fit. The Pods that are left over must fit on one
-cheaper replacement node. tests/autoscaler/test_survey.py compares it with ``Consolidation.consolidate``.
+The check places the Pods of the removed nodes on the other nodes by first fit. The Pods that are left over must fit on one cheaper
+replacement node. tests/autoscaler/test_survey.py compares it with ``Consolidation.consolidate``.
 
-Dimension key: C choices for the replacement node, R resources, L levels of free amounts, W 64-bit words of a bit set.
+A *row* is a node's index in the scheduler's node table. A ``Search`` is an ordered list of rows to try, each of which can be switched off
+with ``set_open``. A Pod's ``demand`` is its resource requests, and its ``mask`` marks the rows that its node selector, node affinity and
+tolerations allow.
+
+The suffix of an array gives its shape: N rows, K rows of a search, C choices for the replacement node, R resources, L levels of free
+amounts, W 64-bit words of a bit set.
 """
 
 cimport cython
@@ -77,6 +82,7 @@ cdef class FirstFitIndex:
             row = self.order.order_K[index]
             free = max(rows.allocatable_NR[row, column] - rows.used_NR[row, column], 0)
             bits_LW[(free >> bits) * words + (index >> 6)] |= <uint64_t> 1 << (index & 63)
+        # So far each position is marked only at its own level. Mark it at all lower levels too.
         for index in range((LEVELS - 1) * words - 1, -1, -1):
             bits_LW[index] |= bits_LW[index + words]
 
@@ -96,26 +102,27 @@ cdef class FirstFitIndex:
                 row = self.order.order_K[64 * word + __builtin_ctzll(bits)]
                 if search.fits(row, mask, pod.demand) and (mask is None or search.has_gpus(row, pod, tentative_pods)):
                     return row
-                bits &= bits - 1
+                bits &= bits - 1  # clear the lowest set bit
         return -1
 
 
 cdef class ReplacementNodes:
     """The nodes that could be launched as a replacement, the cheapest first.
 
-    ``room_CR`` has their free resources, by column of the node table. ``type_C`` has their instance types, numbered as in
-    ``Columns.type_N``.
+    ``free_CR`` has their free resources, by column of the node table. ``type_C`` has their instance types, numbered like those of the
+    existing nodes (``Columns.type_N``).
     """
 
     cdef const int64_t[:, ::1] free_CR
     cdef const double[::1] price_C
     cdef const int64_t[::1] type_C
-    cdef readonly Py_ssize_t width
+    cdef readonly Py_ssize_t width  # the number of resources
 
-    def __cinit__(self, room_CR not None, price_C not None, type_C not None):
-        if not len(room_CR) == len(price_C) == len(type_C):
-            raise ValueError("room_CR: expected a row for each price and type")
-        self.free_CR, self.price_C, self.type_C, self.width = room_CR, price_C, type_C, room_CR.shape[1]
+    def __cinit__(self, free_CR not None, price_C not None, type_C not None):
+        if not len(free_CR) == len(price_C) == len(type_C):
+            raise ValueError("free_CR: expected a row for each price and type")
+        self.free_CR, self.price_C, self.type_C = free_CR, price_C, type_C
+        self.width = free_CR.shape[1]
 
 
 @cython.final
@@ -129,7 +136,8 @@ cdef class RemovalPrecheck:
         view: The autoscaler's model of the cluster.
         search: The rows that may receive the Pods of the removed nodes.
         everywhere: The rows that may receive ``others``. It must contain all rows of ``search``, in the same order.
-        others: The Pods that every simulation has to place as well, the largest first. None if the check cannot be exact for them.
+        others: The Pods that compete for the same space: pending Pods, and those of nodes that are already being removed. The largest
+            comes first. None if the check cannot be exact for them.
         choices: The possible replacement nodes.
         keeps_spot: Whether to refuse a replacement if all removed nodes are spot nodes.
         is_plain: A function that returns whether the check can be exact for the Pods of a node. None skips this test.
@@ -137,8 +145,8 @@ cdef class RemovalPrecheck:
 
     cdef Search search, everywhere
     cdef FirstFitIndex fit_index
-    cdef ColumnsBase columns
-    cdef ChangeLog node_log
+    cdef ColumnsBase columns  # the autoscaler's per-node arrays, such as prices
+    cdef ChangeLog node_log   # the log of node changes; a mask that has not read up to its end is stale
     cdef ReplacementNodes choices
     cdef dict at              # row -> node
     cdef list others
@@ -161,7 +169,10 @@ cdef class RemovalPrecheck:
             raise ValueError("choices: expected a column for each resource")
         self.columns, self.at, self.node_log = view.columns, view.at, view.table.node_log
         self.search, self.everywhere, self.others, self.choices = search, everywhere, others, choices
-        self.keeps_spot, self.is_plain, self.fit_index, self.placed_pods = keeps_spot, is_plain, FirstFitIndex(everywhere), []
+        self.keeps_spot = keeps_spot
+        self.is_plain = is_plain
+        self.fit_index = FirstFitIndex(everywhere)
+        self.placed_pods = []
         self.leftover_R = <int64_t *> zeros(choices.width, sizeof(int64_t))
 
     def __dealloc__(self):
@@ -170,7 +181,8 @@ cdef class RemovalPrecheck:
     def first_possible(self, list rows not None, Py_ssize_t start, explained):
         """Return the index of the first of ``rows``, from ``start`` on, whose node may be removable alone; ``len(rows)`` if there is none.
 
-        Unless ``explained`` is None, a node whose name is not in it is returned without a check.
+        ``explained`` has the names of the nodes for which the caller already has a reason why they stay, or is None if it needs no
+        reasons. Any other node is returned without a check, so that the full simulation can find the reason.
         """
         cdef Py_ssize_t index
         cdef NodeBase node
@@ -194,10 +206,13 @@ cdef class RemovalPrecheck:
 
     cdef int add(self, NodeBase node) except -1:
         """Add a node to the set that is being checked."""
+        # A Pod is "simple" if it has a mask, no preferred node affinity, and at most one required node affinity term.
         if self.is_exact and (self.columns.non_simple_count[node.row] or (self.is_plain is not None and not self.is_plain(node))):
             self.is_exact = False
         pods = node.largest_first()
-        self.rows[self.node_count], self.next_pods[self.node_count], self.pod_lists[self.node_count] = node.row, 0, <void *> pods
+        self.rows[self.node_count] = node.row
+        self.next_pods[self.node_count] = 0
+        self.pod_lists[self.node_count] = <void *> pods
         self.node_count += 1
         return 0
 
@@ -239,6 +254,7 @@ cdef class RemovalPrecheck:
         for index in range(self.choices.width):
             self.leftover_R[index] = 0
         while pod is not None:
+            # First place the competing Pods that are larger than this one, as the full simulation does.
             while self.is_exact and other < len(self.others) and (<PodBase?> self.others[other]).is_before(pod):
                 self.place_pod(self.everywhere, self.others[other])
                 other += 1
@@ -267,7 +283,10 @@ cdef class RemovalPrecheck:
         return row
 
     cdef bint has_replacement(self) noexcept:
-        """Return whether some replacement fits the leftover Pods, and is cheaper than the set and than its nodes of the same type."""
+        """Return whether some replacement fits the leftover Pods, and is cheaper than the removed nodes together.
+
+        It must also be cheaper than each removed node of its own instance type.
+        """
         cdef Py_ssize_t choice, column, index
         cdef double price = 0
         cdef bint is_all_spot = self.keeps_spot

@@ -36,7 +36,7 @@ cdef class Link:
     cdef public bint can_deliver            # the destination is up, and no cut or partition is in between
     cdef public object before_send          # called before every send, or None
     cdef EventQueue queue
-    cdef Stream stream
+    cdef Stream stream                      # the seeded random numbers that decide loss, duplication, reordering and jitter
     cdef NetworkCounts counts
     cdef object receive
     cdef int64_t last_arrival_ns            # the arrival time of the last message that is delivered in order
@@ -95,7 +95,10 @@ cdef class Link:
                 self.transmit(message, copy > 0)
 
     def linger_ns(self):
-        """Return how long a sender can wait without delaying the arrival of its message: up to a quantum, and 0 with jitter."""
+        """Return how long a sender can hold a message back without delaying its arrival.
+
+        Arrival times are rounded up, so this is less than one quantum. It is 0 if the link has jitter or no quantum.
+        """
         cdef int64_t arrival_ns = self.queue.now_ns + self.latency_ns
         return 0 if self.jitter_ns else self.round_up(arrival_ns) - arrival_ns
 

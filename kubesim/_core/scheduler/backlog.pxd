@@ -1,6 +1,6 @@
 # Declarations for backlog.pyx, which finds the unschedulable Pods that are worth retrying. A slot is the record of one such Pod,
 # a class is a group of Pods that are allowed on the same nodes, and a sequence is an ordered list of slots.
-# Dimension key: S slots, C classes, K changed rows (nodes), W resource columns.
+# A row is a node's index in the node table. The suffix of an array gives its shape: S slots, C classes, K changed rows, W resource columns.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -18,27 +18,27 @@ cdef enum:
 cdef class Backlog:
     cdef object screen             # the Python ``BacklogScreen``, which assigns Pods to classes and computes the masks
     cdef object gpu_plugin         # the name of the GpuDevices plugin
-    cdef AvailabilityCache availability
-    cdef Rows rows
-    cdef ChangeLog node_log
+    cdef AvailabilityCache availability  # the resources that are available on each node to Pods of each priority
+    cdef Rows rows                 # the node table's allocatable and requested amounts
+    cdef ChangeLog node_log        # the log of changes to Node objects
     cdef int64_t nodes_version     # identifies the state of the nodes when the masks were last refreshed
-    cdef readonly RowChanges changes
+    cdef readonly RowChanges changes  # when each row last changed, on a logical clock
     cdef readonly set events       # the cluster events that trigger a new search
     cdef public bint depends_on_pods  # whether a mask depends on other Pods
     # The classes:
     cdef readonly list counts_C         # the number of slots in the class
     cdef readonly list masks_C          # one byte per row, nonzero if the node is allowed; None retries all Pods of the class
     cdef readonly bytearray plane_C     # which available resources apply: FREE_PLANE, or PREEMPTED_PLANE for Pods that may preempt
-    cdef readonly bytearray is_local_C  # whether ``BacklogScreen.narrowed`` must apply more filters to the mask
+    cdef readonly bytearray is_local_C  # whether the mask omits some filters, which ``BacklogScreen.narrowed`` runs during a search
     cdef readonly dict stale            # the classes whose mask ``BacklogScreen.refresh`` must recompute, as keys
-    cdef readonly dict shortcuts        # the key that ``admit`` builds -> class, for Pods that differ only in their requests
+    cdef readonly dict shortcuts        # a cache for ``admit``: a Pod's constraints other than its requests -> its class
     # The slots:
     cdef list free_slots                 # the released slots, which are reused first
     cdef Py_ssize_t width, slot_count
     cdef int64_t[:, ::1] links_S5        # per slot: class, nominated row, copies that must fit, left child, right child
     cdef int64_t[:, :, ::1] amounts_S2W  # per slot: its requests, and the minimum requests in its subtree
     # The last request that was found to fit on no node, and the value of ``changes.clock`` at that time:
-    cdef Facts no_fit_facts
+    cdef Facts no_fit_facts  # the parsed Pod spec
     cdef int64_t no_fit_at, no_fit_copies, no_fit_gpu_need
     # The state of one search:
     cdef AvailableResources available

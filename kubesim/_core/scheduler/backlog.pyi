@@ -1,3 +1,5 @@
+"""Type stubs for the search for unschedulable Pods that are worth retrying. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Hashable
 
 from kubesim._core.scheduler.availability import AvailabilityCache

@@ -1,12 +1,19 @@
 """Find the first unschedulable Pod that is worth retrying because its requests fit on a node that has changed.
 
-The scheduling queue uses this to skip attempts that would certainly fail. The Python class ``BacklogScreen`` evaluates the filter plugins.
-A *slot* records one Pod: its class, its nominated row (node), its requests, and how many copies of it must fit (more than 1 for a gang).
-A *class* groups the Pods that are allowed on the same nodes. A *sequence* is an ordered list of slots, stored as a treap (a randomized
-binary tree) and identified by its root slot. Each subtree stores its minimum requests, so a search skips subtrees that fit on no changed
-node. Splitting and joining take O(log n). The reference implementation is in tests/scheduler/test_backlog_search.py.
+The scheduling queue uses this to skip attempts that would certainly fail. This module compares only resource amounts. The Python class
+``BacklogScreen`` (``self.screen``) evaluates the filter plugins for it.
 
-Dimension key: S slots, C classes, K changed rows, W resource columns (as in ``AvailabilityCache``).
+- A *row* is a node's index in the scheduler's node table.
+- A *slot* records one Pod: its class, its nominated row, its requests, and how many copies of it must fit (more than 1 for a gang).
+- A *class* groups the Pods that are allowed on the same nodes. Its *mask* has one byte per row, which is nonzero for those nodes.
+- A *sequence* is an ordered list of slots, stored as a treap (a randomized binary tree) and identified by its root slot.
+- A *plane* selects one of two amounts of a row: what is free now, or what is free after preempting all Pods of lower priority.
+
+Each subtree stores its minimum requests, so a search skips subtrees that fit on no changed node. Splitting and joining take O(log n).
+The reference implementation is in tests/scheduler/test_backlog_search.py.
+
+The suffix of an array gives its shape: S slots, C classes, N rows, K changed rows, W resource columns. The last two of the W columns are
+for GPUs and for the number of Pods.
 """
 
 cimport cython
@@ -54,7 +61,8 @@ cdef class Backlog:
         self.changes = RowChanges(table, (table.node_log, table.pod_log, availability.nominator.log))
         self.masks_C, self.counts_C, self.plane_C, self.is_local_C = [None], [0], bytearray(1), bytearray(1)
         self.stale, self.shortcuts, self.events, self.free_slots = {}, {}, set(), []
-        self.nodes_version, self.width = -1, EXTRA_COLUMNS
+        self.nodes_version = -1
+        self.width = EXTRA_COLUMNS
         self.links_S5 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
         self.amounts_S2W = np.zeros((INITIAL_SLOT_COUNT, 2, self.width), np.int64)
         self.changed_K, self.largest_W = np.zeros(0, np.int64), np.zeros(self.width, np.int64)
@@ -73,9 +81,9 @@ cdef class Backlog:
         """Create a slot for a Pod that has just failed to schedule, and return it.
 
         Return NO_SLOT if the backlog cannot determine when the Pod is worth retrying. A Pod whose class is cached in ``shortcuts`` is
-        handled here, and any other by ``BacklogScreen.admit``.
+        handled here, and any other by ``BacklogScreen.admit``. ``rejected_by`` has the names of the plugins that rejected the Pod.
         """
-        cdef Facts facts = pod.facts
+        cdef Facts facts = pod.facts  # the parsed spec; ``features`` is nonzero if it uses topology spread, Pod affinity or the like
         if facts.features or pod.uid in self.availability.nominator or pod.nominated_name():
             return self.screen.admit(pod, rejected_by, copies, None)
         key = (facts.node_rules, facts.scheduler_name, facts.preemption_policy, rejected_by)
@@ -86,11 +94,13 @@ cdef class Backlog:
         cdef int64_t gpu_need = self.gpu_need(pod, rejected_by)
         cdef int64_t slot = self.new_slot(facts.demand, copies, gpu_need)
         self.assign(slot, class_index)
+        # An equal or smaller request fitted nowhere and no node has changed since, so the pass over the nodes can be skipped.
         if facts is self.no_fit_facts and self.changes.clock == self.no_fit_at and copies >= self.no_fit_copies:
             if gpu_need >= self.no_fit_gpu_need:
                 return slot
         self.available = self.availability.for_priority(facts.priority, None)
         if self.fits_anywhere(slot):
+            # Resources and the mask do not explain the failure. The affinity terms of other Pods may, if there are any.
             self.release(slot)
             return self.screen.admit(pod, rejected_by, copies, key) if self.availability.table.index_of_pods.carriers else EMPTY
         self.record_no_fit(facts, copies, gpu_need)
@@ -107,7 +117,10 @@ cdef class Backlog:
         return self.availability.gpus.need(pod) if self.availability.gpus is not None and self.gpu_plugin in rejected_by else 0
 
     cpdef int64_t new_slot(self, Demand demand, int64_t copies, int64_t gpu_need=0) except -1:
-        """Return a new slot of the class RETRY. ``demand`` is what must fit; with None, not even the Pod limit is checked."""
+        """Return a new slot of the class RETRY, whose Pods the next search retries unconditionally.
+
+        ``demand`` has the requests that must fit. With None, not even the node's limit on the number of Pods is checked.
+        """
         cdef int64_t slot = self.free_slots.pop() if self.free_slots else self.slot_count
         cdef Py_ssize_t index
         self.resize_to_table()
@@ -162,7 +175,7 @@ cdef class Backlog:
 
     cpdef bint wakes(self, event, old, new) except -1:
         """Process a cluster event that the node table already reflects. Return whether the Pods should be searched again."""
-        if self.depends_on_pods or event[0] == "Node":
+        if self.depends_on_pods or event[0] == "Node":  # an event is (resource, action)
             return self.screen.wakes(event, old, new)
         return event in self.events
 
@@ -227,7 +240,7 @@ cdef class Backlog:
         self.available = self.availability.for_priority(priority, None)
         for column in range(self.width):
             self.largest_W[column] = -1
-        while row >= 0 and self.changes.changed_at[row] > since:
+        while row >= 0 and self.changes.changed_at[row] > since:  # the rows are linked from the newest change to the oldest
             self.availability.update(self.available, row)
             available = &self.available.amounts_N2W[row, PREEMPTED_PLANE, 0]
             if fits(&self.amounts_S2W[sequence, SUBTREE_MIN, 0], available, self.width):
@@ -236,7 +249,10 @@ cdef class Backlog:
                 for column in range(self.width):
                     self.largest_W[column] = max(self.largest_W[column], available[column])
             row = self.changes.older_N[row]
-        self.since, self.changed_count, self.searched_masks_C, self.can_prune = since, count, self.masks_C, True
+        self.since = since
+        self.changed_count = count
+        self.searched_masks_C = self.masks_C
+        self.can_prune = True
         for class_index in range(len(self.masks_C)):
             if self.masks_C[class_index] is None and self.counts_C[class_index]:
                 self.can_prune = False
@@ -278,6 +294,7 @@ cdef class Backlog:
             return True
         if not fits(&self.amounts_S2W[slot, REQUESTS, 0], &self.largest_W[0], self.width):
             return False
+        # If the class's mask omits some filters, run them on the changed rows: once per search, and only after a Pod's requests fit.
         if self.is_local_C[class_index] and self.searched_masks_C[class_index] is mask and self.fits_on_changed(slot, mask):
             if self.searched_masks_C is self.masks_C:
                 self.searched_masks_C = list(self.masks_C)

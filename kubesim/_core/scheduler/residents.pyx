@@ -1,6 +1,10 @@
 """The node table's bookkeeping for the Pods that reside on its nodes: add a Pod to a row (node), or remove it.
 
-This runs for every bound Pod. The reference implementation is ``NodeTable.check``, which rebuilds the rows from the API objects.
+The node table is the scheduler's cache of nodes. This code runs for every bound Pod. The reference implementation is ``NodeTable.check``,
+which rebuilds the rows from the API objects.
+
+``info`` is a parsed Pod, and ``info.facts`` its parsed spec. For label selectors, Pods are counted in *groups*: a ``PodGroup`` has the Pods
+with the same namespace, labels and terminating state, and lists the *counters* of the selectors that match them.
 """
 
 from libc.stdint cimport int64_t
@@ -10,7 +14,7 @@ from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport PodInfo
 
 cdef enum:
-    RECENT_MAX = 31
+    RECENT_MAX = 31  # the number of entries in the cache of recently used groups
 
 
 cdef class Residents:
@@ -22,8 +26,9 @@ cdef class Residents:
         self.recent = [None] * (2 * RECENT_MAX)
 
     cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1:
-        """Add a Pod to a row. ``info.facts.demand`` must be set."""
-        info.row, info.counted_as = row, info.group_key()
+        """Add a Pod to a row. Its requests by table column, ``info.facts.demand``, must have been computed."""
+        info.row = row
+        info.counted_as = info.group_key()  # the key of its group
         self.pods[row][info.uid] = info
         return self.update_counts(info, 1)
 
@@ -60,7 +65,7 @@ cdef class Residents:
         cdef PodGroup group = self.group_of(info.counted_as)
         priority = info.facts.priority
         self.rows.add_usage(info.row, <Demand?> info.facts.demand, sign)
-        # The Python index handles affinity terms, and groups that appear or disappear while selectors are registered.
+        # Two cases need the slower Python index: the Pod has affinity terms, or its group appears or disappears while counters exist.
         if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_counters):
             self.index.add(info.row, info.counted_as, info.facts.terms(info.namespace), sign)
         else:

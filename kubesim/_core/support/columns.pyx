@@ -12,7 +12,8 @@ from libc.stdint cimport int64_t
 import numpy as np
 
 cdef enum:
-    DIGITS_MAX = 15  # up to this many digits, both they and the power of ten are exact doubles, so their quotient is rounded correctly
+    # A decimal is computed as integer / power of ten. Up to this many digits both are exact doubles, so the result is rounded correctly.
+    DIGITS_MAX = 15
     ASCII_MAX = 127
 
 
@@ -74,7 +75,7 @@ cdef inline bint scan_cells(str lines, char separator, Py_ssize_t column_count, 
             outputs[column] += at - first + 1
         else:
             sizes[column] += at - first + 1
-        if (at[0] == b"\n") != (column == column_count - 1):
+        if (at[0] == b"\n") != (column == column_count - 1):  # a line must end at its last column, and only there
             return False
         column = 0 if at[0] == b"\n" else column + 1
         at += 1
@@ -84,7 +85,7 @@ cdef inline bint scan_cells(str lines, char separator, Py_ssize_t column_count, 
 def decimals(str cells not None):
     """Convert NUL-separated cells to a NumPy array of floats. An empty cell becomes NaN.
 
-    Return None unless every other cell has up to 15 digits, with an optional decimal point and minus sign.
+    Return None unless every non-empty cell has up to 15 digits, with an optional decimal point and minus sign.
     """
     if not cells.isascii():
         return None

@@ -31,9 +31,9 @@ cdef class CommitLog:
         self.record(request.user, request.verb, resource.name, key, revision)
         if not is_deleted:
             PyDict_SetItem(obj["metadata"], "resourceVersion", f"{revision}")  # also works on a frozen dict
-            if resource.is_traced:
+            if resource.is_traced:  # the whole object is hashed, not only its key
                 self.trace.add(obj)
-        if resource.is_policy:
+        if resource.is_policy:  # admission depends on this resource
             self.on_policy(resource, revision)
         for hook in self.audit:
             if isinstance(hook, WriteObserver):
@@ -42,6 +42,7 @@ cdef class CommitLog:
                 hook(self.clock.now_ns, request, obj, revision)
 
     cdef int record(self, user, verb, str resource, bytes key, int64_t revision) except -1:
+        """Hash a write into the trace, and start the compaction timer unless it is running."""
         self.trace.append((self.clock.now_ns, user, verb, resource, key.decode(), revision))
         if not self.compactor.is_armed:
             self.compactor.on_write()

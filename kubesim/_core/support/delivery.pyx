@@ -24,7 +24,7 @@ cdef extern from "Python.h":
 cdef enum:
     CHANGE = 1              # the bits of a change mask: the object was updated
     ADDED = 2               # it was added
-    DELETED = 4                # it was deleted
+    DELETED = 4             # it was deleted
     FIRST_FIELD_BIT = 8     # tracked fields get the bits from this one to 1 << LAST_FIELD_SHIFT
     LAST_FIELD_SHIFT = 39
 
@@ -96,9 +96,15 @@ cdef class TrackedFields:
     >>> fields = TrackedFields()
     >>> fields.bit("a.b"), fields.bit("a.c"), fields.bit("d"), fields.bit("a.b")
     (8, 16, 32, 8)
+
+    An update of "a.c" gives CHANGE (1) plus that field's bit (16). An add gives ADDED (2), and a delete DELETED (4):
+
     >>> one = {"a": {"b": 1, "c": 2}}
     >>> fields.changed(one, {"a": {**one["a"], "c": 3}}), fields.changed(None, one), fields.changed(one, None)
     (17, 2, 4)
+
+    The bit of a path with values is set only for a change to or from one of those values:
+
     >>> fields.bit("e=x|y"), fields.changed({"e": "v"}, {"e": "w"}), fields.changed({"e": "v"}, {"e": "x"})
     (64, 1, 65)
     """
@@ -288,8 +294,8 @@ cdef class Cache:
     def deliver(self, list events not None, Py_ssize_t start):
         """Apply the events from ``start`` on, and return the index of the first one that was not applied, or the number of events.
 
-        It stops at an event that needs the informer's general path: a bookmark, or one whose old object is not the cached object. O(events
-        × (handlers + tracked fields)).
+        It stops at an event that the informer must handle in Python: a bookmark, or one whose old object is not the cached object.
+        O(events × (handlers + tracked fields)).
         """
         cdef Py_ssize_t index, count = len(events)
         cdef Event event
@@ -341,7 +347,7 @@ def distribute(
     A *selection* is the group of all watches on one resource that have equal selectors. O(changes × selections of the resource). The
     reference implementation is in ``tests/client``.
 
-    - ``type_fields``: the names of the two fields that give an object's type.
+    - ``type_fields``: the names of the two fields that give an object's type (its apiVersion and kind).
     - ``by_type``: maps each pair of values of those fields to a resource, called ``kind`` here. Changes of other types are skipped.
     - ``selections_of``: the selections of each resource. A selection whose ``matches`` is None has no selectors.
     - ``event_of(change, matches, tombstone)``: returns the event for a delete or for a selection with selectors, or None. ``tombstone`` is
@@ -357,7 +363,7 @@ def distribute(
     cdef dict selections
     for change in changes:
         previous = change.older
-        if previous is not None and previous.version == 0:
+        if previous is not None and previous.version == 0:  # version 0 marks a delete, so the key did not exist before
             previous = None
         # A delete has no value, so its type is read from the previous record.
         typed_value = change.stored_value if change.stored_value is not None or previous is None else previous.stored_value
@@ -393,6 +399,6 @@ def distribute(
                     continue
                 if (<Event?> event).type == "DELETED":
                     tombstone = (<Event> event).obj
-            (<Event> event).key = _key_of((<Event> event).obj)  # while the object is in the CPU's cache
+            (<Event> event).key = _key_of((<Event> event).obj)  # computed now, while the object is still in the CPU's cache
             selection.events.append(event)
             woken_selections[selection] = None

@@ -15,8 +15,8 @@ WriteLabels = tuple  # (user, verb, resource, subresource)
 cdef class WriteObserver:
     """An audit hook of the apiserver that does not force Events to be built.
 
-    A new Event is stored as a ``LazyEvent``, whose dict is built only when it is read. An ordinary hook gets that dict. An observer gets
-    the ``LazyEvent`` itself, through ``event_created``.
+    To save time, a new Kubernetes Event is stored as a ``LazyEvent``, whose dict is built only when it is read. An ordinary hook gets that
+    dict. An observer gets the ``LazyEvent`` itself through ``event_created``, with ``write_labels`` = (user, verb, resource, subresource).
     """
 
     def __call__(self, int64_t time_ns, Request request not None, obj, int64_t revision):
@@ -55,7 +55,7 @@ cdef class RecentWrites(WriteObserver):
 
     def rows(self):
         """Yield (time_ns, revision, user, verb, resource, subresource, namespace, name), oldest first."""
-        for row in zip(*[iter(self.fields)] * ROW_SIZE):
+        for row in zip(*[iter(self.fields)] * ROW_SIZE):  # takes ROW_SIZE fields at a time
             name_or_event = row[7]
             if isinstance(name_or_event, str):
                 yield row
@@ -74,7 +74,8 @@ cdef class Tally(WriteObserver):
 
     A latency is the time from an object's creation to a write of one of the subresources in ``milestones``, which maps each of them to a
     ``status.phase``. If the phase is "", every write of the subresource is measured. Otherwise only the first write that reports this phase
-    is measured, and the object is no longer timed after it.
+    is measured, and the object is no longer timed after it. For Pods, ``{"binding": "", "status": "Running"}`` measures the time until they
+    are scheduled and the time until they run.
     """
 
     def __init__(self, str resource not None, milestones not None):

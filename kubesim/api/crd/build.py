@@ -1,16 +1,19 @@
-"""Helpers that build CustomResourceDefinitions concisely in code."""
+"""Helpers that build CustomResourceDefinitions concisely in code, for the CRDs that come with kubesim.
+
+The constants are the OpenAPI schemas of common field types. ``mapping`` and ``listing`` combine them into objects and arrays.
+"""
 
 from collections.abc import Sequence
 from typing import Any
 
 Schema = dict[str, Any]
 TEXT: Schema = {"type": "string"}
-WHOLE: Schema = {"type": "integer", "format": "int64", "minimum": 0}
+WHOLE: Schema = {"type": "integer", "format": "int64", "minimum": 0}  # a non-negative integer
 FLAG: Schema = {"type": "boolean"}
 INT_OR_TEXT: Schema = {"x-kubernetes-int-or-string": True}
 TEXTS: Schema = {"type": "array", "items": TEXT}
-TEXT_BY_TEXT: Schema = {"type": "object", "additionalProperties": TEXT}
-ANYTHING: Schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+TEXT_BY_TEXT: Schema = {"type": "object", "additionalProperties": TEXT}  # a map from string to string, such as labels
+ANYTHING: Schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}  # an object with any fields
 
 
 def mapping(required: Sequence[str] = (), /, **properties: Schema) -> Schema:
@@ -38,15 +41,15 @@ def definition(
         plural = f"{singular[:-1]}ies"
     else:
         plural = f"{singular}es" if singular.endswith("s") else f"{singular}s"
-    served: dict[str, Any] = {"name": version, "served": True, "storage": True, "schema": {"openAPIV3Schema": mapping(**fields)}}
+    version_spec: dict[str, Any] = {"name": version, "served": True, "storage": True, "schema": {"openAPIV3Schema": mapping(**fields)}}
     if "status" in fields:
-        served["subresources"] = {"status": {}}
+        version_spec["subresources"] = {"status": {}}
     if columns:
-        served["additionalPrinterColumns"] = [{"name": name, "type": type_, "jsonPath": path} for name, type_, path in columns]
+        version_spec["additionalPrinterColumns"] = [{"name": name, "type": type_, "jsonPath": path} for name, type_, path in columns]
     names = {"kind": kind, "listKind": f"{kind}List", "plural": plural, "singular": singular}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
         "metadata": {"name": f"{plural}.{group}"},
-        "spec": {"group": group, "names": names, "scope": "Namespaced" if namespaced else "Cluster", "versions": [served]},
+        "spec": {"group": group, "names": names, "scope": "Namespaced" if namespaced else "Cluster", "versions": [version_spec]},
     }

@@ -1,7 +1,8 @@
-"""Map a structural schema to CEL types with size bounds for cost estimation, and convert values to those types.
+"""Map the structural schema of a CRD to CEL types, and convert values to those types, for the rules in ``x-kubernetes-validations``.
 
-A ``Declared`` is a CEL type, its smallest size in bytes as JSON, and its largest number of items or characters. If the schema sets no
-maximum, the bound is how many of the smallest items fit into one request.
+A ``Declared`` (upstream's DeclType) holds a CEL type, the smallest size of such a value in bytes of JSON, and its largest number of items
+or characters. The sizes serve to estimate the cost of a rule. If the schema sets no maximum, the bound is how many of the smallest items
+fit into one request. In the code, 2 bytes stand for the enclosing quotes, brackets or braces.
 
 Upstream: apiserver/pkg/cel/common/schemas.go, apiserver/pkg/cel/limits.go, escaping.go.
 """
@@ -36,10 +37,10 @@ _SCALARS = {
 }
 MAP_KEY = Declared(STRING, TEXT_BYTES_MIN, 0)  # upstream gives the keys of maps no size
 TEXT: Object = {"type": "string"}
-ROOT_FIELDS: Object = {
+ROOT_FIELDS: Object = {  # rules can always read these fields of a resource, whether top-level or embedded
     "apiVersion": TEXT, "kind": TEXT, "metadata": {"type": "object", "properties": {"name": TEXT, "generateName": TEXT}},
 }  # fmt: skip
-RESERVED = frozenset((
+RESERVED = frozenset((  # CEL's reserved words
     "as", "break", "const", "continue", "else", "false", "for", "function", "if", "import", "in", "let", "loop", "namespace", "null",
     "package", "return", "true", "var", "void", "while",
 ))  # fmt: skip
@@ -50,10 +51,10 @@ def escaped(name: str) -> str | None:
     """A property name as escaped in CEL rules, or None if rules cannot reference it."""
     if name in RESERVED:
         return f"__{name}__"
-    found = name.replace("__", _ESCAPES["_"])
-    for letter in ".-/":
-        found = found.replace(letter, _ESCAPES[letter])
-    return found if found.isidentifier() and found.isascii() else None
+    cel_name = name.replace("__", _ESCAPES["_"])
+    for character in ".-/":
+        cel_name = cel_name.replace(character, _ESCAPES[character])
+    return cel_name if cel_name.isidentifier() and cel_name.isascii() else None
 
 
 def _cel_names(name: str) -> tuple[str, ...]:
@@ -103,15 +104,15 @@ def _object_type(schema: Object, name: str, is_root: bool) -> Declared:
     required = schema.get("required") or ()
     fields: dict[str, Declared] = {}
     bytes_min = 2
-    for key, inner in properties.items():
+    for key, property_schema in properties.items():
         field = escaped(key)
-        found = declared(inner, f"{name}.{field or key}", _is_embedded(inner))
-        if found is None:
+        field_type = declared(property_schema, f"{name}.{field or key}", _is_embedded(property_schema))
+        if field_type is None:
             continue
         if field is not None:
-            fields |= dict.fromkeys(_cel_names(key), found)
-        if key in required and inner.get("default") is None:
-            bytes_min += len(key.encode()) + found.bytes_min + 4  # two quotes, a colon and a comma
+            fields |= dict.fromkeys(_cel_names(key), field_type)
+        if key in required and property_schema.get("default") is None:
+            bytes_min += len(key.encode()) + field_type.bytes_min + 4  # two quotes, a colon and a comma
     return Declared(Type("object", (), name), bytes_min, fields=fields)
 
 
@@ -151,7 +152,7 @@ def objects_of(type_: Declared) -> dict[str, Mapping[str, Declared]]:
 
 def _collect(type_: Declared, found: dict[str, Mapping[str, Declared]]) -> None:
     if type_.fields is not None:
-        found[type_.type.of] = type_.fields
+        found[type_.type.of] = type_.fields  # for an object type, ``of`` is its name
         for field in type_.fields.values():
             _collect(field, found)
     elif type_.item is not None:
@@ -210,11 +211,12 @@ def _object_converter(schema: Object) -> Convert | None:
     def convert(value: Any) -> Any:
         if not isinstance(value, dict):
             return value
-        found = {}
+        result = {}
         for key, inner in value.items():
             if inner is not None or key not in properties:
                 convert_value = converters.get(key, convert_additional)
-                found.update(dict.fromkeys(cel_names.get(key, (key,)), inner if convert_value is None else convert_value(inner)))
-        return found
+                cel_value = inner if convert_value is None else convert_value(inner)
+                result.update(dict.fromkeys(cel_names.get(key, (key,)), cel_value))
+        return result
 
     return convert

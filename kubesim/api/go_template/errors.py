@@ -1,4 +1,4 @@
-"""The error type of templates."""
+"""The exception of kubesim's implementation of Go's ``text/template``."""
 
 
 class TemplateError(ValueError):

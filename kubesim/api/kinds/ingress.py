@@ -157,9 +157,8 @@ def _hosts_cell(ingress: Object, now_ns: int) -> str:
     if not indexes_with_host:
         return "*"
     has_more = len(indexes_with_host) == HOSTS_SHOWN_MAX and indexes_with_host[-1] + 1 < len(rules)
-    return ",".join(rules[index]["host"] for index in indexes_with_host) + (
-        f" + {len(rules) - HOSTS_SHOWN_MAX} more..." if has_more else ""
-    )
+    hosts = ",".join(rules[index]["host"] for index in indexes_with_host)
+    return f"{hosts} + {len(rules) - HOSTS_SHOWN_MAX} more..." if has_more else hosts
 
 
 def _address_cell(ingress: Object, now_ns: int) -> str:
@@ -171,7 +170,8 @@ def _ports_cell(ingress: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), metadata (M), other fields (S), changes to other fields (u).
+    # The order in which upstream reports the errors of an update, one letter per group: forbidden changes to metadata (m),
+    # invalid metadata (M), other invalid fields (S), forbidden changes to other fields (u).
     update_order="mMSu",
     group="networking.k8s.io",
     version="v1",

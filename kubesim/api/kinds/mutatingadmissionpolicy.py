@@ -28,7 +28,7 @@ def _default(policy: Object) -> Object:
 
 def _validate(policy: Object) -> Sequence[FieldError]:
     spec = policy.get("spec") or {}
-    environment = environment_of(policy)
+    environment = environment_of(policy)  # the CEL environment in which the policy's expressions are checked
     errs = policy_errors(policy, environment)
     errs += operation_errors(spec.get("matchConstraints"), "spec.matchConstraints")
     if not spec.get("mutations"):
@@ -54,7 +54,7 @@ def _mutation_errors(mutation: Object, environment: Environment, path: str) -> l
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S).
+    # The order in which upstream reports the errors of an update, one letter per group: invalid metadata (M), other invalid fields (S).
     update_order="MS",
     group="admissionregistration.k8s.io",
     version="v1",

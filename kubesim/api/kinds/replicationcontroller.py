@@ -57,7 +57,8 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S), metadata changes (m), other fields (S).
+    # The order in which upstream reports the errors of an update, one letter per group: invalid metadata (M), other invalid fields (S),
+    # forbidden changes to metadata (m), and then the other invalid fields a second time.
     update_order="MSmS",
     group="",
     version="v1",

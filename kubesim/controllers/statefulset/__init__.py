@@ -9,6 +9,9 @@ Each reconcile performs only the first of these steps that has work to do:
 
 The last two steps also write the status. The plan depends only on cluster state, so a restarted controller resumes where it stopped.
 
+``reconcile`` sends no requests itself. It reads the informer caches through ``view`` and returns *actions*, such as requests and Events,
+for the controller manager to perform.
+
 Upstream: pkg/controller/statefulset (stateful_set.go, stateful_set_control.go, stateful_set_status_updater.go).
 """
 
@@ -159,6 +162,7 @@ def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View) ->
     selector = selector_of(stateful_set)
     orphans = view.derived(OwnedPods).orphans_matching(namespace, selector.matches)
     candidates = [pod for pod in orphans if ordinal_of(stateful_set, pod) >= 0]
+    # Add the owned Pods that no longer match the selector, which must be released.
     candidates += [pod for key in pod_index.mismatched if (pod := view.get("pods", key)) is not None]
     claim_result = claim(stateful_set, candidates, selector.matches) if candidates else None
     actions: list[Action] = [release_request(stateful_set, "pods", pod) for pod in claim_result.release] if claim_result is not None else []
@@ -191,7 +195,7 @@ class _Sync:
         current = (stateful_set.get("status") or {}).get("currentRevision")
         self.update_revision = revisions[-1]
         self.current_revision = next((each for each in revisions if each["metadata"]["name"] == current), self.update_revision)
-        self.wait_ns: int | None = None
+        self.wait_ns: int | None = None  # the delay until the next ready Pod becomes available; set by ``compute_status``
 
     def result(self) -> Result:
         """Return the actions for PVCs, Pods, the status and the revision history."""
@@ -201,6 +205,7 @@ class _Sync:
         pod_plan = plan(
             self.stateful_set, self.pod_index, self.update_revision["metadata"]["name"], self.now_ns, self.is_consistent, self.may_create
         )
+        # A Pod that the rolling update is about to delete no longer counts as a current replica.
         if pod_plan.is_update and revision_of(pod_plan.delete[-1]) == status["currentRevision"]:
             status["currentReplicas"] = status.get("currentReplicas", 0) - 1
         complete_rolling_update(self.stateful_set, status)
@@ -224,22 +229,20 @@ class _Sync:
             return []
         actions: list[Action] = [*blocked_events, Requeue()] if blocked_events else []
 
-        def after(error: ApiError | None) -> Sequence[Action]:
+        def write_status(error: ApiError | None) -> Sequence[Action]:
             return self.status_update(status)
 
         if claim_creates:
+            # A failed batch drops the actions after it, so in that case this batch must write the status itself.
             actions.append(
-                RequestBatch(claim_creates, self.on_claim_created, self.on_claim_failed, lambda error: after(error) if error else ())
+                RequestBatch(claim_creates, self.on_claim_created, self.on_claim_failed, lambda error: write_status(error) if error else ())
             )
         actions += repairs
         if pod_creates:
-            actions.append(
-                RequestBatch(
-                    pod_creates, self.success_callback("Create"), self.failure_callback("Create", pod_creates), None if deletes else after
-                )
-            )
+            on_created, on_failed = self.success_callback("Create"), self.failure_callback("Create", pod_creates)
+            actions.append(RequestBatch(pod_creates, on_created, on_failed, None if deletes else write_status))
         if deletes:
-            actions.append(RequestBatch(deletes, self.success_callback("Delete"), self.failure_callback("Delete", deletes), after))
+            actions.append(RequestBatch(deletes, self.success_callback("Delete"), self.failure_callback("Delete", deletes), write_status))
         elif not pod_creates:
             actions += self.status_update(status)
         return actions
@@ -391,15 +394,15 @@ class _Sync:
         return [delete(REVISIONS, self.namespace, revision["metadata"]["name"]) for revision in unused[: max(surplus, 0)]]
 
 
-OMITTED_ZEROS = frozenset(("readyReplicas", "currentReplicas", "updatedReplicas"))
+OMITTED_ZEROS = frozenset(("readyReplicas", "currentReplicas", "updatedReplicas"))  # status fields that are left out when they are 0
 
 
 def complete_rolling_update(stateful_set: Object, status: Object) -> None:
     """If a rolling update has left all Pods updated and ready, make the update revision the current one. Modifies ``status``."""
     desired = replicas_of(stateful_set)
-    rolling = (stateful_set["spec"].get("updateStrategy") or {}).get("type") == "RollingUpdate"
+    is_rolling = (stateful_set["spec"].get("updateStrategy") or {}).get("type") == "RollingUpdate"
     counts = [status.get(field, 0) for field in ("updatedReplicas", "readyReplicas", "replicas")]
-    if rolling and counts == [desired] * 3:
+    if is_rolling and all(count == desired for count in counts):
         status["currentReplicas"] = status.get("updatedReplicas", 0)
         status["currentRevision"] = status["updateRevision"]
 

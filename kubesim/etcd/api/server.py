@@ -67,8 +67,12 @@ BY_GATEWAY_PATH: dict[str, Method] = {path: method for method in METHODS for pat
 
 
 async def unary(context: Context, call: Call, method: Method, message: Fields) -> Fields:
-    """Handle a unary call. Raises EtcdError, Compacted, FutureRevision, DecodeError."""
+    """Handle a unary call to the etcd member of ``context``. ``call`` has the gRPC metadata, and ``message`` is the decoded request.
+
+    Raises EtcdError, Compacted, FutureRevision or DecodeError.
+    """
     raft = context.member.node.raft
+    # A learner serves only local reads, and a client may require that the member has a leader.
     if raft.learner or call.needs_leader:
         is_local_read = method.name == "Status" or (method.path == "/etcdserverpb.KV/Range" and message.get("serializable", False))
         context.check_member(call, serves_learner=is_local_read)

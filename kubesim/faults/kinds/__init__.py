@@ -1,1 +1,3 @@
-"""The kinds of faults, a module per thing that fails; each exports ``FAULTS``."""
+"""The faults that can be injected into a simulated cluster. Each module covers one component that can fail, and lists its faults in
+``FAULTS``.
+"""

@@ -1,6 +1,9 @@
 """Faults of the machines of a highly available control plane: power loss, pauses, and slow or cut network links.
 
 Each fault function returns a function that ends the fault. Most delegate to ``HostStates``, which handles overlapping faults.
+
+A fault function gets the cluster (``target``), the fault's validated ``parameters``, and a seeded random number generator (``stream``).
+``FAULTS`` lists the faults with their names and parameters.
 """
 
 from collections.abc import Iterator
@@ -43,7 +46,7 @@ def _partition(target: Target, parameters: Parameters, stream: Stream) -> Undo:
 def _lose_quorum(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Crash a random choice of just enough etcd members that the rest are no majority."""
     members = [name for name in target.hosts() if "etcd" in target.host(name).processes]
-    members = members or [""]  # without hosts, "" selects the cluster's only etcd
+    members = members or [""]  # a control plane in one process has no hosts; "" then selects its only etcd
     stream.shuffle(members)
     return combine_undos(target.crash("etcd", name) for name in members[len(members) // 2 :])
 
@@ -65,11 +68,13 @@ def _read_groups(value: Any, target: Target) -> list[list[str]]:
 
 
 def _check_process(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+    """Yield (parameter name, error message) if the host does not run the named process."""
     known = target.host(parameters["host"]).processes
     if parameters["process"] not in (None, *known):
         yield "process", f"{parameters['host']} runs no {parameters['process']!r}; expected one of {', '.join(known)}"
 
 
+# A ``Parameter`` has a name, a function that validates its value, and optionally a default.
 HOST, PROCESS = Parameter("host", host, required=True), Parameter("process", text)
 LATENCY, TO = Parameter("latency", duration, required=True), Parameter("to", host, required=True)
 GROUPS = Parameter("groups", _read_groups, required=True)

@@ -18,13 +18,16 @@ from kubesim.kubelet.interfaces.csi_resize import VolumeExpander, claim_key
 from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
-SOURCES = ("persistentVolumeClaim", "ephemeral", "csi", *MIGRATED)  # the volume types that may be backed by a CSI driver
+SOURCES = ("persistentVolumeClaim", "ephemeral", "csi", *MIGRATED)  # types that may use a CSI driver, including migrated in-tree ones
 TERMINAL_PHASES = ("Succeeded", "Failed")
 UNATTACHED_SOURCES = ("cephfs", "fc", "glusterfs", "iscsi", "nfs", "rbd", "azureFile")  # in-tree types that need no attachment
 
 
 class CsiPlugin:
-    """The ``VolumePlugin`` that all kubelets of a cluster share. Pass its ``plugins`` as ``KubeletConfig.volume_plugins``."""
+    """The ``VolumePlugin`` that all kubelets of a cluster share. Pass its ``plugins`` as ``KubeletConfig.volume_plugins``.
+
+    ``kernel`` is the simulation's event loop, and ``agents`` looks up a node's simulated kubelet by name.
+    """
 
     def __init__(self, kernel: Kernel, factory: InformerFactory, agents: Agents) -> None:
         self._kernel = kernel
@@ -44,7 +47,7 @@ class CsiPlugin:
     def set_up(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> str:
         """Try to mount a volume, and return "" if it is mounted.
 
-        Otherwise return a description of what is missing, and call ``done()`` once when it is worth trying again.
+        Otherwise return an error, or a phrase that completes "The Pod waits for ...". Call ``done()`` once when it is worth trying again.
         """
         self._start_informers()
         resolved = self._resolve_attached(pod, volume, node_name, done)
@@ -92,7 +95,7 @@ class CsiPlugin:
         return resolved
 
     def _mount(self, pod: Object, volume: Object, node_name: str, resolved: CsiVolume | None, done: Callable[[], None]) -> str:
-        """Stage and publish the volume. Returns as ``set_up``."""
+        """Stage and publish the volume. The result and ``done`` have the same meaning as in ``set_up``."""
         if resolved is None:
             return ""
         now_ns = self._kernel.now_ns

@@ -1,4 +1,4 @@
-"""The volumes that need no driver, and the files in an emptyDir.
+"""The simulated kubelet's support for volumes that need no driver, and for the files in an emptyDir.
 
 emptyDir, hostPath, configMap, secret, projected and downwardAPI volumes are mounted as soon as the objects that they refer to exist. All
 other types need a ``VolumePlugin``.
@@ -51,15 +51,15 @@ class _Writer:
 class File:
     """A simulated file, made of individually appended lines and of periodic writers. Lines are read in time order."""
 
-    __slots__ = ("_single", "_writers")
+    __slots__ = ("_appended_lines", "_writers")
 
     def __init__(self) -> None:
-        self._single: list[Line] = []
+        self._appended_lines: list[Line] = []
         self._writers: list[_Writer] = []
 
     def append(self, now_ns: int, text: str) -> None:
         """Write one line."""
-        self._single.append(Line(now_ns, text))
+        self._appended_lines.append(Line(now_ns, text))
 
     def stream(self, now_ns: int, period_ns: int, text: str) -> Callable[[int], None]:
         """Write ``text`` now and every ``period_ns``, with ``%d`` as the line number. Returns a function that takes the time to stop."""
@@ -71,7 +71,7 @@ class File:
 
     def read(self, until_ns: int, after_ns: int = -1) -> list[Line]:
         """The lines written in (after_ns, until_ns]. O(lines)."""
-        lines = [line for line in self._single if after_ns < line.time_ns <= until_ns]
+        lines = [line for line in self._appended_lines if after_ns < line.time_ns <= until_ns]
         for writer in self._writers:
             lines += writer.lines(after_ns, until_ns)
         return sorted(lines, key=lambda line: line.time_ns)[-LINES_MAX:]
@@ -131,15 +131,14 @@ def find_missing_objects(refs: tuple[ObjectRef, ...], namespace: str, caches: Ma
     for ref in refs:
         key = f"{namespace}/{ref.name}"
         obj = caches[ref.resource].get(key)
-        singular = ref.resource[:-1]
+        singular = ref.resource[:-1]  # "configmap" or "secret"
         if obj is None:
             message = f'{singular} "{ref.name}" not found'
         elif ref.key and ref.key not in (obj.get("data") or {}) and ref.key not in (obj.get("binaryData") or {}):
-            message = (
-                f"references non-existent {'config' if singular == 'configmap' else 'secret'} key: {ref.key}"
-                if ref.volume
-                else f"couldn't find key {ref.key} in {'ConfigMap' if singular == 'configmap' else 'Secret'} {key}"
-            )
+            if ref.volume:
+                message = f"references non-existent {'config' if singular == 'configmap' else 'secret'} key: {ref.key}"
+            else:  # the reference is in an environment variable
+                message = f"couldn't find key {ref.key} in {'ConfigMap' if singular == 'configmap' else 'Secret'} {key}"
         else:
             continue
         text = f'MountVolume.SetUp failed for volume "{ref.volume}" : {message}' if ref.volume else message

@@ -3,6 +3,10 @@
 A container with restart policy Always runs forever; any other works for a few seconds and exits with 0. Probes succeed at once, and
 containers exit on SIGTERM. A command with a predictable result, such as ``false`` or ``sleep 5``, overrides this (``commands.py``), and
 ``kubesim.dev/...`` annotations override both (``annotations.py``).
+
+No real container runs, so the simulated kubelet asks a *model* how long each operation takes and how it ends. In the methods, ``stream`` is
+a seeded random number generator, ``behaviour`` holds the parsed annotations (such as ``kubesim.dev/run-for``), and ``container`` is the
+parsed container spec.
 """
 
 from collections.abc import Mapping
@@ -75,7 +79,7 @@ class DefaultModel:
     seed: int = 0
     latencies: Latencies = field(default_factory=Latencies)
     images: Mapping[str, Image] = field(default_factory=dict)
-    _known: dict[str, Image] = field(default_factory=dict, repr=False)  # the cache of ``image``
+    _image_cache: dict[str, Image] = field(default_factory=dict, repr=False)  # the cache of ``image``
 
     def behaviour(self, pod: Object) -> PodBehaviour:
         """Parse the Pod's annotations."""
@@ -101,9 +105,9 @@ class DefaultModel:
 
     def image(self, image: str) -> Image:
         """The entry in ``images``, or else an image of 8 to 264 MiB whose size depends only on its name and the seed."""
-        known = self._known.get(image)
+        known = self._image_cache.get(image)
         if known is None:
-            known = self._known[image] = self._look_up(image)
+            known = self._image_cache[image] = self._look_up(image)
         return known
 
     def _look_up(self, image: str) -> Image:
@@ -133,14 +137,14 @@ class DefaultModel:
         code = codes.draw(stream) if isinstance(codes, Distribution) else codes[min(restarts, len(codes) - 1)]
         if container.predicted_exit is not None and not code and "exit-code" not in behaviour.explicit_settings:
             code = container.predicted_exit.code
-        if behaviour.run_for_ns == NEVER_NS:
+        if behaviour.run_for_ns == NEVER_NS:  # annotated to run forever, which does not apply to init containers
             return (stream.between(*self.latencies.init_run_ns), code) if container.kind == INIT else None
         if behaviour.run_for_ns is not None:
             return sample_value(behaviour.run_for_ns, stream), code
         if container.predicted_exit is not None and container.predicted_exit.after_ns < FOR_EVER_NS:
             return container.predicted_exit.after_ns + COMMAND_NS, code
         if container.predicted_exit is not None and "exit-code" not in behaviour.explicit_settings:
-            return None
+            return None  # the command never ends
         if container.kind == INIT:
             return stream.between(*self.latencies.init_run_ns), code
         if code:
@@ -148,7 +152,10 @@ class DefaultModel:
         return None if stays else (stream.between(*self.latencies.work_run_ns), code)
 
     def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> tuple[int, int, int]:
-        """Exit shortly after SIGTERM with 0, or with 143 if ``run-for`` is set. ``stop-delay`` and ``stop-exit-code`` override this."""
+        """Return (duration of the preStop hook, time from SIGTERM to exit, exit code) for a container that is stopped.
+
+        It exits shortly after SIGTERM with 0, or with 143 if ``run-for`` is set. ``stop-delay`` and ``stop-exit-code`` override this.
+        """
         hook_ns = stream.between(*self.latencies.hook_ns) + container.pre_stop_sleep_ns if container.has_pre_stop else 0
         delay_ns = stream.between(*self.latencies.stop_ns) if behaviour.stop_delay_ns is None else behaviour.stop_delay_ns
         code = 0 if behaviour.run_for_ns is None else 128 + SIGTERM
@@ -157,7 +164,8 @@ class DefaultModel:
     def probe(self, behaviour: ContainerBehaviour, container: ContainerFacts, kind: int, started_ns: int, now_ns: int) -> Answer:
         """Return a probe's result. The annotation ``live-for`` decides liveness probes, and ``ready-after`` decides the others.
 
-        Without the annotation, a probe fails only if its exec command is predicted to fail.
+        Without the annotation, a probe fails only if its exec command is predicted to fail. An ``Answer`` is (success, message, the time
+        at which the result changes or None).
         """
         probe = container.probes[kind]
         setting = "live-for" if kind == LIVENESS else "ready-after"
@@ -168,7 +176,7 @@ class DefaultModel:
                 return Answer(True, "", None)
             end_ns = started_ns + behaviour.live_for_ns
             return Answer(True, "", end_ns) if now_ns < end_ns else Answer(False, "HTTP probe failed with statuscode: 500", None)
-        if behaviour.ready_after_ns is None:
+        if behaviour.ready_after_ns is None:  # annotated to never become ready
             return Answer(False, "HTTP probe failed with statuscode: 503", None)
         ready_ns = started_ns + behaviour.ready_after_ns
         return Answer(True, "", None) if now_ns >= ready_ns else Answer(False, "HTTP probe failed with statuscode: 503", ready_ns)

@@ -13,23 +13,28 @@ from kubesim.observe.waits.wait import Lister, Wait, name_of
 from kubesim.types import Object
 
 REFUSED_POD, FAILED_POD, NEXT_RUN = "creating a Pod fails", "a Pod has failed", "its next run"
-_POD_NAME = re.compile(r'^.*?\b(?:pods|Pod) "[^"]*" is (?:forbidden|invalid): |^Error creating: ')
+_POD_ERROR_PREFIX = re.compile(r'^.*?\b(?:pods|Pod) "[^"]*" is (?:forbidden|invalid): |^Error creating: ')
 
 
 class Workloads:
-    """Explains the workloads among ``objects``. ``failures`` says, by workload, why a kubelet ended its latest failed Pod."""
+    """Explains what a cluster's workloads wait for. Each method that is named after a kind returns the explanation for one such object.
+
+    ``objects(resource)`` lists the stored objects. ``failures`` maps a workload's name to why a kubelet ended its latest failed Pod.
+    """
 
     def __init__(self, objects: Lister, failures: Mapping[str, str]) -> None:
         self._objects = objects
         self._failures = failures
 
     def waits(self, kinds: Mapping[str, str]) -> Iterator[Wait]:
-        """Yield at most one wait for each workload of the resources in ``kinds``."""
+        """Yield a ``Wait`` (an object's name and its explanation) for each waiting workload. ``kinds`` maps the resources to check to their
+        kinds.
+        """
         explainers = (
             ("deployments.apps", self._deployment),
             ("replicasets.apps", self._replica_set),
-            ("replicationcontrollers", self._replicated),
-            ("statefulsets.apps", self._replicated),
+            ("replicationcontrollers", self._missing_replicas),
+            ("statefulsets.apps", self._missing_replicas),
             ("daemonsets.apps", self._daemon_set),
             ("jobs.batch", self._job),
             ("cronjobs.batch", _cron_job),
@@ -49,12 +54,12 @@ class Workloads:
             cause = self._error_clause(obj, lacks_pods=True) if is_available else ""
             if cause:
                 return f"its rollout to go on{cause}"
-        return self._replicated(obj, spec, status)
+        return self._missing_replicas(obj, spec, status)
 
     def _replica_set(self, obj: Object, spec: Object, status: Object) -> str:
-        return "" if (controller_of(obj) or {}).get("kind") == "Deployment" else self._replicated(obj, spec, status)
+        return "" if (controller_of(obj) or {}).get("kind") == "Deployment" else self._missing_replicas(obj, spec, status)
 
-    def _replicated(self, obj: Object, spec: Object, status: Object) -> str:
+    def _missing_replicas(self, obj: Object, spec: Object, status: Object) -> str:
         return self._shortfall(obj, spec.get("replicas", 1), status.get("replicas", 0), status.get("availableReplicas", 0))
 
     def _daemon_set(self, obj: Object, spec: Object, status: Object) -> str:
@@ -67,7 +72,7 @@ class Workloads:
         if is_true(obj, "Complete"):
             return ""
         if is_true(obj, "Failed"):
-            return f"nothing more, it has failed: {_message(obj, 'Failed')}{self._error_clause(obj, lacks_pods=False)}"
+            return f"nothing more, it has failed: {_condition_message(obj, 'Failed')}{self._error_clause(obj, lacks_pods=False)}"
         if spec.get("suspend"):
             return "being resumed: it is suspended"
         if spec.get("managedBy") not in (None, "kubernetes.io/job-controller"):
@@ -82,11 +87,11 @@ class Workloads:
 
     def _error_clause(self, obj: Object, lacks_pods: bool) -> str:
         """Return a clause with the apiserver's or a kubelet's error for the workload's Pods, or ""."""
-        refusal = _message(obj, "ReplicaFailure")
-        if lacks_pods and obj["kind"] in ("StatefulSet", "DaemonSet", "Job"):  # these have no such condition
+        refusal = _condition_message(obj, "ReplicaFailure")
+        if lacks_pods and obj["kind"] in ("StatefulSet", "DaemonSet", "Job"):  # these have no ReplicaFailure condition
             refusal = self._failed_creates.get(obj["metadata"].get("uid"), "")
         if refusal:
-            return f"; {REFUSED_POD}: {_POD_NAME.sub('', refusal)}"
+            return f"; {REFUSED_POD}: {_POD_ERROR_PREFIX.sub('', refusal)}"
         failure = self._failures.get(name_of(obj["kind"], obj))
         return f"; {FAILED_POD}: {failure}" if failure else ""
 
@@ -98,7 +103,7 @@ class Workloads:
         return {event["involvedObject"].get("uid", ""): event.get("message", "") for event in events}
 
 
-def _message(obj: Object, type_: str, status: str = "True") -> str:
+def _condition_message(obj: Object, type_: str, status: str = "True") -> str:
     condition = get_condition(obj, type_) or {}
     return condition.get("message", "") if condition.get("status") == status else ""
 
@@ -110,7 +115,7 @@ def _cron_job(obj: Object, spec: Object, status: Object) -> str:
 
 
 def _autoscaler(obj: Object, spec: Object, status: Object) -> str:
-    if message := _message(obj, "AbleToScale", "False"):
+    if message := _condition_message(obj, "AbleToScale", "False"):
         return f"its target: {message}"
-    message = _message(obj, "ScalingActive", "False")
+    message = _condition_message(obj, "ScalingActive", "False")
     return f"metrics: {message}" if message else ""

@@ -2,7 +2,7 @@
 
 A built-in plugin is a file ``plugins/<name>.py`` that exports a ``Plugin`` subclass as ``PLUGIN``. Each profile has one instance of it.
 Filters and scores keep no per-Pod data on the instance: ``pre_filter`` and ``pre_score`` return a state, which the other methods receive.
-Pods with an equal ``signature`` share those states and their results (row_answers.py).
+A Pod's *signature* consists of the fields that the plugins read. Pods with equal signatures share those states and the cached results.
 
 A row is a node's index in the node table. ``rows`` is an int64 array of K rows, or None for every row up to ``table.row_count``. A filter
 returns K int64 reason codes, where 0 means that the Pod fits. A score returns K int64 values, computed in upstream's integer arithmetic.
@@ -129,7 +129,7 @@ class Wait(NamedTuple):
 
 
 class Until(NamedTuple):
-    """A condition that PreBind waits for. ``holds()`` is called immediately, and again after each change of a watched object.
+    """A condition that PreBind waits for. ``holds()`` returns whether it is met. It is called at once, and after each watch event.
 
     ``about`` limits those calls to changes of the listed objects, each given as (resource, key).
     """
@@ -187,12 +187,12 @@ def always(_pod: "PodInfo", _old: Any, _new: Any) -> bool:
 class Handle:
     """The scheduler's state, as plugins can read it."""
 
-    table: "NodeTable"
-    objects: Objects = field(default_factory=Objects)
-    nominated: "Nominator | None" = None
+    table: "NodeTable"  # the nodes and the Pods on them
+    objects: Objects = field(default_factory=Objects)  # other API objects, such as volumes and namespaces
+    nominated: "Nominator | None" = None  # the Pods that preemption has nominated to nodes
     tries_all_nodes: bool = True  # preemption tries every node where it may help, not only upstream's 10 %
     below: Callable[[int], int] | None = None  # returns a random number below n, to pick the node that preemption tries first
-    gangs: Gangs = field(default_factory=Gangs)
+    gangs: Gangs = field(default_factory=Gangs)  # the groups of Pods that must be scheduled together
     extenders: list[Any] = field(default_factory=list)  # the HTTP extenders, wrapped as plugins (extender.py)
     waiting: WaitingPods = field(default_factory=WaitingPods)  # the Pods that a Permit holds back
     rooms: AvailabilityCache | None = None  # the resources available on each node to Pods of each priority, for preemption
@@ -223,7 +223,7 @@ class Plugin:
     normalization: ClassVar[Normalization] = Normalization.NONE
     needs_pre_filter: ClassVar[bool] = False  # its PostFilter fails when its PreFilter did not run
     gated_by: ClassVar[str] = ""  # the name of a spec field; its PreEnqueue is skipped for Pods without that field
-    feature: ClassVar[int] = 0  # a built-in plugin is not called for Pods without this bit of ``Framework.features``
+    feature: ClassVar[int] = 0  # a bit for a Pod feature, such as topology spread; a built-in plugin skips Pods without it
     reads_other_nodes: ClassVar[bool] = False  # has no effect; kept for plugins written against 0.1.0
     score_reads_feasible: ClassVar[bool] = False  # pre_score looks at the feasible rows (CLUSTER scope only)
     score_reads_pods: ClassVar[bool] = True  # has no effect; kept for plugins written against 0.1.0
@@ -231,7 +231,7 @@ class Plugin:
     may_fail: ClassVar[bool] = False  # its Filter may reject with ERROR, which ends the cycle even if other nodes fit
     post_filter_is_shared: ClassVar[bool] = False  # Pods with an equal signature may share one PostFilter result
 
-    checks: Any = None  # the ``PluginChecks`` of a custom plugin
+    checks: Any = None  # for a user's plugin, the ``PluginChecks`` that validate what its methods return
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         self.arguments = arguments
@@ -251,7 +251,7 @@ class Plugin:
         return None
 
     def skip_version(self, pod: "PodInfo") -> Hashable:
-        """Return a token that changes whenever a ``CLUSTER``-scoped plugin may stop skipping this Pod."""
+        """Return a token that changes whenever a ``CLUSTER``-scoped plugin that returned ``SKIP`` for this Pod may no longer do so."""
         return None
 
     def pre_enqueue(self, pod: "PodInfo") -> str | None:
@@ -292,7 +292,8 @@ class Plugin:
     def group_filters(self, pod: "PodInfo", domains: "DomainCache") -> Sequence[Step] | None:
         """Return PreFilter and Filter as compiled steps, or None to use the numpy methods for this Pod.
 
-        It is called only if the plugin's own class defines it, because a subclass may have changed the numpy methods.
+        ``domains`` caches the nodes' topology domains, such as zones. The method is called only if the plugin's own class defines it,
+        because a subclass may have changed the numpy methods.
         """
         return None
 
@@ -324,7 +325,10 @@ class Plugin:
         raise NotImplementedError(f"{self.name}: normalize")
 
     def post_filter(self, pod: "PodInfo", diagnosis: Any, state: Any) -> "PostFilterResult":
-        """Handle a Pod that fits on no node, for example by nominating one. ``state`` is its ``SignatureState``."""
+        """Handle a Pod that fits on no node, for example by nominating it to one.
+
+        ``diagnosis`` says which filter rejected each node. ``state`` is the ``SignatureState``, which caches the Pod's plugin results.
+        """
         raise NotImplementedError(f"{self.name}: post_filter")
 
     def concerns(self, pod: "PodInfo") -> bool:

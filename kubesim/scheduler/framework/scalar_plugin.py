@@ -1,4 +1,8 @@
-"""Scheduler plugins in plain Python, called with one Pod and one node at a time."""
+"""``ScalarPlugin``: the base class for scheduler plugins in plain Python, which are called with one Pod and one node at a time.
+
+It adapts them to the vectorised ``Plugin`` interface. There, a node is a *row* (an index in the scheduler's node table), and a filter
+returns an integer code for each row: 0 if the Pod fits, and otherwise a number that stands for the reason.
+"""
 
 from collections.abc import Hashable, Mapping
 from typing import Any
@@ -30,7 +34,7 @@ from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
-EXTENSION_POINTS_OF = {
+EXTENSION_POINTS_OF = {  # a method name -> the extension points that a subclass enables by defining it
     "pre_enqueue": ("preEnqueue",),
     "sort_key": ("queueSort",),
     "pre_filter": ("preFilter",),
@@ -43,6 +47,7 @@ EXTENSION_POINTS_OF = {
     "bind": ("bind",),
     "post_bind": ("postBind",),
 }
+# The cluster events after which a rejected Pod is retried.
 EVENTS = (NODE_ADD, NODE_ALLOCATABLE, NODE_LABEL, NODE_TAINT, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
 
 
@@ -141,15 +146,16 @@ class ScalarPlugin(Plugin):
         raise NotImplementedError(f"{self.name}: score_node")
 
     def signature(self, pod: PodInfo) -> Hashable:
-        """Return the spec, namespace, labels, owners and any other metadata that the plugin has read.
+        """Return the key under which the plugin's results for a Pod are cached.
 
+        It has the spec, namespace, labels, owners and any other metadata that the plugin has read.
         Override it to return fewer fields, so that more Pods share cached results.
         """
         metadata = pod.obj["metadata"]
         return orjson.dumps((pod.obj["spec"], {key: metadata.get(key) for key in sorted(self._signature_fields)}), default=repr)
 
     def _with_read_tracking(self, pod: PodInfo) -> Object:
-        """Return the Pod object with metadata that adds each field that the plugin reads to the signature."""
+        """Return a copy of the Pod object that tracks reads: each metadata field that the plugin reads is added to the signature."""
         metadata = _TrackedMetadata(pod.obj["metadata"])
         metadata.read = self._signature_fields
         return {**pod.obj, "metadata": metadata}

@@ -5,6 +5,9 @@ with nominated Pods, a ``NodeCheck`` adds those Pods temporarily and runs all fi
 
 A row is a node's index in the node table, and ``_N`` arrays have one entry per row. Upstream: pkg/scheduler/framework/runtime/framework.go
 (RunFilterPluginsWithNominatedPods).
+
+The ``state`` arguments are a Pod's ``SignatureState``: the cached filter results that it shares with equivalent Pods. A *kernel* is a
+filter in compiled form that reads only a node's resource totals. A ``Diagnosis`` says, for each node, which filter rejects the Pod.
 """
 
 from collections.abc import Callable, Iterator
@@ -23,13 +26,13 @@ from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-PRIORITIES_MAX = 16
+PRIORITIES_MAX = 16  # the most priorities whose ``NominatedUsage`` is cached
 
 
 class NominatedUsage(NamedTuple):
     """The requests and the count, by node, of the nominated Pods at or above one priority."""
 
-    rows: Rows
+    rows: Rows  # resource arrays like the node table's, in which only the nominated Pods count as used
     count_N: Ints
 
 
@@ -49,13 +52,14 @@ class Nominations:
             if not len(rows):
                 return
             state = state_of_pod()
-            totals_N[list(self._run_node_checks(state, pod, self._needing_node_check(state, pod, rows)))] = -np.inf
+            rejected_rows = list(self._run_node_checks(state, pod, self._needing_node_check(state, pod, rows)))
+            totals_N[rejected_rows] = -np.inf
             for _, _, kernel in state.filter_kernels:
                 totals_N[rows[kernel.codes(rows, usage.rows) != 0]] = -np.inf
 
     def diagnosis(self, state: SignatureState, pod: PodInfo) -> Diagnosis:
         """The state's diagnosis with the nominated Pods added."""
-        if not len(self.nominator) or state.pre_filter is not None:
+        if not len(self.nominator) or state.pre_filter is not None:  # no Pod is nominated, or PreFilter has rejected the Pod
             return state.diagnosis()
         with self._usage_of_others(pod) as usage:
             by_resources = state.diagnose(usage.rows)
@@ -66,16 +70,18 @@ class Nominations:
 
     def _needing_node_check(self, state: SignatureState, pod: PodInfo, rows: Ints) -> Ints:
         """Return those of ``rows`` that need a ``NodeCheck``, because more than the nominated Pods' requests matters."""
-        found = entangled_rows(state, pod, self.nominator)
-        return rows if found is None else rows[np.isin(rows, found)]
+        interfering = entangled_rows(state, pod, self.nominator)
+        return rows if interfering is None else rows[np.isin(rows, interfering)]
 
     def fits(self, state: SignatureState, pod: PodInfo, node_name: str) -> bool:
         """Return whether the Pod fits on one node, counting the Pods that are nominated to it."""
         row = self._table.find(node_name)
         if row < 0 or state.pre_filter is not None:
             return False
+        # The cached result is valid if only resources matter and no nominated Pod on this node takes precedence.
         if state.is_decided_by_kernels(row) and not self.nominator.before(pod, node_name):
-            return not state.verdict(row)[1]
+            _, reason_code = state.verdict(row)
+            return not reason_code
         return not self._run_node_checks(state, pod, np.array([row]))
 
     def _run_node_checks(self, state: SignatureState, pod: PodInfo, rows: Ints) -> dict[int, tuple[int, int]]:
@@ -92,7 +98,7 @@ class Nominations:
     def _usage_of_others(self, pod: PodInfo) -> Iterator[NominatedUsage]:
         """Yield the usage that counts against a Pod, with the Pod's own nomination subtracted for the duration of the block."""
         priority, node_name = pod.facts.priority, self.nominator.node_of(pod.uid)
-        self._table.demand(pod.facts)
+        self._table.demand(pod.facts)  # adds a table column for each new resource that the Pod's spec requests
         self._drop_stale()
         usage = self._usage_by_priority.get(priority) or self._new_usage(priority)
         own_nomination = [other for other in self.nominator.on(node_name) if other.uid == pod.uid and other.facts.priority >= priority]
@@ -115,13 +121,15 @@ class Nominations:
         return usage
 
     def _on_change(self, pod: PodInfo, node_name: str) -> None:
-        self._table.demand(pod.facts)  # may widen the table
+        """Update the cached usage after a Pod's nomination to a node was added or removed."""
+        self._table.demand(pod.facts)  # may add resource columns to the table
         self._drop_stale()
         for priority, usage in self._usage_by_priority.items():
             if pod.facts.priority >= priority:
                 self._add(usage, [pod], node_name, 1 if pod.uid in self.nominator else -1)
 
     def _drop_stale(self) -> None:
+        """Clear the cached usage if a node was added, removed or relabelled, or if the table's arrays have grown."""
         version = (self._table.label_epoch, self._table.used_NR.shape)
         if version != self._version:
             self._version = version

@@ -19,7 +19,10 @@ TOP_DEFAULT = 5
 
 
 class Explanation:
-    """The filter results and scores of one Pod on all nodes. ``bound_to`` is its node, or empty for a pending Pod."""
+    """The filter results and scores of one Pod on all nodes.
+
+    ``state`` holds the plugins' results for the Pod. ``bound_to`` is its node, or empty for a pending Pod.
+    """
 
     def __init__(self, pod: PodInfo, state: SignatureState, bound_to: str) -> None:
         self.pod = pod.key
@@ -60,6 +63,7 @@ class Explanation:
 
     def rejected(self) -> Iterator[tuple[str, str, Rejection]]:
         """(node, plugin, rejection) of every node that cannot take the Pod."""
+        # A row's verdict is (the index of the filter that rejects it, the reason code). Each distinct verdict is decoded only once.
         verdicts = list(zip(self._diagnosis.filter_N.tolist(), self._diagnosis.code_N.tolist()))
         rejection_by_verdict: dict[tuple[int, int], tuple[str, Rejection] | None] = {}
         for row in self._rows:
@@ -103,29 +107,30 @@ class Explanation:
 
     def why(self, name: str, other: str) -> str:
         """Compare two nodes in one sentence."""
-        mine, theirs = self.node(name), self.node(other)  # each is (plugin name, rejection) or (total, scores by plugin)
-        if isinstance(mine[0], str):
-            ending = f", and {other} by {_format_rejection(theirs)}" if isinstance(theirs[0], str) else ""
-            return f"{name} is rejected by {_format_rejection(mine)}{ending}"
-        if isinstance(theirs[0], str):
-            return f"{other} is rejected by {_format_rejection(theirs)}; {name} fits, with {mine[0]} points"
-        by_plugin = {plugin: mine[1][plugin] - theirs[1][plugin] for plugin in self._scores_by_plugin}
+        # Each outcome is (plugin name, rejection) for a rejected node, and (total, scores by plugin) for a feasible one.
+        outcome, other_outcome = self.node(name), self.node(other)
+        if isinstance(outcome[0], str):
+            ending = f", and {other} by {_format_rejection(other_outcome)}" if isinstance(other_outcome[0], str) else ""
+            return f"{name} is rejected by {_format_rejection(outcome)}{ending}"
+        if isinstance(other_outcome[0], str):
+            return f"{other} is rejected by {_format_rejection(other_outcome)}; {name} fits, with {outcome[0]} points"
+        by_plugin = {plugin: outcome[1][plugin] - other_outcome[1][plugin] for plugin in self._scores_by_plugin}
         differences = [f"{plugin} {points:+}" for plugin, points in by_plugin.items() if points]
-        if mine[0] == theirs[0]:
+        if outcome[0] == other_outcome[0]:
             details = f" ({', '.join(differences)})" if differences else ""
-            return f"{name} and {other} have {mine[0]} points each{details}: a draw decides"
-        order = "beats" if mine[0] > theirs[0] else "loses to"
-        return f"{name} {order} {other}, {mine[0]} points to {theirs[0]}: {', '.join(differences)}"
+            return f"{name} and {other} have {outcome[0]} points each{details}: a draw decides"
+        order = "beats" if outcome[0] > other_outcome[0] else "loses to"
+        return f"{name} {order} {other}, {outcome[0]} points to {other_outcome[0]}: {', '.join(differences)}"
 
     def comparison(self, node: str | None = None, versus: str | None = None) -> str:
         """Return ``why`` for two nodes, by default the Pod's node and the best other one. Return "" without two nodes to compare."""
-        mine, other = self._nodes_to_compare(node, versus)
-        return self.why(mine, other) if mine and other else ""
+        first, other = self._nodes_to_compare(node, versus)
+        return self.why(first, other) if first and other else ""
 
     def _nodes_to_compare(self, node: str | None, versus: str | None) -> tuple[str, str]:
         best = [name for name, _, _ in self.top(2)]
-        mine = node or self.bound_to or next(iter(best), "")
-        return mine, versus or next((name for name in best if name != mine), "")
+        first = node or self.bound_to or next(iter(best), "")
+        return first, versus or next((name for name in best if name != first), "")
 
     # ---- reports -------------------------------------------------------------------------------------------------------------
 
@@ -146,12 +151,15 @@ class Explanation:
         return Report(f"kubesim explain {self.pod}", summary, verdict, sections=[each for each in sections if each.rows])
 
     def _scores_section(self, scored: dict[str, Any]) -> Section:
+        """Return the table of ``scored`` (node -> (total, scores by plugin)). Only plugins whose scores differ get a column."""
         ranked = sorted(scored.items(), key=lambda item: -item[1][0])
         values = {plugin: {points[plugin] for _, points in scored.values()} for plugin in self._scores_by_plugin}
         differing = [plugin for plugin, found in values.items() if len(found) > 1]
         equal = ", ".join(f"{plugin} {min(found)}" for plugin, found in values.items() if len(found) == 1 and any(found))
-        rows = [(name + " (chosen)" * (name == self.bound_to), total, *map(points.get, differing)) for name, (total, points) in ranked]
-        heading = "Scores of the best nodes" + ", if the Pod were scheduled again now" * bool(self.bound_to)
+        rows = [
+            (f"{name} (chosen)" if name == self.bound_to else name, total, *map(points.get, differing)) for name, (total, points) in ranked
+        ]
+        heading = "Scores of the best nodes" + (", if the Pod were scheduled again now" if self.bound_to else "")
         return Section(heading, ("node", "total", *differing), rows, equal and f"Equal on these nodes: {equal}.")
 
     def __repr__(self) -> str:

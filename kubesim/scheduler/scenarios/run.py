@@ -2,6 +2,9 @@
 
 A scenario is a JSON object with nodes, bound Pods, pending Pods, storage and a configuration. Each pending Pod gets one attempt, in order,
 and is bound at once with its volumes. The result has each Pod's rejections, scores, node, victims and volume bindings.
+
+Tests compare that result with what the real kube-scheduler did for the same scenario. In the code, ``info`` is a parsed Pod, ``info.facts``
+is its parsed spec, and ``record`` is the Pod's entry in the result.
 """
 
 from collections.abc import Iterable
@@ -154,13 +157,15 @@ class ScenarioRun:
         return order
 
     def _schedule(self, pod: Object) -> Object:
+        """Try to schedule a pending Pod, carry out any preemption as the scenario's mode says, and return the Pod's record."""
         info = self.engine.memo.info(pod)
         framework = self.engine.frameworks.get(info.facts.scheduler_name)
         if framework is None:
             return {"pod": info.key, "result": IGNORED}
         gate = framework.gate(info)
         if gate is not None:
-            return {"pod": info.key, "result": GATED, "gatePlugin": gate[0], "gateMessage": gate[1]}
+            plugin, message = gate
+            return {"pod": info.key, "result": GATED, "gatePlugin": plugin, "gateMessage": message}
         record = self._attempt(info)
         if record.get("nominatedNode") and self._mode != RECORD:
             self._nominate(info, record["nominatedNode"])
@@ -180,6 +185,7 @@ class ScenarioRun:
         nominator.add(info, node_name)
 
     def _attempt(self, info: PodInfo) -> Object:
+        """Run one scheduling cycle for a Pod, bind it if a node was found, and return its record."""
         decision = self.engine.decide(info)
         record: Object = {"pod": info.key, "result": decision.result}
         self._describe_filters(record, info)
@@ -194,6 +200,7 @@ class ScenarioRun:
         engine = self.engine
         record.update(self._volumes.bind(engine, info, node_name))
         engine.nominator.remove(info.uid)
+        # Each bound Pod starts one second after the previous one. Preemption compares start times when it chooses victims.
         minutes, seconds = divmod(self._bound_count, 60)
         start = f"2026-01-01T{12 + minutes // 60:02}:{minutes % 60:02}:{seconds:02}Z"
         self._bound_count += 1
@@ -216,9 +223,10 @@ class ScenarioRun:
         names = self.engine.table.names
         rejected = {}
         for row in self.engine.table.node_rows():
-            why = diagnosis.rejection(row)
-            if why is not None:
-                rejected[names[row]] = {"code": why[1].code, "plugin": why[0], "reasons": list(why[1].reasons)}
+            plugin_and_rejection = diagnosis.rejection(row)
+            if plugin_and_rejection is not None:
+                plugin, rejection = plugin_and_rejection
+                rejected[names[row]] = {"code": rejection.code, "plugin": plugin, "reasons": list(rejection.reasons)}
         if rejected:
             record["rejected"] = rejected
 

@@ -4,7 +4,7 @@ There are three kinds of count, each with one value per row (a node's index in t
 
 - A ``PodGroup`` counts the Pods with the same namespace, labels and terminating state. It is unrelated to the PodGroup API object.
 - A ``Counter`` counts the Pods that match a ``PodQuery``. Each group lists the counters whose query it matches.
-- A ``TermCounts`` counts the Pods that have (carry) one affinity or anti-affinity term.
+- A ``TermCounts`` counts the Pods that have one affinity or anti-affinity term. ``PodIndex.carriers`` maps each term to these counts.
 
 Counts are sparse (``_core/scheduler/counts``). They equal those that upstream computes in each PreFilter.
 """
@@ -19,7 +19,7 @@ from kubesim.api.selectors import Requirement, selector_of
 
 Labels = Mapping[str, str]
 Requirements = tuple[Requirement, ...] | None  # None matches nothing
-SWEEP_MIN = 2048  # ``sweep`` does nothing while there are fewer counters and carriers than this
+SWEEP_MIN = 2048  # ``sweep`` does nothing while there are fewer counters and term counts than this
 Pair = tuple[str, str]  # a label and its value
 GroupKey = tuple[str, tuple[Pair, ...], bool]  # (namespace, labels, is terminating)
 
@@ -76,22 +76,22 @@ class AffinityTerm(NamedTuple):
 
 
 class PodIndex:
-    """All groups, counters and carriers of one node table.
+    """All groups, counters and term counts of one node table.
 
-    They are indexed by label, so adding a workload does not cost a pass over all others.
+    They are indexed by label, so the Pods of a new workload need not be compared with the selectors of all other workloads.
     """
 
     def __init__(self) -> None:
         self.term_epoch = 0  # grows when ``carriers`` changes
-        self.generation = 0  # grows when counters and carriers were dropped, so caches must look theirs up again
-        self.has_counters = False  # while this is false, the compiled ``Residents`` maintains ``groups`` directly
-        self._sweep_at = SWEEP_MIN
+        self.generation = 0  # grows when ``sweep`` drops counts; code that keeps a reference to one must then look it up again
+        self.has_counters = False  # while this is false, compiled code (residents.pyx) updates ``groups`` without calling ``add``
+        self._sweep_threshold = SWEEP_MIN
         self.carriers: dict[AffinityTerm, TermCounts] = {}
         self.groups: dict[GroupKey, PodGroup] = {}
         self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # label -> value -> groups; only for queried labels
         self._counters: dict[PodQuery, Counter] = {}
         self._counters_by_selector: SelectorIndex[Counter] = SelectorIndex()  # by their first selector
-        self._carriers_by_selector: SelectorIndex[TermCounts] = SelectorIndex()
+        self._term_counts_by_selector: SelectorIndex[TermCounts] = SelectorIndex()
 
     def add(self, row: int, key: GroupKey, terms: tuple[AffinityTerm, ...], sign: int = 1) -> None:
         """Count a Pod on a row, or remove it with ``sign=-1``. O(matching counters + its terms)."""
@@ -109,8 +109,9 @@ class PodIndex:
         if self._counters:
             namespace, labels, is_terminating = key
             for counter in self._counters_by_selector.selecting(namespace, dict(labels)):
+                query = counter.question
                 # The index has already matched the query's first selector.
-                if (len(counter.question.selectors) == 1 and not is_terminating) or counter.question.matches(key):
+                if (len(query.selectors) == 1 and not is_terminating) or query.matches(key):
                     group.counters += (counter,)
             for label, value in labels:
                 if label in self._groups_by_label:
@@ -119,7 +120,8 @@ class PodIndex:
 
     def _drop_group(self, key: GroupKey) -> None:
         del self.groups[key]
-        for label, value in key[1]:
+        _, labels, _ = key
+        for label, value in labels:
             if (by_value := self._groups_by_label.get(label)) is not None:
                 del by_value[value][key]
                 if not by_value[value]:
@@ -136,21 +138,21 @@ class PodIndex:
 
     def carrier(self, term: AffinityTerm) -> TermCounts:
         """Return the counts of the Pods that have this term, creating empty counts for a new term."""
-        carrier = self.carriers.get(term)
-        if carrier is None:
-            carrier = self.carriers[term] = TermCounts(term)
+        counts = self.carriers.get(term)
+        if counts is None:
+            counts = self.carriers[term] = TermCounts(term)
             namespaces = term.namespaces if term.namespace_requirements is None else None
-            self._carriers_by_selector.set(carrier, selector_of(term.requirements), namespaces)
+            self._term_counts_by_selector.set(counts, selector_of(term.requirements), namespaces)
             self.term_epoch += 1
-        return carrier
+        return counts
 
     def term_count(self, namespace: str, labels: Labels) -> int:
-        """Return a number that grows with each new term that may select such a Pod."""
-        return len(self._carriers_by_selector.candidates(namespace, labels))
+        """Return how many known terms may select a Pod with this namespace and these labels. It grows with each new such term."""
+        return len(self._term_counts_by_selector.candidates(namespace, labels))
 
     def terms_selecting(self, namespace: str, labels: Labels, namespace_labels: Labels) -> list[TermCounts]:
-        """Return the carriers whose term selects a Pod, oldest first."""
-        selecting = self._carriers_by_selector.selecting(namespace, labels)
+        """Return the counts of each term that selects a Pod with this namespace and these labels, the oldest term first."""
+        selecting = self._term_counts_by_selector.selecting(namespace, labels)
         return [each for each in selecting if each.term.applies_to_namespace(namespace, namespace_labels)]
 
     def counter(self, query: PodQuery) -> Counter:
@@ -170,20 +172,20 @@ class PodIndex:
         return counter
 
     def sweep(self) -> None:
-        """Drop the counters and carriers without Pods if they are the majority. Call it before a cycle. Amortized O(1)."""
+        """Drop the empty counters and term counts if they are the majority. Call it before a scheduling cycle. Amortized O(1)."""
         total = len(self._counters) + len(self.carriers)
-        if total < self._sweep_at:
+        if total < self._sweep_threshold:
             return
         queries = [query for query, counter in self._counters.items() if not counter.size]
-        terms = [term for term, carrier in self.carriers.items() if not carrier.size]
+        terms = [term for term, counts in self.carriers.items() if not counts.size]
         if 2 * (len(queries) + len(terms)) > total:
             for query in queries:
                 self._counters_by_selector.remove(self._counters.pop(query))
             for term in terms:
-                self._carriers_by_selector.remove(self.carriers.pop(term))
+                self._term_counts_by_selector.remove(self.carriers.pop(term))
             self.generation += 1
             self.term_epoch += 1
-        self._sweep_at = max(SWEEP_MIN, 2 * (len(self._counters) + len(self.carriers)))
+        self._sweep_threshold = max(SWEEP_MIN, 2 * (len(self._counters) + len(self.carriers)))
 
     def check(self, pods_by_row: list[Any]) -> None:
         """Compare every count with one rebuilt from ``pods_by_row``, which has each Pod's (group key, terms). Raises AssertionError."""
@@ -191,6 +193,6 @@ class PodIndex:
         for query, counter in self._counters.items():
             counts = [sum(query.matches(key) for key, _ in pods) for pods in pods_by_row]
             assert counter.dense(len(counts)).tolist() == counts, query
-        for term, carrier in self.carriers.items():
+        for term, term_counts in self.carriers.items():
             counts = [sum(terms.count(term) for _, terms in pods) for pods in pods_by_row]
-            assert carrier.dense(len(counts)).tolist() == counts, term
+            assert term_counts.dense(len(counts)).tolist() == counts, term

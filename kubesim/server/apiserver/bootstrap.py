@@ -105,7 +105,7 @@ def bootstrap(server: ApiServer, requests: Iterable[Request]) -> list[str]:
 
 def maintain_kubernetes_service(server: ApiServer, service_cidr: str, address: str, port: int) -> None:
     """Every ten seconds, recreate the ``kubernetes`` Service and its endpoints if they were deleted."""
-    # PRIORITY_STANDING marks a background timer, which does not keep the simulation from being idle.
+    # PRIORITY_BACKGROUND marks a background timer, which does not keep the simulation from being idle.
     server.kernel.after(
         SERVICE_CHECK_INTERVAL_NS, maintain_kubernetes_service, server, service_cidr, address, port, priority=PRIORITY_BACKGROUND
     )

@@ -23,8 +23,8 @@ from kubesim.server.http.http2_client import ClientConnection, ClientStream
 
 TIMEOUT_SECONDS = 10.0
 CONNECT_SECONDS_MAX = 2.0
-RETRY_SECONDS = 0.05  # after a round of all endpoints
-PING_SECONDS = 5.0
+RETRY_SECONDS = 0.05  # the pause before a call or a watch is retried
+PING_SECONDS = 5.0  # the time between HTTP/2 pings
 UNAVAILABLE, UNKNOWN_CODE = 14, 2  # gRPC status codes
 HTTP2_CANCEL = 8
 
@@ -112,7 +112,7 @@ class _Call:
             self._on_message(decode(self._method.response, message))
 
     def end_of_request(self) -> None:
-        """Handle the end of the response, whose trailers have the status. The method's name comes from the server side."""
+        """Handle the end of the response, whose trailers have the status. The name is shared with the server's stream handlers."""
         headers = self.stream.headers
         self.stream.close()
         status = headers.get("grpc-status", "")
@@ -301,7 +301,7 @@ class RemoteEtcd:
             self._close_if_idle(connection)
 
     async def watch(self, start_revision: int, on_events: Callable[[list[Fields], int], object]) -> int:
-        """Watch all keys from a revision on. ``on_events(events, revision)`` gets whole revisions, in order.
+        """Watch all keys from a revision on. ``on_events(events, revision)`` gets the events in order, never splitting a revision.
 
         Returns the compaction revision if the next revision is compacted, and 0 once the client is closed.
         """

@@ -1,4 +1,9 @@
-"""A member's HTTP endpoints for health, readiness, version and metrics. Upstream: etcd ``server/etcdserver/api/etcdhttp``."""
+"""An etcd member's HTTP endpoints for health, readiness, version and metrics.
+
+Each handler gets the member's API state (``context``), the URL's query string, and a callback that sends the response.
+
+Upstream: etcd ``server/etcdserver/api/etcdhttp``.
+"""
 
 from collections.abc import Callable
 from urllib.parse import parse_qs
@@ -43,6 +48,7 @@ def health(context: Context, query: str, respond: Respond) -> None:
     if context.member.node.raft.learner:
         report("")  # a learner serves only requests that need no quorum
         return
+    # Try a linearizable read. ``start`` runs the coroutine and calls back with (result, error). "QGET" is etcd's word for a quorum read.
     start(context.read_barrier(), lambda _, error: report(f"QGET ERROR:{error}" if error is not None else ""))
 
 

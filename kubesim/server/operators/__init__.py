@@ -1,5 +1,6 @@
 """Runs unmodified Kubernetes operators against a simulated cluster.
 
-A kopf operator runs inside this interpreter on the cluster's virtual clock (``kopf_operator``). The base class ``operator``, the HTTP
-server ``gateway`` and ``endpoint`` are shared with operators that run as real processes (``kubesim.server.programs``).
+The module ``kopf_operator`` runs a kopf operator inside this interpreter, on the cluster's virtual clock. The modules ``operator`` (the
+base class), ``gateway`` (the HTTP server) and ``endpoint`` also serve the operators that run as real processes
+(``kubesim.server.programs``).
 """

@@ -45,6 +45,7 @@ def details_of(results: Results) -> dict[str, Any]:
     series = results.series
     return {
         "resources": sections.by_scarcity(series),
+        # "stranded" resources are free, but the workload's Pods cannot use them because they do not fit on the node.
         **{part: sections.percent_lines(series, part) for part in ("allocated", "stranded")},
         **{column: thin(series.array("time"), series.array(column)) for column in ("pending_pods", "nodes_in_use")},
         "faults": sections.fault_spans(results.faults),
@@ -56,8 +57,9 @@ def details_of(results: Results) -> dict[str, Any]:
 
 
 def _service_details(results: Results) -> dict[str, Any]:
-    """Return the ready Pods over time of a few Services and workloads, those with a demand first, if the run had demand or faults."""
-    rows = sorted(results.services, key=lambda row: row["unserved_demand"] is None)[:CHARTS_MAX] if results.lead() else []
+    """Return the number of ready Pods over time for a few Services and workloads. Those with a simulated load (demand) come first."""
+    has_demand_or_faults = bool(results.lead())  # the summary has a lead paragraph about Services only in that case
+    rows = sorted(results.services, key=lambda row: row["unserved_demand"] is None)[:CHARTS_MAX] if has_demand_or_faults else []
     ready = {service_sections.name_of(row): service_sections.lines(results.replicas, row, "ready")["ready"] for row in rows}
     return {"ready": ready} if ready else {}
 
@@ -71,8 +73,10 @@ def _rows_to_show(table: Table) -> dict[str, list[Row]]:
     means = defaultdict(list, {metric: [row["mean"] for row in each] for metric, each in rows.items()})
     irrelevant = [metric for metric in HIDDEN_IF_ZERO if not any(means[metric])]
     irrelevant += [metric for metric, pod_metric in POD_EQUIVALENTS.items() if means[metric] == means[pod_metric]]
-    irrelevant += [] if means["unserved_demand"] or any(means["outages"]) else SERVICE_METRICS
-    irrelevant += [] if means["nodes_launched"] else ["node_hours"]
+    if not means["unserved_demand"] and not any(means["outages"]):
+        irrelevant += SERVICE_METRICS
+    if not means["nodes_launched"]:
+        irrelevant.append("node_hours")
     irrelevant += [metric for metric in JOB_METRICS if metric not in (*SHOWN_JOB_METRICS, *POD_EQUIVALENTS, *HIDDEN_IF_ZERO)]
     return {metric: each for metric, each in rows.items() if metric not in (*ALWAYS_HIDDEN, *hidden_costs, *irrelevant)}
 
@@ -96,7 +100,7 @@ def _summary_sentence(name: str, baseline: str, pairs: list[tuple[Row, Row]]) ->
         clauses.append(f"{verdict} in {metric.label} ({metric.format(row['mean'])} against {metric.format(base['mean'])}){others}")
     if clauses:
         return f"Against {baseline}, {name} is {', but '.join(clauses)}."
-    verdicts = {row["verdict"] for row, _ in pairs if row["pairs"]}
+    verdicts = {row["verdict"] for row, _ in pairs if row["pairs"]}  # "pairs" counts the seeds with a value in both variants
     if verdicts == {"same"}:
         return f"{name} gives the same results as {baseline}."
     if "within noise" in verdicts:
@@ -136,14 +140,15 @@ def owner_sections(owners: Table, variants: Sequence[str]) -> list[Section]:
 
 def _cell(row: Row) -> Cell:
     """Format a mean, with a note on its difference from the baseline. Differences of percentages are in percentage points (pp)."""
-    show = describe(row["metric"]).format
-    if show is duration:
-        show = partial(duration, like=row["mean"] or row["difference"])
+    format_value = describe(row["metric"]).format
+    if format_value is duration:
+        format_value = partial(duration, like=row["mean"] or row["difference"])
     if row["difference"] is None or row["verdict"] == "same":
-        return Cell(show(row["mean"]), "same" if row["verdict"] == "same" else "")
-    margin = "" if row["high"] is None else f" ± {show(row['high'] - row['difference'])}"
-    note = f"{'-' if row['difference'] < 0 else '+'}{show(abs(row['difference']))}{margin}, {row['verdict']}".replace("%", "pp")
-    return Cell(show(row["mean"]), note, COLOURS.get(row["verdict"], ""))
+        return Cell(format_value(row["mean"]), "same" if row["verdict"] == "same" else "")
+    margin = "" if row["high"] is None else f" ± {format_value(row['high'] - row['difference'])}"
+    sign = "-" if row["difference"] < 0 else "+"
+    note = f"{sign}{format_value(abs(row['difference']))}{margin}, {row['verdict']}".replace("%", "pp")
+    return Cell(format_value(row["mean"]), note, COLOURS.get(row["verdict"], ""))
 
 
 def detail_sections(details: Mapping[str, Row], seed: int) -> list[Section]:

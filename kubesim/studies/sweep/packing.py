@@ -18,14 +18,16 @@ from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]
 
-_LIBRARIES = (Path(sysconfig.get_path("stdlib")), Path(__file__).parents[2])
+_LIBRARIES = (Path(sysconfig.get_path("stdlib")), Path(__file__).parents[2])  # the folders of the standard library and of kubesim
+# The attributes that Python adds to a class, which a fingerprint ignores.
 _CLASS_BOOKKEEPING = ("__module__", "__doc__", "__dict__", "__weakref__", "__slotnames__", "__firstlineno__", "_abc_impl")
 
 
 @cache
 def _is_user_file(file: str) -> bool:
     path = Path(file)
-    return path.suffix == ".py" and not {"site-packages", "dist-packages"} & {*path.parts} and not any(map(path.is_relative_to, _LIBRARIES))
+    is_installed = "site-packages" in path.parts or "dist-packages" in path.parts
+    return path.suffix == ".py" and not is_installed and not any(map(path.is_relative_to, _LIBRARIES))
 
 
 def _is_user_module(name: str) -> bool:
@@ -84,6 +86,7 @@ def fingerprint(value: Any) -> str:
 
 
 def _digest(value: Any, seen: dict[int, tuple[Any, str]]) -> str:
+    """Return the hash of a value. ``seen`` maps the id of each visited value to (value, hash); the hash is "cycle" while it is computed."""
     if value is None or isinstance(value, str | int | float | bytes):
         return repr(value)
     if id(value) not in seen:

@@ -36,7 +36,8 @@ def run_task(version: str, function: bytes, arguments: bytes, seed: int) -> Outc
         try:
             given = unpack(arguments)
             files = {name: value.restore(Path(folder, name)) for name, value in given.items() if isinstance(value, InputFile)}
-            return {"values": _values(unpack(function)(**{**given, **files}, seed=seed))}
+            result = unpack(function)(**{**given, **files}, seed=seed)
+            return {"values": _values(result)}
         except (Exception, SystemExit) as error:
             # Remove the temporary folder's name, so that the message is the same on every worker.
             return {key: text.replace(f"{folder}/", "") for key, text in failure(error).items()}
@@ -48,7 +49,7 @@ def failure(error: BaseException) -> Outcome:
 
 
 def _values(result: Any) -> dict[str, Any]:
-    """Return a result as columns. They pass through JSON here, so that a fresh result equals one that is read back from disk."""
+    """Return a result as a dict from column name to value. It passes through JSON, so that it equals a result that is read from disk."""
     if isinstance(result, Results):
         result = result.metrics
     text = json.dumps(dict(result) if isinstance(result, Mapping) else {"value": result}, default=_numpy_to_json)

@@ -2,7 +2,7 @@
 
 With a *warm start*, the selection also has the jobs that were running or waiting when the window began, with their remaining duration.
 
-Dimension key: J all jobs, K the selected jobs.
+An array with the suffix ``_J`` has one entry per job, and one with ``_K`` has one per selected job.
 """
 
 from typing import NamedTuple
@@ -15,7 +15,8 @@ from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.tables.values import TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER
 
-SPAN_NS_MAX = 10 * 365 * DAY  # the longest span of arrivals and the longest duration; a later first arrival is a Unix timestamp
+# The longest duration of a job or a trace. A larger time is taken as a Unix timestamp, and not as an offset from the trace's start.
+SPAN_NS_MAX = 10 * 365 * DAY
 Ints = NDArray[np.int64]
 
 
@@ -46,7 +47,11 @@ class SelectedJobs(NamedTuple):
 
 
 def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_ns: int, source: str) -> SelectedJobs:
-    """Return the jobs to keep. ``origin_ns`` is the trace's time 0 as written in the file. Raises ValueError if the window is empty."""
+    """Return the jobs to keep. Raises ValueError if no job arrives in the window.
+
+    ``size_J`` is each job's number of Pods, and ``work`` has its requests and duration. ``origin_ns`` is the trace's time 0 as written in
+    the file, and ``source`` names the file in messages.
+    """
     jobs = np.argsort(times.arrival_ns_J, kind="stable")
     from_ns = 0
     left_out = []
@@ -58,7 +63,8 @@ def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_
         is_inside_J[earlier] = True
         left_out.append(work.totals("jobs outside the window", ~is_inside_J))
     if selection.limit is not None:
-        is_within = size_J[jobs].cumsum() - size_J[jobs] < selection.limit
+        earlier_pod_count = size_J[jobs].cumsum() - size_J[jobs]  # for each job, the Pods of all jobs before it
+        is_within = earlier_pod_count < selection.limit
         left_out.append(work.totals("jobs past the limit", jobs[~is_within]))
         jobs = jobs[is_within]
     selected_times = Times(*(each[jobs] for each in times))
@@ -67,14 +73,15 @@ def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_
         selected_times, done_ns_K = _remaining_at(selected_times, from_ns)
         if done_ns_K.any():
             done = Work(work.millicores_J[jobs], work.gpu_milli_J[jobs], done_ns_K)
-            left_out.append(done.totals("work done before the window")._replace(rows=0))
+            left_out.append(done.totals("work done before the window")._replace(rows=0))  # only work is left out here, not whole jobs
     return SelectedJobs(jobs, selected_times._replace(arrival_ns_J=np.maximum(selected_times.arrival_ns_J - from_ns, 0)), left_out)
 
 
 def _bounds(window: tuple[int | None, int | None], arrival_J: Ints, origin_ns: int, source: str) -> tuple[int, int]:
     """Return the window relative to the trace's time 0. A bound above ``SPAN_NS_MAX`` is a timestamp, so ``origin_ns`` is subtracted."""
     from_ns, to_ns = (end if end is None or end <= SPAN_NS_MAX else min(end, TIME_NS_MAX) - origin_ns for end in window)
-    from_ns, to_ns = max(from_ns or 0, 0), TIME_NS_MAX if to_ns is None else to_ns
+    from_ns = max(from_ns or 0, 0)
+    to_ns = TIME_NS_MAX if to_ns is None else to_ns
     if not ((arrival_J >= from_ns) & (arrival_J < to_ns)).any():
         first, last = (format_duration(int(each) // SECOND * SECOND) for each in (arrival_J.min(), arrival_J.max()))
         raise ValueError(f"{source}: no job arrives in the window; expected one that overlaps {first}..{last}")

@@ -20,7 +20,7 @@ NOT_POSITIVE = "must be greater than zero"
 
 
 def storage_class_cell(obj: Object, now_ns: int) -> str:
-    """Return the storage class of a claim or volume. The beta annotation takes precedence."""
+    """Return the storage class of a claim or volume, for its column in ``kubectl get``. The beta annotation takes precedence."""
     name: str | None = annotations_of(obj).get("volume.beta.kubernetes.io/storage-class")
     if name is not None:
         return name
@@ -39,7 +39,7 @@ def default_claim(claim: Object) -> Object:
 def access_mode_errors(modes: Sequence[str], path: str) -> list[FieldError]:
     """Return errors for access modes that are unknown or cannot be combined."""
     errs = [field.not_supported(path, mode, ACCESS_MODES) for mode in modes if mode not in ACCESS_MODES]
-    if "ReadWriteOncePod" in modes and any(mode in ACCESS_MODES[:3] for mode in modes):
+    if "ReadWriteOncePod" in modes and any(mode in ACCESS_MODES and mode != "ReadWriteOncePod" for mode in modes):
         errs.append(field.forbidden(path, "may not use ReadWriteOncePod with other access modes"))
     return errs
 

@@ -1,5 +1,8 @@
 """Defaults of a container: pull policy, probes, ports, environment, resources.
 
+No function changes its argument. Each returns a changed copy, or the same object if nothing had to change. ``map_field(obj, name,
+function)`` applies a function to one field in that way, and ``with_defaults`` adds the fields that are missing.
+
 Upstream: pkg/apis/core/v1/defaults.go. A Pod copies missing requests from its limits; a Pod template does not.
 """
 
@@ -37,8 +40,8 @@ def default_requests(container: Object) -> Object:
 def _tag_of(image: str) -> str:
     """Return the tag of an image reference, or "latest" if it has neither a tag nor a digest."""
     if "@" in image:
-        head = image.partition("@")[0].rpartition("/")[2]
-        return head.partition(":")[2]
+        name_and_tag = image.partition("@")[0].rpartition("/")[2]
+        return name_and_tag.partition(":")[2]
     return image.rpartition("/")[2].partition(":")[2] or "latest"
 
 
@@ -76,7 +79,7 @@ def _rounded_cached(text: str) -> str:
 
 def _rounded(text: Any) -> str:
     amount = quantity.parse(quantity.as_text(text))
-    if amount.nanos % 1_000_000 == 0:
+    if amount.nanos % 1_000_000 == 0:  # already a multiple of 0.001
         canonical = quantity.canonical(quantity.as_text(text))
         return text if canonical == text else canonical
     return quantity.from_milli(quantity.milli_value(quantity.as_text(text)), amount.format)
@@ -103,6 +106,7 @@ def requests_from_limits(resources: Object) -> Object:
     return resources if defaulted is resources.get("requests") else {**resources, "requests": defaulted}
 
 
+# (a field of a container, the function that applies its defaults)
 _DEFAULTERS: tuple[tuple[str, Transform], ...] = (
     ("ports", lambda ports: map_items(ports, lambda port: with_defaults(port, _PORT_DEFAULTS))),
     ("env", lambda variables: map_items(variables, _default_env)),

@@ -42,7 +42,10 @@ class StreamingResponse(NamedTuple):
 
 
 class StreamingSubresources:
-    """Handles the streaming subresources. ``wake`` lets the simulation run the events that became due during a wait."""
+    """Handles the streaming subresources. A ``Call`` is a parsed HTTP request, and ``receive`` and ``send`` are its ASGI callables.
+
+    ``wake`` lets the simulation run the events that became due during a wait. ``is_stopping`` returns whether the server is shutting down.
+    """
 
     def __init__(self, containers: Containers, wake: Callable[[], object], is_stopping: Callable[[], bool]) -> None:
         self._containers = containers
@@ -101,7 +104,7 @@ class StreamingSubresources:
         """
         container_key = call.target.namespace, call.target.name, options.get("container", "")
         pod, _ = self._containers.find(*container_key)
-        self._containers.node_of(pod)
+        self._containers.node_of(pod)  # called only for the error that it may raise
         if not is_translated:
             self._containers.find_running(*container_key)
 
@@ -134,7 +137,8 @@ class StreamingSubresources:
                     await send({"type": "websocket.send", "bytes": bytes((channel,)) + data[start : start + MESSAGE_BYTES_MAX]})
 
         has_input = bool(options.get("stdin"))
-        if not (has_input and is_session(command)):
+        if not (has_input and is_session(command)):  # a single command, which may still start an interactive shell
+            # The user can register rules that handle commands in Python. Such a rule may read stdin too.
             wants_input = has_input and (reads_input(command) or shell.has_rule_that_reads(command))
             outcome = shell.run(command, await stdin.read_all() if wants_input else b"")
             await send_output(outcome)

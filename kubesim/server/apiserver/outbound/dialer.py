@@ -55,7 +55,7 @@ class Dialer:
         self._reserved = (POOL, *reserved, *([POD_RANGE] if runs_kubelets else []))  # POOL has the IPs of simulated load balancers
 
     async def __call__(self, host: str, port: int, context: ssl.SSLContext | None, server_name: str | None) -> Connection:
-        """Connect to the first address of a host that accepts. Raises Refused, OSError."""
+        """Connect to the first address of a host that accepts. Raises DialRefused or OSError."""
         if not 0 < port <= 65535:
             raise DialRefused(f"dial tcp: address {port}: invalid port")
         self._check(host, port)

@@ -13,7 +13,7 @@ from kubesim._core.support.columns import decimals
 from kubesim.workload.traces.csv_rows import EMPTY
 
 JOINER = "\0"  # separates the cells within a chunk
-CHUNK_ROWS = 512  # few enough that the rows of a chunk never start a garbage collection
+CHUNK_ROWS = 512  # the cells per chunk; reading this few rows at a time allocates too little to trigger Python's garbage collector
 _NUMBER_BYTES = b"0123456789.eE+- \0"
 _BLANK = re.compile(r"\s")
 
@@ -31,11 +31,12 @@ class Cells:
     @classmethod
     def of(cls, values: Any) -> Self:
         """Return the cells for an array or a sequence of any values."""
-        if isinstance(values, np.ndarray) and values.dtype.kind in "iuf":
+        if isinstance(values, np.ndarray) and values.dtype.kind in "iuf":  # integers or floats
+            # A float32 is converted through its text, so that 0.1 does not become 0.10000000149.
             return cls(array=values.astype(str).astype(float) if values.dtype == np.float32 else values)
-        if isinstance(values, np.ndarray) and values.dtype.kind == "m":
+        if isinstance(values, np.ndarray) and values.dtype.kind == "m":  # timedelta64
             values = [f"{seconds!r}s" if seconds >= 0 else str(seconds) for seconds in (values / np.timedelta64(1, "s")).tolist()]
-        elif isinstance(values, np.ndarray):
+        elif isinstance(values, np.ndarray):  # the dtype kind "M" is datetime64
             values = (np.datetime_as_string(values, "us") if values.dtype.kind == "M" else values).tolist()
         texts = [value.replace(JOINER, " ") if isinstance(value, str) else _text(value) for value in values]
         return cls([JOINER.join(texts[start : start + CHUNK_ROWS]) for start in range(0, len(texts), CHUNK_ROWS)])
@@ -48,6 +49,7 @@ class Cells:
 
     @cached_property
     def _starts(self) -> list[int]:
+        """The index of the first row of each chunk."""
         return [0, *accumulate(chunk.count(JOINER) + 1 for chunk in self.chunks)]
 
     def joined(self) -> Iterator[str]:
@@ -116,9 +118,11 @@ def _text(value: Any) -> str:
 
 
 def _floats(chunk: str) -> Any:
-    if (numbers := decimals(chunk)) is not None:
+    """Convert a chunk to an array of floats, with NaN for an empty cell. Raises ValueError if a cell is not a plain number."""
+    numbers = decimals(chunk)  # the compiled fast path, for simple decimals only
+    if numbers is not None:
         return numbers
-    if chunk.encode("ascii").translate(None, _NUMBER_BYTES):  # float() also takes "inf" and "1_000"
+    if chunk.encode("ascii").translate(None, _NUMBER_BYTES):  # other characters remain; float() would accept "inf" and "1_000"
         raise ValueError
     cells = chunk.split(JOINER)
     return np.fromiter(map(float, [cell or "nan" for cell in cells] if "" in cells else cells), float, len(cells))

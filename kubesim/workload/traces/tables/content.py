@@ -1,7 +1,7 @@
 """``Content``: the first stage of reading a table, such as a trace of jobs.
 
-It loads and decompresses a file, a folder of parts, or a table in memory. Format readers then inspect it to detect their format, and
-split it into a ``Grid`` (a header and columns of unparsed cells).
+It loads and decompresses a file, a folder of numbered part files, or a table in memory. The reader of each trace format then inspects the
+content to recognise its format, and splits it into a ``Grid`` (a header and columns of unparsed cells).
 """
 
 import io
@@ -64,7 +64,8 @@ class Content:
         """The decoded text, with LF line endings; empty if the source is not text."""
         if not self.is_text:
             return ""
-        text, self.raw = decode(self.raw, self.name).replace(JOINER, "\ufffd"), b""
+        text = decode(self.raw, self.name).replace(JOINER, "\ufffd")  # JOINER (NUL) is reserved as the separator of stored cells
+        self.raw = b""
         if len(text) > ROWS_MAX and text.count("\n") > ROWS_MAX + ROWS_MAX // 10:
             raise ValueError(f"{self.name}: the file is too long; expected at most {ROWS_MAX:,} rows")
         return text
@@ -81,6 +82,7 @@ class Content:
             return None
         try:
             if len(self.head) > 1 and all(line.startswith("{") and line.rstrip().endswith("}") for line in self.head[:2]):
+                # JSON Lines: put commas between the lines, and parse them as one array.
                 return orjson.loads("[" + re.sub(r"\}(?=[ \t]*\n\s*\{)", "},", self.text) + "]")
             return orjson.loads(self.text)
         except orjson.JSONDecodeError as error:
@@ -93,6 +95,7 @@ class Content:
             self.table = from_memory(self.json, self.name)
         if self.table is not None:
             return {(0, ","): set(map(header_key, self.table.header))}
+        # A comma is tried even if the line has none, so that a header with a single column is found.
         splits = ((index, each, line) for index, line in enumerate(self.head) for each in SEPARATORS if each in line or each == ",")
         return {(index, separator): set(map(header_key, line.split(separator, 1000))) for index, separator, line in splits}
 
@@ -137,10 +140,12 @@ def parquet_files(folder: Path) -> list[Path]:
         return []
     files = (each for each in folder.rglob("*") if each.is_file())
     visible = [each for each in files if not any(part.startswith((".", "_")) for part in each.relative_to(folder).parts)]
+    # Pad the numbers in the paths with zeros, so that part-2 sorts before part-10.
     return sorted(visible, key=lambda each: re.sub(r"\d+", lambda digits: digits[0].zfill(20), str(each)))
 
 
 def _is_partition(path: Path) -> bool:
+    """Whether a path is a Hive-style partition folder of a Parquet data set, such as ``day=3``."""
     return "=" in path.name and path.is_dir() and any(path.rglob("*.parquet"))
 
 
@@ -189,14 +194,14 @@ def _read_limited(file: Any, name: str) -> bytes:
 def _unpacked(raw: bytes, name: str) -> bytes:
     """If ``raw`` is a ZIP or tar archive, return the content of its only file. Otherwise return it unchanged."""
     for _ in range(2):  # archives may be nested once, such as a .tar.gz in a ZIP file
-        if not raw.startswith(ZIP) and raw[257:262] != b"ustar":
+        if not raw.startswith(ZIP) and raw[257:262] != b"ustar":  # "ustar" at offset 257 marks a tar archive
             break
         import lzma
         import tarfile
         import zipfile
 
         try:
-            with _opened(raw, name) as file:
+            with _open_only_member(raw, name) as file:
                 raw = _read_limited(file, name)
         except (OSError, EOFError, RuntimeError, zlib.error, lzma.LZMAError, tarfile.TarError, zipfile.BadZipFile) as error:
             raise ValueError(f"{name}:1: {DAMAGED}: {error}") from None
@@ -204,7 +209,7 @@ def _unpacked(raw: bytes, name: str) -> bytes:
 
 
 @contextmanager
-def _opened(raw: bytes, name: str) -> Iterator[IO[bytes]]:
+def _open_only_member(raw: bytes, name: str) -> Iterator[IO[bytes]]:
     import tarfile
     import zipfile
 
@@ -217,6 +222,7 @@ def _opened(raw: bytes, name: str) -> Iterator[IO[bytes]]:
 
 
 def _only_member(members: Sequence[str], name: str) -> str:
+    """Return the name of an archive's only data file, ignoring hidden files, READMEs and licences. Raises ValueError otherwise."""
     if "[Content_Types].xml" in members or "mimetype" in members:
         raise ValueError(f"{name}: this is a spreadsheet's workbook; expected CSV, as which it can be saved")
     members = [each for each in members if not re.search(r"(?i)(^|/)(\.[^/]|__MACOSX|readme|licen[sc]e)", each)]
@@ -247,4 +253,5 @@ def _parquet(source: bytes | list[Path], name: str) -> Grid:
         table = read(use_threads=False)
     except (arrow.ArrowException, OSError) as error:
         raise ValueError(f"{name}: the Parquet file is cut off or damaged: {error}") from None
+    # Drop the index columns that pandas and Dask add.
     return from_memory(table.drop([each for each in table.column_names if each.startswith(("__index_level_", "__null_dask_index"))]), name)
