@@ -110,6 +110,23 @@ def test_a_watch_shows_a_pod_as_terminating_before_its_immediate_deletion():
         assert [json.loads(response.read1())["type"] for _ in range(2)] == ["MODIFIED", "DELETED"]  # each in a chunk of its own
 
 
+def test_a_pod_watch_does_not_fall_behind_a_series_of_deletions():
+    with Live(nodes=0, components="apiserver", disable_admission_plugins="ServiceAccount", for_envtest=True) as served:
+        names = [f"web-{number}" for number in range(4)]
+        pods = [served.create(f"{CORE}/pods", name, spec={"containers": [{"name": "main", "image": "web:1"}]}) for name in names]
+        watch = served.connect()
+        watch.request("GET", f"{CORE}/pods?watch=true&resourceVersion={pods[-1]['metadata']['resourceVersion']}")
+        response = watch.getresponse()
+        for name in names:
+            served.ok("DELETE", f"{CORE}/pods/{name}")
+        watch.sock.setblocking(False)
+        received = b""
+        with suppress(OSError):
+            while data := response.fp.read1():
+                received += data
+        assert received.count(b'"type":"MODIFIED"') == len(names)
+
+
 def test_the_folder_is_printed_and_real_programs_are_not_overwritten(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     assert main(["envtest"]) == main(["envtest", "--json", "--nodes", "1"]) == 0

@@ -135,6 +135,9 @@ class App:
             outcome.abort()
         elif isinstance(outcome, Response):
             self._audit_response(call, outcome.status, outcome.body)
+            if self.deletion_gap_seconds and call.method == "DELETE" and "/pods/" in call.path:
+                # Respond after the second write, as upstream does. Otherwise the gaps add up, and Pod watches fall behind all others.
+                await asyncio.sleep(self.deletion_gap_seconds)
             await self._send(call, outcome, send)
         else:
             if isinstance(outcome, WatchStream) or call.is_watch or call.target.subresource in SUBRESOURCES:
