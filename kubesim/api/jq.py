@@ -45,10 +45,10 @@ class Query:
 def parse(source: str) -> Query:
     """Parse an expression. Raises JqError with the cause and position."""
     parser = _Parser(source)
-    found = parser.pipe(0)
+    compiled = parser.pipe(0)
     if parser.peek() != "":
         raise parser.error(f'unexpected "{parser.peek()}"')
-    return Query(source, found)
+    return Query(source, compiled)
 
 
 class _Parser:
@@ -61,20 +61,21 @@ class _Parser:
         self.source = source
         self.tokens: list[tuple[str, str, int]] = []  # (group name in _TOKEN, text, offset in the source)
         self.position = 0
-        at = 0
-        while source[at:].strip():
-            match = _TOKEN.match(source, at)
+        offset = 0
+        while source[offset:].strip():
+            match = _TOKEN.match(source, offset)
             if match is None:
-                raise JqError(f"{source!r}: not understood from character {at + 1} on")
-            self.tokens.append((str(match.lastgroup), match[str(match.lastgroup)], match.start(str(match.lastgroup))))
-            at = match.end()
+                raise JqError(f"{source!r}: not understood from character {offset + 1} on")
+            kind = str(match.lastgroup)
+            self.tokens.append((kind, match[kind], match.start(kind)))
+            offset = match.end()
             if len(self.tokens) > TOKENS_MAX:
                 raise JqError(f"{source!r:.60} is too long or nested too deeply; expected at most {TOKENS_MAX} tokens")
 
     def error(self, message: str) -> JqError:
-        at = self.tokens[self.position][2] if self.position < len(self.tokens) else len(self.source)
+        offset = self.tokens[self.position][2] if self.position < len(self.tokens) else len(self.source)
         return JqError(
-            f"{self.source!r}: {message} at character {at + 1}; expected paths, |, select(), comparisons and jq's simple functions"
+            f"{self.source!r}: {message} at character {offset + 1}; expected paths, |, select(), comparisons and jq's simple functions"
         )
 
     def peek(self) -> str:
@@ -115,10 +116,10 @@ class _Parser:
 
         def run(value: Any) -> Iterator[Any]:
             try:
-                found = [output for output in left(value) if output is not None and output is not False]
+                truthy_outputs = [output for output in left(value) if output is not None and output is not False]
             except JqError:
-                found = []
-            return iter(found) if found else right(value)
+                truthy_outputs = []
+            return iter(truthy_outputs) if truthy_outputs else right(value)
 
         return run
 
@@ -144,63 +145,64 @@ class _Parser:
 
     def term(self, depth: int) -> Filter:
         kind, text, _ = self.tokens[self.position] if self.position < len(self.tokens) else ("", "", 0)
-        found: Filter
+        base: Filter
         if kind == "field":
-            found = _identity  # ``suffixes`` consumes the token
+            base = _identity  # ``suffixes`` consumes the token
         elif kind == "string":
             self.position += 1
-            found = _constant(_unquote(text))
-        elif kind == "number" or (text == "-" and self.tokens[self.position + 1 : self.position + 2]):
-            found = _constant(self.number())
+            base = _constant(_unquote(text))
+        elif kind == "number" or (text == "-" and self.position + 1 < len(self.tokens)):
+            base = _constant(self.number())
         elif kind == "name":
-            found = self.call(depth)
+            base = self.call(depth)
         elif self.accept("("):
-            found = self.pipe(depth + 1)
+            base = self.pipe(depth + 1)
             self.expect(")")
         elif self.accept("["):
             inner = None if self.peek() == "]" else self.pipe(depth + 1)
             self.expect("]")
-            found = _constant([]) if inner is None else lambda value: iter([list(inner(value))])
+            base = _constant([]) if inner is None else lambda value: iter([list(inner(value))])
         elif self.accept("."):
-            found = self.after_dot(_identity, depth, True)
+            base = self.after_dot(_identity, depth, True)
         else:
             raise self.error(f'unexpected "{text}"' if text else "unexpected end")
-        return self.suffixes(found, depth)
+        return self.suffixes(base, depth)
 
-    def suffixes(self, found: Filter, depth: int) -> Filter:
+    def suffixes(self, base: Filter, depth: int) -> Filter:
         """Parse the field accesses, brackets and ``?`` that follow a term."""
         while self.position < len(self.tokens):
             kind, text, _ = self.tokens[self.position]
             if kind == "field":
                 self.position += 1
-                found = _index_filter(found, _constant(text[1:]))
+                base = _index_filter(base, _constant(text[1:]))
             elif self.accept("["):
-                found = self.bracket(found, depth)
+                base = self.bracket(base, depth)
             elif self.accept("."):
-                found = self.after_dot(found, depth, False)
+                base = self.after_dot(base, depth, False)
             elif self.accept("?"):
-                found = _ignore_errors(found)
+                base = _ignore_errors(base)
             else:
                 break
-        return found
+        return base
 
-    def after_dot(self, found: Filter, depth: int, may_end: bool) -> Filter:
+    def after_dot(self, base: Filter, depth: int, may_end: bool) -> Filter:
         """Parse the quoted name or bracket after a dot. With ``may_end``, the dot may also stand alone."""
         if self.position < len(self.tokens) and self.tokens[self.position][0] == "string":
             self.position += 1
-            return _index_filter(found, _constant(_unquote(self.tokens[self.position - 1][1])))
+            return _index_filter(base, _constant(_unquote(self.tokens[self.position - 1][1])))
         if self.accept("["):
-            return self.bracket(found, depth)
+            return self.bracket(base, depth)
         if not may_end:
             raise self.error("expected a name or a bracket after the dot")
-        return found
+        return base
 
-    def bracket(self, found: Filter, depth: int) -> Filter:
+    def bracket(self, base: Filter, depth: int) -> Filter:
+        """Parse what follows a ``[`` after the filter ``base``: ``]`` iterates over its output, and ``KEY]`` indexes it."""
         if self.accept("]"):
-            return lambda value: (output for each in found(value) for output in _iterate(each))
+            return lambda value: (output for each in base(value) for output in _iterate(each))
         key = self.pipe(depth + 1)
         self.expect("]")
-        return _index_filter(found, key)
+        return _index_filter(base, key)
 
     def number(self) -> int | float:
         sign = -1 if self.accept("-") else 1
@@ -208,6 +210,7 @@ class _Parser:
         if kind != "number":
             raise self.error("expected a number")
         self.position += 1
+        # An integer of more than 19 digits does not fit in 64 bits, and becomes a float.
         return sign * (float(text) if "." in text or len(text) > 19 else int(text))
 
     def call(self, depth: int) -> Filter:
@@ -239,16 +242,16 @@ def _constant(constant: Any) -> Filter:
     return lambda value: iter((constant,))
 
 
-def _index_filter(found: Filter, key: Filter) -> Filter:
-    return lambda value: (_index(each, name) for each in found(value) for name in key(value))
+def _index_filter(base: Filter, key: Filter) -> Filter:
+    return lambda value: (_index(each, name) for each in base(value) for name in key(value))
 
 
-def _ignore_errors(found: Filter) -> Filter:
+def _ignore_errors(base: Filter) -> Filter:
     """Build jq's ``?``, which ends the output at the first error instead of raising it."""
 
     def run(value: Any) -> Iterator[Any]:
         try:
-            yield from found(value)
+            yield from base(value)
         except JqError:
             return
 
@@ -280,7 +283,9 @@ def type_of(value: Any) -> str:
         return "boolean"
     if isinstance(value, int | float):
         return "number"
-    return "string" if isinstance(value, str) else "array" if isinstance(value, list) else "object"
+    if isinstance(value, str):
+        return "string"
+    return "array" if isinstance(value, list) else "object"
 
 
 def _index(value: Any, key: Any) -> Any:

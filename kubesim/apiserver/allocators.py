@@ -4,7 +4,8 @@ An address is allocated by creating an IPAddress object with that name, as upstr
 upstream's RangeAllocation, updated by compare-and-put.
 
 Both allocators draw at random from a seeded stream. They avoid the low band that upstream reserves for Services that request a specific
-address or port, and fall back to a scan after repeated collisions. Their methods are generators that yield etcd requests.
+address or port, and fall back to a scan after repeated collisions. Their methods are generators that yield etcd requests and
+are resumed with the responses. ``("put_if", key, value, mod_revision)`` is a compare-and-put, which returns 0 if it fails.
 
 Upstream: pkg/registry/core/service/{ipallocator,portallocator}.
 """
@@ -44,9 +45,9 @@ class AddressAllocator:
     def __init__(self, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
         self._network = _network_of(cidr)
         self._stream = stream
-        size = self._network.num_addresses - 2  # neither the network's address nor the broadcast's
+        size = self._network.num_addresses - 2  # without the network address and the broadcast address
         self._size = size
-        self._static_size = min(max(16, size // 16), 256)
+        self._reserved_count = min(max(16, size // 16), 256)  # the size of the low band, by upstream's formula
 
     def allocate(self, address: str, obj: Object) -> Generator[Any, Any, None]:
         """Allocate ``address`` by creating ``obj``, its IPAddress. Raises AllocationError."""
@@ -65,10 +66,10 @@ class AddressAllocator:
         """Find a free address, without allocating it. Raises AllocationError if the range is full."""
         first = int(self._network.network_address) + 1
         for _ in range(DRAWS_MAX):
-            address = str(ipaddress.IPv4Address(first + self._static_size + self._stream.below(self._size - self._static_size)))
+            address = str(ipaddress.IPv4Address(first + self._reserved_count + self._stream.below(self._size - self._reserved_count)))
             if (yield ("get", address_key(address))) is None:
                 return address
-        for offset in (*range(self._static_size, self._size), *range(self._static_size)):
+        for offset in (*range(self._reserved_count, self._size), *range(self._reserved_count)):
             address = str(ipaddress.IPv4Address(first + offset))
             if (yield ("get", address_key(address))) is None:
                 return address
@@ -87,10 +88,13 @@ class PortAllocator:
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
         size = PORT_MAX - PORT_MIN + 1
-        self._static_size = min(max(16, size // 32), 128)
+        self._reserved_count = min(max(16, size // 32), 128)  # the size of the low band, by upstream's formula
 
     def allocate(self, ports: Iterable[int], count: int, owner: str, dry_run: bool) -> Generator[Any, Any, list[int]]:
-        """Allocate ``ports`` and ``count`` random ones, and return the latter. Raises AllocationError("PORT:reason")."""
+        """Allocate the given ``ports`` and ``count`` random ones, and return the random ones.
+
+        Raises AllocationError with the message "PORT:reason", where PORT is 0 if the failure concerns no particular port.
+        """
         requested = list(ports)
         if not requested and not count:
             return []
@@ -112,8 +116,9 @@ class PortAllocator:
         raise AllocationError("0:the record of node ports keeps changing")
 
     def _choose(self, allocated: dict[int, str], requested: list[int], count: int) -> list[int]:
+        """Return ``count`` free ports. For each, try random ports first, then all ports above the low band, and then the low band."""
         chosen: list[int] = []
-        low, size = PORT_MIN + self._static_size, PORT_MAX + 1 - PORT_MIN - self._static_size
+        low, size = PORT_MIN + self._reserved_count, PORT_MAX + 1 - PORT_MIN - self._reserved_count
         while len(chosen) < count:
             drawn = (low + self._stream.below(size) for _ in range(DRAWS_MAX))
             free = (port for port in (*drawn, *range(low, PORT_MAX + 1), *range(PORT_MIN, low)) if port not in allocated)

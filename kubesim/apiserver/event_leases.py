@@ -15,25 +15,30 @@ from kubesim.kernel.time import SECOND
 EVENT_TTL_SECONDS = 3_600
 REUSE_NS = 60 * SECOND
 REUSE_OBJECTS_MAX = 1_000
-LONGER_SECONDS = min(60, EVENT_TTL_SECONDS // 20)
+LONGER_SECONDS = min(60, EVENT_TTL_SECONDS // 20)  # how much longer a lease lives than an Event
 
 
 class EventLeases(SharedLease):
-    """The lease in use. The inherited ``current()`` returns its ID for one more Event, or 0 if ``grant`` must be called."""
+    """Tracks the lease that new Events are attached to.
 
-    __slots__ = ("_kernel", "_newest")
+    The inherited ``current()`` counts one more use of that lease and returns its ID. It returns 0 if the lease may not be reused any more,
+    and
+    the caller must then call ``grant``.
+    """
+
+    __slots__ = ("_kernel", "_newest_lease_id")
 
     def __init__(self, kernel: Kernel) -> None:
         super().__init__(kernel)
         self._kernel = kernel
-        self._newest = 0
+        self._newest_lease_id = 0
 
     def grant(self) -> Generator[Any, Any, int]:
         """Grant a lease that outlives an Event written now, and return its ID. Concurrent requests may get the same lease."""
         lease: int = yield ("grant", EVENT_TTL_SECONDS + LONGER_SECONDS)  # an etcd request, which the apiserver executes
-        if lease == self._newest:
+        if lease == self._newest_lease_id:
             self.current()  # count one more use
         else:
-            self._newest = lease
+            self._newest_lease_id = lease
             self.switch_lease(lease, REUSE_OBJECTS_MAX - 1, self._kernel.now_ns + REUSE_NS)
         return lease

@@ -26,38 +26,43 @@ class Daemons:
 
     def __init__(self, make_pod: Callable[[Object], Pod]) -> None:
         self._make_pod = make_pod
-        self._sets: dict[tuple[str, str], tuple[Object, Template, Pod]] = {}  # (Pod template, node matcher, Pod made from the template)
-        self._samples: dict[tuple[str, str], Pod] = {}  # a real Pod of each DaemonSet; both dicts are keyed by (namespace, name)
-        self._static: dict[Hashable, tuple[Object, Pod]] = {}  # keyed by id(manifest); the value keeps the manifest alive
+        # (namespace, name) of a DaemonSet -> (its Pod template, its parsed node constraints, a Pod made from the template)
+        self._daemon_sets: dict[tuple[str, str], tuple[Object, Template, Pod]] = {}
+        self._real_pods: dict[tuple[str, str], Pod] = {}  # (namespace, name) of a DaemonSet -> one of its real Pods
+        self._static_pods: dict[Hashable, tuple[Object, Pod]] = {}  # keyed by id(manifest); the value keeps the manifest alive
         self.version = 0
 
     def set(self, daemon_set: Object) -> None:
         """Add a DaemonSet, or replace it."""
-        key, source = (namespace_of(daemon_set), name_of(daemon_set)), daemon_set["spec"]["template"]
-        if key in self._sets and self._sets[key][0] == source:
+        namespace, name = namespace_of(daemon_set), name_of(daemon_set)
+        key = (namespace, name)
+        pod_template = daemon_set["spec"]["template"]
+        if key in self._daemon_sets and self._daemon_sets[key][0] == pod_template:
             return
-        owner = {"kind": "DaemonSet", "name": key[1], "controller": True}
-        metadata = {"namespace": key[0], "name": key[1], "labels": (source.get("metadata") or {}).get("labels"), "ownerReferences": [owner]}
-        spec = {**source["spec"], "containers": list(map(_with_requests, source["spec"]["containers"]))}
-        if key in self._sets:
-            self._samples.pop(key, None)
-        self._sets[key] = (source, Template(daemon_set, ""), self._make_pod({"metadata": metadata, "spec": spec}))
+        owner = {"kind": "DaemonSet", "name": name, "controller": True}
+        labels = (pod_template.get("metadata") or {}).get("labels")
+        metadata = {"namespace": namespace, "name": name, "labels": labels, "ownerReferences": [owner]}
+        spec = {**pod_template["spec"], "containers": list(map(_with_requests, pod_template["spec"]["containers"]))}
+        if key in self._daemon_sets:
+            self._real_pods.pop(key, None)
+        self._daemon_sets[key] = (pod_template, Template(daemon_set, ""), self._make_pod({"metadata": metadata, "spec": spec}))
         self.version += 1
 
     def remove(self, daemon_set: Object) -> None:
         """Forget a DaemonSet."""
         key = (namespace_of(daemon_set), name_of(daemon_set))
-        self._sets.pop(key, None)
-        self._samples.pop(key, None)
+        self._daemon_sets.pop(key, None)
+        self._real_pods.pop(key, None)
         self.version += 1
 
     def observe_pod(self, pod: Pod) -> None:
         """Record a real Pod as the representative of its DaemonSet, unless there is one already."""
-        key = (pod.info.namespace, pod.owner[1])
-        if key not in self._samples:
-            self._samples[key] = pod
-            if key in self._sets:
-                _, _, template_pod = self._sets[key]
+        key = (pod.info.namespace, pod.owner[1])  # the owner's name
+        if key not in self._real_pods:
+            self._real_pods[key] = pod
+            if key in self._daemon_sets:
+                _, _, template_pod = self._daemon_sets[key]
+                # ``facts`` is the parsed spec, and ``requests.real`` has the requests without the defaults that scoring assumes.
                 if template_pod.facts.requests.real != pod.facts.requests.real:
                     self.version += 1
 
@@ -66,20 +71,24 @@ class Daemons:
         if isinstance(template, WithDaemons):
             return list(template.daemons)
         node = template.named("")
-        pods = [self._samples.get(key, pod) for key, (_, rules, pod) in self._sets.items() if rules.fits(node)[0]]
+        pods = []
+        for key, (_, constraints, template_pod) in self._daemon_sets.items():
+            should_run, _should_keep_running = constraints.fits(node)
+            if should_run:
+                pods.append(self._real_pods.get(key, template_pod))
         return pods + list(map(self._static_pod, template.static_pods))
 
     def free_on(self, template: NodeTemplate) -> dict[str, int]:
         """Return the resources that a new node has left after its DaemonSet Pods and static Pods."""
-        taken = [{**pod.facts.requests.real, "pods": 1} for pod in self.on(template)]
+        pod_requests = [{**pod.facts.requests.real, "pods": 1} for pod in self.on(template)]
         allocatable = node_amounts(template.node["status"]["allocatable"])
-        return {name: amount - sum(requests.get(name, 0) for requests in taken) for name, amount in allocatable.items()}
+        return {name: amount - sum(requests.get(name, 0) for requests in pod_requests) for name, amount in allocatable.items()}
 
     def _static_pod(self, manifest: Object) -> Pod:
-        if id(manifest) not in self._static:
+        if id(manifest) not in self._static_pods:
             metadata = {**manifest["metadata"], "labels": dict(labels_of(manifest)), "annotations": {MIRROR: ""}}
-            self._static[id(manifest)] = (manifest, self._make_pod({"metadata": metadata, "spec": manifest["spec"]}))
-        return self._static[id(manifest)][1]
+            self._static_pods[id(manifest)] = (manifest, self._make_pod({"metadata": metadata, "spec": manifest["spec"]}))
+        return self._static_pods[id(manifest)][1]
 
 
 def _with_requests(container: Object) -> Object:

@@ -31,6 +31,7 @@ class AutoscalerSettings:
     """An autoscaler's configuration. If ``pools`` is empty, the pools are inferred from the nodes.
 
     With ``replaces_bare_pods``, a Pod without a controller is assumed to be submitted again after an eviction, as in a trace replay.
+    ``ignored_flags`` are the given upstream flags that have no effect in the simulation.
     """
 
     name: str
@@ -99,6 +100,7 @@ def configure_autoscaler(name: Any, options: Mapping[str, Any] | None, pools: Se
 
 
 def _refuse_rendering(*arguments: Any) -> NoReturn:
+    """Raise ValueError. ``load`` calls this in place of rendering a Helm chart or a kustomization."""
     raise ValueError("expected plain manifests; render a chart or a kustomization first")
 
 
@@ -115,6 +117,7 @@ def _node_pools(source: Any) -> tuple[Object, ...]:
 
 
 def _contradictions(settings: AutoscalerSettings) -> Iterator[str]:
+    """Yield a message for each way in which the limits and options contradict each other."""
     options, pools = settings.options, settings.pools
     for pool in pools:
         if pool.count > pool.max:
@@ -123,8 +126,10 @@ def _contradictions(settings: AutoscalerSettings) -> Iterator[str]:
         return
     if options.balancing_label and options.balancing_ignore_label:
         yield "balancing-label and balancing-ignore-label exclude each other"
-    if 0 < options.max_nodes_total < (total_min := sum(pool.min for pool in pools)):
+    total_min = sum(pool.min for pool in pools)
+    if 0 < options.max_nodes_total < total_min:  # 0 means no limit
         yield f"max-nodes-total is {options.max_nodes_total}, but the pools' min add up to {total_min}"
+    # Both flags are (minimum, maximum), in cores and GiB. The limits below are the maximums in millicores and bytes.
     for flag, resource, limit in (
         ("cores-total", "cpu", options.cores_total[1] * 1000),
         ("memory-total", "memory", options.memory_total[1] * 2**30),

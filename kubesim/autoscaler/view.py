@@ -2,6 +2,8 @@
 
 Each node has a row in the engine's node table, and a phase. Besides real nodes there are UPCOMING nodes, which were launched and are not
 ready yet, and PROBE nodes, which represent a type of node that could be launched. The compiled base class tracks the Pods.
+
+The *placeholders* of such a node (``Node.expected``) reserve resources for the DaemonSet and static Pods that it will run.
 """
 
 from collections.abc import Callable, Iterable
@@ -38,7 +40,7 @@ class View(ViewBase):
     """Nodes, Pods and the objects that the scheduler's filters read. ``version`` increases with every change.
 
     Args:
-        config: The scheduler's configuration. Its filters are used, its extenders are not.
+        config: The scheduler's configuration. The view uses its filter plugins, but not its extenders.
         plugins: The scheduler's custom plugins.
         priority_min: Pods of a lower priority use no resources and never count as pending.
         counts_nominated: Whether a Pod that is nominated to a node uses resources there.
@@ -73,7 +75,8 @@ class View(ViewBase):
         self._budget_index: SelectorIndex[str] = SelectorIndex()
         self.has_controller: Callable[[Pod], bool] = lambda pod: True
         self.replaces_bare_pods = False  # true in a replay, which submits an evicted Pod again
-        self._companions: dict[str, list[tuple[str, Object]]] = {}  # by predicted node: its CSINode and similar, as (resource, object)
+        # By the name of an UPCOMING or PROBE node: the objects that come with it, such as its CSINode, as (resource, object) pairs.
+        self._companions: dict[str, list[tuple[str, Object]]] = {}
 
     def load(self, objects: ObjectsOf, now_ns: int = 0) -> "View":
         """Read a whole cluster: ``objects(resource)`` lists the objects of a resource."""
@@ -89,7 +92,8 @@ class View(ViewBase):
     def search(self, *phases: int, wraps: bool = False, order_K: Any = None) -> Search:
         """Return a first-fit search over the nodes in these phases, one phase after the other.
 
-        Within a phase, rows are tried in ascending order, or in the order of ``order_K``, an int64 array of rows.
+        Within a phase, rows are tried in ascending order, or in the order of ``order_K``, an int64 array of rows. With ``wraps``, a
+        search continues from where the previous one ended and wraps around, instead of starting at the first row.
         """
         search = search_in(self.table.rows, self.columns, phases, wraps, order_K)
         search.gpu_checker = self.filters.gpu_checker
@@ -155,8 +159,8 @@ class View(ViewBase):
 
     def make_pod(self, obj: Object, now_ns: int = 0) -> Pod:
         """Build the record of a Pod without adding it to the view."""
-        facts = self.engine.memo.facts(obj["spec"])
-        return Pod.of(obj, facts, self.table.demand(facts), now_ns, self.version)
+        parsed_spec = self.engine.memo.facts(obj["spec"])
+        return Pod.of(obj, parsed_spec, self.table.demand(parsed_spec), now_ns, self.version)
 
     def set_pod(self, obj: Object, now_ns: int) -> None:
         """Add a Pod, or replace it by its new state."""
@@ -170,7 +174,7 @@ class View(ViewBase):
         if pod.is_daemon:
             self.daemons.observe_pod(pod)
         elif pod.mask is None:
-            self.filters.give_mask(pod)
+            self.filters.give_mask(pod)  # caches in ``pod.mask`` which nodes the Pod may use
         if DO_NOT_DISRUPT in pod.annotations:
             self.undisruptable.add(pod.uid)
 

@@ -1,7 +1,8 @@
-"""Decides how long ``kubesim run`` and ``explain`` run without ``--until``: until the cluster is idle, or only failing retries remain.
+"""Decide how long ``kubesim run`` and ``kubesim explain`` run when no ``--until`` is given.
 
-``Cluster.run_until_converged`` never gives up on retries early, because a user's webhook, controller or callback may end the failures at
-any time. These commands run no such code, so they can.
+They run until the cluster is idle, or until only retries that keep failing remain. ``Cluster.run_until_converged`` does not stop early in
+the second case, because a user's webhook, controller or callback might end the failures at any time. These two commands run no user code,
+so they can safely stop.
 """
 
 from collections.abc import Callable, Iterable
@@ -13,7 +14,7 @@ from kubesim.kernel.time import MINUTE, format_duration
 from kubesim.observe.waits import Wait
 from kubesim.observe.waits.workloads import FAILED_POD, NEXT_RUN, REFUSED_POD
 
-# The run stops if the cluster is stuck in the same state at both times. They are further apart than the longest back-off.
+# The run stops if the cluster is stuck in the same state at both checkpoints, which are further apart than the longest back-off.
 CHECKPOINTS_NS = (40 * MINUTE, 60 * MINUTE)
 POD_OWNERS = ("daemonsets.apps", "jobs.batch", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
 
@@ -30,7 +31,8 @@ def converge(cluster: Cluster, timeout_ns: int, progress: Callable[[], object]) 
             if cluster.kernel.now_ns < start_ns + span_ns:  # the run ended for another reason than the timeout
                 return str(error).splitlines()[0]
             cause = _describe_blocker(error.waits)
-            state = (cluster.metrics.running_count, error.waits) if cause and _only_retries_remain(cluster) else None
+            is_stuck = bool(cause) and _only_retries_remain(cluster)
+            state = (cluster.metrics.running_count, error.waits) if is_stuck else None
         if state is not None and state == previous_state:
             return f"stopped after {format_duration(span_ns)} of virtual time, because every retry fails{cause}"
         previous_state = state
@@ -53,10 +55,11 @@ def _describe_blocker(waits: Iterable[Wait]) -> str:
 def _only_retries_remain(cluster: Cluster) -> bool:
     """Return whether every timer that prevents convergence is the retry back-off of a workload.
 
-    A workload that is retrying has exactly one such timer, so the two counts are compared. Background timers (``standing_count``) never
-    prevent convergence.
+    A workload that is retrying has exactly one such timer, so the two counts are compared. Background timers never prevent
+    convergence, and are left out.
     """
-    if "faults" in vars(cluster):  # an injected error may end after a number of attempts
+    # ``cluster.faults`` exists only once it has been used. A retry may then still succeed, since an injected error can stop by itself.
+    if "faults" in vars(cluster):
         return False
     owners = (meta.controller_of(pod) for pod in cluster.objects("pods") if pod["status"].get("phase") == "Failed")
     retrying = {owner["uid"] for owner in owners if owner and owner["kind"] == "DaemonSet"}

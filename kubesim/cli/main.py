@@ -23,7 +23,7 @@ from kubesim.version import VERSION
 
 EXIT_FAILED = 1
 EXIT_BAD_INPUT = 2
-EXIT_INTERNAL = 70  # EX_SOFTWARE; not 1, which commands such as ``drain`` return to report a harmful change
+EXIT_INTERNAL = 70  # EX_SOFTWARE of sysexits.h; 1 is taken by commands such as ``drain``, to report a harmful change
 EXIT_INTERRUPTED = 130
 
 GROUPS = {
@@ -48,7 +48,8 @@ class Commands(click.Group):
         if cmd_name not in COMMANDS:
             return super().get_command(ctx, cmd_name)
         command: click.Command = getattr(import_module(f"kubesim.cli.{MODULES.get(cmd_name, cmd_name)}"), cmd_name)
-        if ctx.resilient_parsing:  # a shell is completing, and offers file names only for parameters of this type
+        # During shell completion, change parameters that take a file to click.Path, since click offers file names only for that type.
+        if ctx.resilient_parsing:
             for each in command.params:
                 if each.type is click.STRING and (isinstance(each, click.Argument) or re.search("FILE|PATH|DIR|DUMP", each.metavar or "")):
                     each.type = click.Path()

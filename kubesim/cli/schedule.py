@@ -10,7 +10,7 @@ import click
 from kubesim.cli.errors import BadInput
 from kubesim.cli.reporting import print_warnings
 
-_JSON_LINE = re.compile(r'^\{ *".*\} *$', re.MULTILINE)
+_JSON_LINE = re.compile(r'^\{ *".*\} *$', re.MULTILINE)  # a line with a whole JSON object, which marks a file as JSON Lines
 
 
 @click.command()
@@ -57,7 +57,7 @@ def _read_scenarios(path: str) -> Iterator[tuple[int, Any]]:
             lines = (files.decode(line, path) for line in sys.stdin.buffer)
         elif _JSON_LINE.search(text := files.read_text(path)) or "\n" not in text.strip():
             lines = text.split("\n")
-        else:
+        else:  # YAML; if a document's line is not known, its position in the file is used
             yield from ((each.line_of("") or each.number, each.value) for each in files.parse_documents(text, path))
             return
         yield from ((number, line) for number, line in enumerate(lines, 1) if line.strip())

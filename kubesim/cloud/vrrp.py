@@ -1,8 +1,9 @@
-"""Virtual IP election by VRRP version 3 (RFC 5798), as in keepalived: a state machine per balancer, without I/O.
+"""Elect the load balancer that holds a virtual IP address, by VRRP version 3 (RFC 5798) as in keepalived.
 
-The master advertises every ``interval_ns``. A backup takes over after three silent intervals plus its skew of (256 - priority) / 256
-intervals, so the highest priority goes first. A master that receives a higher priority becomes a backup. With ``preempt``, a backup ignores
-lower-priority advertisements and so takes over. Priority 0 means that the master is stopping; backups then wait only their skew.
+Each simulated load balancer has one ``Vrrp`` state machine, which does no I/O. The master sends an advertisement every ``interval_ns``. A
+backup takes over after three silent intervals plus its skew of (256 - priority) / 256 intervals, so the highest priority goes first. A
+master that receives a higher priority becomes a backup. With ``preempt``, a backup ignores lower-priority advertisements and so takes over.
+An advertisement with priority 0 means that the master is stopping; the backups then wait only for their skew.
 """
 
 from dataclasses import dataclass
@@ -22,7 +23,7 @@ class VrrpSettings:
     preempt: bool = True
 
     def __post_init__(self) -> None:
-        """Raise ValueError, naming the field."""
+        """Raise ValueError if a field is out of range."""
         if not 1 <= self.priority <= PRIORITY_MAX:
             raise ValueError(f"priority is {self.priority}; expected 1 to {PRIORITY_MAX}")
         if self.interval_ns < 1:
@@ -58,7 +59,7 @@ class Vrrp:
 
     @property
     def is_master(self) -> bool:
-        """Whether it holds the address."""
+        """Whether this load balancer holds the virtual IP address."""
         return self.state == MASTER
 
     def expire(self, now_ns: int) -> bool:
@@ -69,17 +70,17 @@ class Vrrp:
         self.deadline_ns = now_ns + self.settings.interval_ns
         return True
 
-    def on_advertisement(self, priority: int, is_greater: bool, now_ns: int) -> bool:
+    def on_advertisement(self, priority: int, sender_has_greater_address: bool, now_ns: int) -> bool:
         """Handle a peer's advertisement, and return whether to send one in reply.
 
-        ``is_greater`` is whether the sender's address is greater than this host's, which decides between equal priorities.
+        ``sender_has_greater_address`` compares the sender's address with this host's. It decides between equal priorities.
         """
         settings = self.settings
         if self.state == MASTER:
             if priority == 0:
                 self.deadline_ns = now_ns + settings.interval_ns
                 return True
-            if priority > settings.priority or (priority == settings.priority and is_greater):
+            if priority > settings.priority or (priority == settings.priority and sender_has_greater_address):
                 self.state = BACKUP
                 self.deadline_ns = now_ns + settings.down_ns
             return False

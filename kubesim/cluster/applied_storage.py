@@ -12,13 +12,13 @@ from kubesim.cluster.three_way import LAST_APPLIED
 from kubesim.types import Object
 
 CLASSES = "storageclasses.storage.k8s.io"
-BUILT_IN_KEY = (CLASSES, "", STORAGE_CLASS)
+BUILT_IN_KEY = (CLASSES, "", STORAGE_CLASS)  # (resource, namespace, name) of the class that kubesim creates
 IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 IMMUTABLE_FIELDS = ("provisioner", "parameters", "reclaimPolicy", "volumeBindingMode")
 
 
 def replaces_built_in(apiserver: ApiClient, decoded: Decoded) -> bool:
-    """Return whether an object has the name of the built-in class and differs from it in an immutable field."""
+    """Return whether a manifest's object (``decoded``) has the name of the built-in class and differs from it in an immutable field."""
     live = _built_in(apiserver) if decoded.key == BUILT_IN_KEY else None
     return live is not None and any(key in decoded.object and decoded.object[key] != live.get(key) for key in IMMUTABLE_FIELDS)
 

@@ -23,7 +23,7 @@ Component = TypeVar("Component")
 class Call(NamedTuple):
     """``function(cluster, *args, **kwargs)``, made at a position of the kernel."""
 
-    dispatched: int
+    dispatched: int  # the number of events that the kernel had run
     now_ns: int
     function: Callable[..., Any]
     args: tuple[Any, ...]
@@ -41,21 +41,22 @@ class Journal:
         self.obstacle = ""
 
     def abandon(self, obstacle: str) -> None:
-        """Stop recording; a fork is refused with this reason."""
+        """Stop recording. Later attempts to fork the cluster are refused, with ``obstacle`` as the reason."""
         self.obstacle = obstacle
         self._calls.clear()
 
-    def record(self, function: Callable[..., Any], bound: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        """Call ``bound`` and record the call, to be replayed as ``function(cluster, *args, **kwargs)``.
+    def record(self, function: Callable[..., Any], invoke: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Return ``invoke(*args, **kwargs)``, and record the call so that it can be replayed as ``function(cluster, *args, **kwargs)``.
 
         Calls made inside another recorded call or inside a kernel event are not recorded, because the replay repeats them anyway.
         """
         check_alive()
+        # ``caller`` is the cluster whose user callback is running, if any. It must not be a descendant of this cluster.
         caller = CALLER.get()
         if caller is not None and self._lineage[-1] in caller.journal._lineage[:-1]:
             raise ForkError("a callback of a fork changes the parent cluster; use the cluster that the callback receives")
         if self._in_call or self.obstacle or self._kernel.is_running:
-            return bound(*args, **kwargs)
+            return invoke(*args, **kwargs)
         args = tuple(map(_copy_argument, args))
         kwargs = {name: _copy_argument(value) for name, value in kwargs.items()}
         self._calls.append(Call(self._kernel.dispatched_count, self._kernel.now_ns, function, args, kwargs))
@@ -63,12 +64,15 @@ class Journal:
             self.abandon(f"more than {CALLS_MAX:,} calls have changed it")
         self._in_call = True
         try:
-            return bound(*args, **kwargs)
+            return invoke(*args, **kwargs)
         finally:
             self._in_call = False
 
     def track(self, component: Component, locate: Callable[[Any], Any], *methods: str) -> Component:
-        """Record calls of some methods of an object that the cluster hands out; ``locate`` finds its counterpart in another cluster."""
+        """Record the calls of ``methods`` on an object that the cluster hands out to the user, and return that object.
+
+        During a replay, ``locate(new_cluster)`` returns the corresponding object, on which the calls are repeated.
+        """
         for name in methods:
             if name not in vars(component):
                 setattr(component, name, partial(self.record, partial(_call_component, locate, name), getattr(component, name)))
@@ -80,7 +84,8 @@ class Journal:
         cluster.journal._lineage = (*self._lineage, object())
         for call in self._calls:
             _advance(kernel, call.dispatched, call.now_ns)
-            with suppress(Exception):  # it failed the first time too, or the comparison below fails
+            # Either the original call raised the same error, or the histories differ, which the comparison below detects.
+            with suppress(Exception):
                 call.function(cluster, *call.args, **call.kwargs)
         _advance(kernel, self._kernel.dispatched_count, self._kernel.now_ns)
         if _position(kernel) != _position(self._kernel):

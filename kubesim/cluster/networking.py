@@ -64,7 +64,7 @@ class Networking:
     def __init__(self, parts: ControlPlane, proxy_mode: str = "iptables", links: NodeLinks | None = None) -> None:
         self._parts = parts
         self.links = links or NodeLinks()
-        self._factory = InformerFactory(parts.link("kube-proxy"))
+        self._factory = InformerFactory(parts.link("kube-proxy"))  # this kind of link is an API client, not a network link
         self.proxies = Proxies(parts.kernel, self._factory.link, proxy_mode, self._factory)
         self._pods = self._factory.informer("pods")
         self._pods.add_index("address", _pod_addresses)
@@ -126,6 +126,7 @@ class Networking:
         return address
 
     def _route(self, peer: Peer, ip: str, protocol: str, port: int, hops: list[str]) -> Connection:
+        """Follow a connection from ``peer`` to an address, and append each step to ``hops``. Raises _ConnectionFailed."""
         node = peer.node or self._entry_node(ip, protocol, port)
         if node:
             ip, port = self._apply_proxy(node, peer, ip, protocol, port, hops)
@@ -135,7 +136,7 @@ class Networking:
             ip, port = self._apply_proxy(target_node, peer, ip, protocol, port, hops)  # a node port of another node
         destination = self._listener(ip, port, protocol)
         for failure in self._path_failures(peer, destination, port, protocol):
-            raise failure
+            raise failure  # only the first one matters
         if destination.pod is None and not destination.node:
             raise _ConnectionFailed(TIMED_OUT, self._describe_unknown_address(ip, port))
         name = _pod_key(destination.pod)
@@ -146,14 +147,14 @@ class Networking:
 
     def _apply_proxy(self, node: str, peer: Peer, ip: str, protocol: str, port: int, hops: list[str]) -> tuple[str, int]:
         """Apply the kube-proxy rules of ``node``, and return the destination IP address and port after translation."""
-        found: Route = self.proxies.route(node, Flow(peer.ip, ip, protocol, port, peer.pod is not None or bool(peer.node)))
-        if found.verdict == PASS:
+        route: Route = self.proxies.route(node, Flow(peer.ip, ip, protocol, port, peer.pod is not None or bool(peer.node)))
+        if route.verdict == PASS:
             return ip, port
-        if found.verdict in (REJECT, DROP):
-            raise _ConnectionFailed(REFUSED if found.verdict == REJECT else TIMED_OUT, f"kube-proxy on {node}: {found.why}")
-        assert found.verdict == ACCEPT and found.backend is not None and found.rule is not None
-        hops.append(f"kube-proxy on {node}: {found.rule.port.name} ({found.rule.kind}) picks {found.backend.address}")
-        return found.backend.ip, found.backend.port
+        if route.verdict in (REJECT, DROP):
+            raise _ConnectionFailed(REFUSED if route.verdict == REJECT else TIMED_OUT, f"kube-proxy on {node}: {route.why}")
+        assert route.verdict == ACCEPT and route.backend is not None and route.rule is not None
+        hops.append(f"kube-proxy on {node}: {route.rule.port.name} ({route.rule.kind}) picks {route.backend.address}")
+        return route.backend.ip, route.backend.port
 
     def _entry_node(self, ip: str, protocol: str, port: int) -> str:
         """Return the node at which external traffic to ``ip`` enters the cluster, or "".
@@ -228,15 +229,15 @@ class Networking:
         return next(iter(self._nodes.indexed("address", ip)), "")
 
     def _is_up(self, node: str) -> bool:
-        agent = self._parts.kubelets.nodes.get(node)
-        return agent is not None and agent.alive
+        kubelet = self._parts.kubelets.nodes.get(node)
+        return kubelet is not None and kubelet.alive
 
     def _random_index(self, count: int) -> int:
         return self._parts.kernel.rng("network").below(count) if count else 0
 
 
 def parse_url(url: str) -> tuple[str, str, int]:
-    """Protocol, host and port of ``scheme://host[:port]``. Raises ValueError that says what was expected."""
+    """Return the protocol, host and port of ``scheme://host[:port]``. Raises ValueError for an invalid URL."""
     expected = f"url: {url!r}: expected http://host[:port], https://…, tcp://host:port or udp://host:port"
     parts = urlsplit(url if "://" in url else f"tcp://{url}")
     try:
@@ -263,12 +264,14 @@ def _pod_key(pod: Any) -> str:
 
 
 def _declared_ports(pod: Mapping[str, Any]) -> set[tuple[int, str]]:
-    containers = [*pod["spec"]["containers"], *(each for each in pod["spec"].get("initContainers") or () if each.get("restartPolicy"))]
+    """Return the (port, protocol) pairs that a Pod's containers and sidecars declare."""
+    sidecars = (each for each in pod["spec"].get("initContainers") or () if each.get("restartPolicy"))
+    containers = [*pod["spec"]["containers"], *sidecars]
     return {(port["containerPort"], port.get("protocol") or "TCP") for container in containers for port in container.get("ports") or ()}
 
 
 def _check_listens(destination: Peer, port: int, protocol: str) -> None:
-    """A container listens on the ports it declares; one that declares none is assumed to listen on all."""
+    """Raise _ConnectionFailed unless a Pod listens on the port. A Pod that declares no ports is assumed to listen on all of them."""
     if destination.pod is None:
         raise _ConnectionFailed(REFUSED, f"nothing on {destination.node} listens on {destination.ip}:{port}")
     declared = _declared_ports(destination.pod)

@@ -29,26 +29,28 @@ from kubesim.controllers.quota_usage import QuotaUsage
 from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
 
-IGNORED = frozenset(("events",))
+UNCOUNTED_RESOURCES = frozenset(("events",))
 CLAIMS, SERVICES = "persistentvolumeclaims", "services"
 CACHE_SIZE = 256
 RESYNC_NS = 5 * MINUTE
-CHARGED = "charged "  # key prefix for the delayed recalculation after a status change
+DELAYED_PREFIX = "charged "  # marks a work queue key whose recalculation is delayed, because only the quota's status has changed
 
 
 def counted_resources() -> list[str]:
     """Every namespaced resource that a quota may count."""
-    return sorted(kind.resource for kind in KINDS.all() if kind.namespaced and kind.resource not in IGNORED)
+    return sorted(kind.resource for kind in KINDS.all() if kind.namespaced and kind.resource not in UNCOUNTED_RESOURCES)
 
 
 @lru_cache(CACHE_SIZE)
 def mapper_of(resource: str) -> Mapper:
     """Return the event handler for a resource that quotas count. It enqueues the namespace's quotas when their usage may have changed."""
 
-    @only_while_any(RESOURCE)
-    @looks_at("status.phase" if resource == "pods" else "spec")
+    @only_while_any(RESOURCE)  # skip this handler while there are no ResourceQuotas
+    @looks_at("status.phase" if resource == "pods" else "spec")  # skip updates that leave this field unchanged
     def to_quotas(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-        if old is None or "namespace" not in old["metadata"] or (new is not None and not _changes_usage(resource, old, new)):
+        if old is None or "namespace" not in old["metadata"]:  # admission has already charged for a new object
+            return ()
+        if new is not None and not _changes_usage(resource, old, new):
             return ()
         return [
             f"{quota['metadata']['namespace']}/{quota['metadata']['name']}" for quota in view.list(RESOURCE, old["metadata"]["namespace"])
@@ -70,7 +72,7 @@ def on_quota(view: View, old: Object | None, new: Object | None) -> Iterable[str
     Recalculating right after an admission charge would undo it, because the cache does not have the new object yet.
     """
     if old is not None and new is not None and old["spec"].get("hard") == new["spec"].get("hard"):
-        return [f"{CHARGED}{key}" for key in enqueue_own_key(view, old, new)]
+        return [f"{DELAYED_PREFIX}{key}" for key in enqueue_own_key(view, old, new)]
     return enqueue_own_key(view, old, new)
 
 
@@ -93,13 +95,13 @@ class ResourceQuotaController(ControllerBase):
         return mapper_of(resource)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Recalculate the usage and update the status if it changed. A CHARGED key first waits for the resync period."""
-        if key.startswith(CHARGED):
+        """Recalculate the usage and update the status if it changed. A key with ``DELAYED_PREFIX`` first waits for ``RESYNC_NS``."""
+        if key.startswith(DELAYED_PREFIX):
             due_ns = self._due_ns.setdefault(key, now_ns + RESYNC_NS)
             if now_ns < due_ns:
                 return Result([Requeue(due_ns - now_ns, is_background=True)])
             del self._due_ns[key]
-        quota = view.get(RESOURCE, key.removeprefix(CHARGED))
+        quota = view.get(RESOURCE, key.removeprefix(DELAYED_PREFIX))
         if quota is None or quota["metadata"].get("deletionTimestamp"):
             return DONE
         hard = {name: quantity.canonical(quantity.as_text(amount)) for name, amount in (quota["spec"].get("hard") or {}).items()}
@@ -118,7 +120,7 @@ def _limited_resources(resources: tuple[str, ...], names: tuple[str, ...]) -> li
 
 
 def _may_count(name: str, resource: str) -> bool:
-    """Whether a name in a quota may count objects of a resource."""
+    """Whether an entry of ``spec.hard``, such as "requests.cpu" or "count/jobs.batch", may count objects of a resource."""
     if name == count_name(resource) or name == resource:
         return True
     if name.endswith(DEVICES_SUFFIX):

@@ -1,4 +1,8 @@
-"""The virtual-time driver: jumps from each event to the next as fast as possible, until a stop condition holds."""
+"""Run a simulation in virtual time: jump from each event to the next as fast as possible, until a stop condition holds.
+
+The ``Kernel`` is the simulation's event loop. This module also re-exports ``POSTPONEMENT`` and ``infrequent_gc``, which make Python's
+garbage collector run less often during a simulation.
+"""
 
 from collections.abc import Callable
 
@@ -22,7 +26,8 @@ def run(
 ) -> str:
     """Run until no events remain, the time ``until_ns`` is reached, or ``predicate()`` is true.
 
-    Returns QUIET, DEADLINE, PREDICATE or STOPPED. With ``until_idle`` it also returns QUIET once only background timers remain, which is
+    Return why the run ended: QUIET (no events remain), DEADLINE (``until_ns`` was reached), PREDICATE, or STOPPED (an event called
+    ``kernel.stop()``). With ``until_idle``, QUIET is also returned once only background events, such as periodic timers, remain. That is
     the cheapest way to wait for an idle cluster.
 
     ``predicate`` is called at the start and after each instant (all the events of one virtual time), so it must be cheap.

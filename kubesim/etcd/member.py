@@ -4,8 +4,8 @@ Raft's output comes in batches called Readys, which are handled as in etcd: a le
 after its fsync, and committed entries are applied at once. During an fsync the member handles neither a tick nor another Ready.
 ``service.py`` turns client requests into proposals and reads.
 
-Upstream: etcd ``server/etcdserver`` (raft.go, server.go). Differs: only snapshots and the log are durable, whereas etcd also has its
-backend file. So a restart replays up to ``snapshot_count`` + ``catch_up_count`` entries.
+Upstream: etcd ``server/etcdserver`` (raft.go, server.go). Unlike etcd, a member has no backend file: only its snapshots and its log are
+durable. A restart therefore replays up to ``snapshot_count`` + ``catch_up_count`` entries.
 """
 
 from collections.abc import Callable, Iterable
@@ -165,7 +165,7 @@ class Member(MemberProcess):
         self.on_stop: list[Callable[[bool], object]] = []  # called with ``power_lost``
         self.on_apply: dict[ProposalNumber, Callable[[Any, Exception | None], object]] = {}  # called once with (response, error)
         self.on_message: dict[str, Callable[..., object]] = {}  # handlers of non-Raft messages, by the tuple's first field
-        self.wake: Callable[[], object] | None = None  # set by ``suspend_ticks``; called before Raft gets any input
+        self.wake: Callable[[], object] | None = None  # set only while ticks are suspended; calling it resumes them
 
         # If this is set, input is batched instead of handled at once. Calling it schedules one call of ``process_batch``.
         self.schedule_batch: Callable[[], object] | None = None
@@ -179,7 +179,7 @@ class Member(MemberProcess):
         self._has_pending_tick = False  # whether a tick came during an fsync and is still to be delivered
         self._last_tick_ns = 0  # this and ``_next_tick_ns`` are times of the member's clock
         self._next_tick_ns = 0
-        self._is_trusted = False
+        self._is_trusted = False  # cleared by a long gap between ticks, during which another leader may have been elected
         self._snapshot_timeouts: dict[int, int] = {}  # follower ID -> the timeout handle of the snapshot in flight to it
         self._conf_state = ConfState()
         self._last_snapshot: Snapshot | None = None
@@ -220,7 +220,7 @@ class Member(MemberProcess):
         self._fsync_callback = partial(self._call_in_epoch, self.epoch, self._after_fsync, ())
         self.established_term = 0
         self.on_apply = {}
-        self._backlog = []
+        self._backlog = []  # the calls that the base class postpones while the process is paused
         self._batched_proposals = []
         self._snapshot_timeouts = {}
         self._unknown_sender_hosts = {}
@@ -292,7 +292,7 @@ class Member(MemberProcess):
         self._ticker.suspend()
 
     def resume_ticks(self) -> range:
-        """Tick again, and return the kernel's times of the ticks that Raft has missed."""
+        """Start ticking again, and return the simulation times of the ticks that were skipped."""
         self.wake = None
         missed = self._ticker.resume(self.tick_period_ns)
         if missed:
@@ -309,7 +309,7 @@ class Member(MemberProcess):
 
     @property
     def is_trusted(self) -> bool:
-        """Whether the member has ticked regularly, so that ``is_leader`` is out of date by at most an election timeout."""
+        """Whether ``is_leader`` can be trusted: the member has ticked regularly, so it is out of date by at most an election timeout."""
         has_ticked = self.wake is not None or self.clock.now_ns - self._last_tick_ns <= INACTIVE_TICKS * self.settings.heartbeat_ns
         return self._is_trusted and has_ticked
 
@@ -554,7 +554,7 @@ class Member(MemberProcess):
     def _apply_proposal(self, entry: Entry, proposal: Proposal) -> None:
         request = proposal.request
         response = error = None
-        if request[0] == "publish":
+        if request[0] == "publish":  # a member announces its own attributes to the cluster
             self.members.publish(*request[1:])
         else:
             try:

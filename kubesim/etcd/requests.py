@@ -8,24 +8,25 @@ supplies the time and the lease IDs.
 request                                        response
 =============================================  ==========================================================================
 ("get", key)                                   KeyValue, or None
-("range", key, range_end, revision, limit)     RangeResult; range_end None: one key, b"\\\\0": from key on; revision 0: now
-("count", key, range_end)                      int, the live keys of the range
+("range", key, range_end, revision, limit)     RangeResult; revision 0 means the current revision
+("count", key, range_end)                      the number of keys in the range
 ("put", key, value, lease)                     the new revision
-("put_if", key, value, mod_revision, lease)    the new revision; 0 if the key's mod revision differs (0: it is absent)
+("put_if", key, value, mod_revision, lease)    the new revision, or 0 if the key's mod revision differs
 ("delete_if", key, mod_revision)               the new revision; 0 if the key's mod revision differs, or it is absent
 ("delete_range", key, range_end)               DeleteResult
-("txn", TxnRequest)                            TxnResponse; ``txn.py``
+("txn", TxnRequest)                            TxnResponse; see ``txn.py``
 ("compact", revision)                          None
 ("grant", ttl_seconds, lease)                  the lease's ID; the server chooses one if ``lease`` is missing or 0
-("keep_alive", lease)                          the TTL in seconds; 0: no such lease
+("keep_alive", lease)                          the TTL in seconds, or 0 if there is no such lease
 ("revoke", lease)                              the revision
-("time_to_live", lease)                        (seconds left, granted TTL, keys); (-1, 0, []): no such lease
+("time_to_live", lease)                        (seconds left, granted TTL, keys), or (-1, 0, []) if there is no such lease
 ("put_each", writes)                           a list with the response or error of a ``put_if`` for each
                                                (key, value, mod_revision, lease) in ``writes``
 ("api", message, encoded)                      the response to a message of the gRPC API; see ``replicated.py``
 =============================================  ==========================================================================
 
-Trailing ``revision``, ``limit`` and ``lease`` arguments of 0 may be left out. The errors are in ``errors.py``.
+As in etcd, a ``range_end`` of None selects only ``key``, and a single zero byte selects all keys from ``key`` on. An absent key has the mod
+revision 0. Trailing ``revision``, ``limit`` and ``lease`` arguments of 0 may be left out. The errors are in ``errors.py``.
 """
 
 from collections.abc import Callable
@@ -38,7 +39,7 @@ from kubesim.etcd.state import State
 from kubesim.etcd.txn import TxnRequest, TxnResponse, check_txn, execute_txn
 
 Request = tuple[Any, ...]
-READS = frozenset(("get", "range", "count", "time_to_live"))  # all other requests go through a quorum's log
+READS = frozenset(("get", "range", "count", "time_to_live"))  # the requests that change nothing
 
 
 def execute(state: State, now_ns: int, request: Request) -> Any:

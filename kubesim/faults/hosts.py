@@ -74,7 +74,7 @@ class Host:
 
     @property
     def places(self) -> list[str]:
-        """The network addresses of all its processes."""
+        """The network addresses of all processes on this host."""
         return [address for process in self.processes.values() for address in process.places]
 
     def _select_processes(self, process: str | None) -> list[Process]:
@@ -176,9 +176,9 @@ class Host:
 class Hosts(Mapping[str, Host]):
     """A mapping from name to ``Host``: control plane nodes, etcd members and load balancers, in this order."""
 
-    def __init__(self, network: Network, usual: LinkProfile) -> None:
+    def __init__(self, network: Network, default_link: LinkProfile) -> None:
         self.network = network
-        self.default_link = usual  # the profile of a healthy link between two hosts
+        self.default_link = default_link  # the profile of a healthy link between two hosts
         self.isolated: dict[str, None] = {}  # an ordered set of host names
         self._hosts: dict[str, Host] = {}
         self._partitions: list[Partition] = []
@@ -258,7 +258,7 @@ class Hosts(Mapping[str, Host]):
         if is_etcd:
             self._member_links[frozenset((address, peer))] = profile
             active = [Losses(), *self.losses.get(address, ()), *self.losses.get(peer, ())]
-            loss, duplication, reorder = map(max, zip(*active, strict=True))
+            loss, duplication, reorder = map(max, zip(*active, strict=True))  # the highest of each rate
             profile = replace(profile, loss=loss, duplication=duplication, reorder=reorder)
         self.network.set_link(address, peer, replace(profile, is_background=is_etcd))
 

@@ -1,6 +1,7 @@
 """Begins and ends a cluster's faults at their times, and logs both. All faults pass through here, whether from a file, HTTP or Python.
 
-The timers are ordinary events, so a cluster does not count as converged while a fault is still scheduled to begin or end.
+Its timers are ordinary events rather than background ones, so a cluster does not count as converged while a fault is still scheduled to
+begin or end.
 """
 
 from collections import Counter
@@ -47,7 +48,10 @@ class Injector:
         return self._count
 
     def start(self, document: Mapping[str, Any]) -> list[int]:
-        """Inject the faults of a parsed document; one without ``at`` begins at once. Raises ScenarioError."""
+        """Inject the faults of a parsed fault scenario, and return their numbers. Raises ScenarioError.
+
+        A fault without an ``at`` time begins immediately.
+        """
         return [self.schedule(fault) if fault.at_ns else self.begin(fault) for fault in from_value(document, self.target)]
 
     def begin(self, fault: Fault) -> int:
@@ -59,9 +63,9 @@ class Injector:
     def _begin(self, fault: Fault, number: int) -> None:
         self._scheduled.pop(number, None)
         self._log_event(fault, "begins", number)
-        end = fault.kind.begin(self.target, fault.parameters, self._new_stream(fault))
-        if end is not None:
-            self._active[number] = (fault, end)
+        undo = fault.kind.begin(self.target, fault.parameters, self._new_stream(fault))
+        if undo is not None:  # None means that the fault has nothing to undo
+            self._active[number] = (fault, undo)
             if fault.duration_ns is not None:
                 self.target.kernel.after(fault.duration_ns, self.end, number)
 

@@ -21,7 +21,7 @@ from kubesim.types import Object
 
 # The annotation for a frozen Pod whose remaining run time is unknown. Its containers never finish, and fail if they are stopped.
 ENDLESS = {"kubesim.dev/run-for": "never"}
-_SOURCES = frozenset(SOURCES)
+_CSI_VOLUME_SOURCES = frozenset(SOURCES)
 
 
 class AdoptingAgent(NodeAgent):
@@ -33,8 +33,8 @@ class AdoptingAgent(NodeAgent):
         """Take over the Pods that are bound to the node. Those in ``frozen_uids`` stay as they are until they are changed."""
         self._frozen_pods: list[Object] = []
         del self.workers  # see __getattr__
-        resumed: list[Object] = []
-        new: list[Object] = []
+        resumed: list[Object] = []  # Pods that continue in the state that their status reports
+        new: list[Object] = []  # Pods that are handled as if they had just been bound to the node
         for pod in pods:
             status, is_frozen = pod["status"], uid_of(pod) in frozen_uids
             if status.get("phase") in TERMINAL:
@@ -68,6 +68,7 @@ class AdoptingAgent(NodeAgent):
         return self.workers
 
     def _adopt_pod(self, pod: Object, is_frozen: bool) -> PodWorker:
+        """Create a Pod's worker, restore its state from the Pod's status, and reserve its resources and IP address."""
         workers = self.workers
         parsed = self.kubelets.spec_cache.of(pod["spec"])
         worker: PodWorker
@@ -78,20 +79,22 @@ class AdoptingAgent(NodeAgent):
             self.mirrors[worker.api_uid] = self.static[worker.namespace, worker.name] = worker
         else:
             is_endless = is_frozen and parsed.restart_policy != "Always"
-            worker = PodWorker(self, pod, parsed, self.resolve_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod))
+            behaviour = self.resolve_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod)
+            worker = PodWorker(self, pod, parsed, behaviour)
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_frozen)
+        # The Pod occupies the resources that its status reports. A resize in its spec has not been admitted yet.
         worker.allocated = self.kubelets.spec_cache.of(held_spec(pod, counts_spec=False))
         self.resources.allocate(worker.allocated)
         self.network.reserve(worker.uid, worker.state.ip)
         for container in worker.state.containers:
-            if container.attempt:
+            if container.attempt:  # it has been started before, so its image is on the node
                 self.images.preload(container.parsed.image, 0)
         return worker
 
     def _adopt_volumes(self, pod: Object) -> None:
         for volume in pod["spec"].get("volumes", ()):
-            for source in _SOURCES.intersection(volume):
+            for source in _CSI_VOLUME_SOURCES.intersection(volume):
                 plugin = self.kubelets.config.volume_plugins.get(source)
                 if isinstance(plugin, CsiPlugin) and "podIP" in pod["status"]:
                     plugin.adopt(pod, volume, self.name)
@@ -108,7 +111,7 @@ class AdoptingAgent(NodeAgent):
             worker.handle((RESUME, [worker.behaviour.of(each.parsed.name).ready_after_ns for each in containers]))
 
     def restore(self) -> None:
-        """Power on. Pods that were terminating when they were adopted end now."""
+        """Power the node on again. If it was down, terminate the Pods that are marked for deletion."""
         was_down = not self.alive
         super().restore()
         if not was_down:

@@ -13,7 +13,7 @@ from kubesim.kernel.loop import Kernel
 from kubesim.types import Object
 
 OWNERS_MAX = 4096
-WITHOUT_BACKOFF = ("ReplicaSet", "ReplicationController", "StatefulSet")  # their controllers replace a failed Pod without delay
+OWNER_KINDS_WITHOUT_BACKOFF = ("ReplicaSet", "ReplicationController", "StatefulSet")  # their controllers replace a failed Pod without delay
 
 
 class Rejections:
@@ -21,7 +21,7 @@ class Rejections:
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
-        self._limit = 0
+        self._limit = 0  # 0 while rejections are not being counted
         self._counts: Counter[str] = Counter()  # by the controller's uid
         self.diagnosis = ""
         # The latest reason by controller. It is kept here because some controllers delete a rejected Pod at once.
@@ -29,7 +29,7 @@ class Rejections:
 
     @contextmanager
     def limited(self, limit: int) -> Iterator[None]:
-        """Stop the kernel and set ``diagnosis`` when a controller has had ``limit`` Pods rejected inside this block."""
+        """Stop the simulation and set ``diagnosis`` when a controller has had ``limit`` Pods rejected inside this block."""
         self._limit = limit
         try:
             yield
@@ -47,9 +47,9 @@ class Rejections:
         if owner is None:
             return
         name = f"{owner['kind']} {pod['metadata']['namespace']}/{owner['name']}"
-        make_room(self.latest, OWNERS_MAX)
+        make_room(self.latest, OWNERS_MAX)  # evicts entries if the dict is full
         self.latest[name] = reason
-        if not self._limit or owner["kind"] not in WITHOUT_BACKOFF:
+        if not self._limit or owner["kind"] not in OWNER_KINDS_WITHOUT_BACKOFF:
             return
         self._counts[owner["uid"]] += 1
         count = self._counts[owner["uid"]]

@@ -1,7 +1,10 @@
-"""Whether a container restarts after it exits: by its ``restartPolicyRules``, or else by its restart policy.
+"""Decide whether the kubelet restarts a container that has exited, from its ``restartPolicyRules`` and its restart policy.
 
 The action RestartAllContainers kills the Pod's running containers without a grace period. All containers then start again in the same
 sandbox, beginning with the init containers, without back-off.
+
+A ``Container`` is the kubelet's state for one container. Its ``parsed`` attribute, a ``ContainerFacts``, is the parsed spec, and its
+``history`` has the last exit code and the back-off.
 
 Upstream: pkg/api/v1/pod/util.go (ContainerShouldRestart), pkg/kubelet/container/helpers.go, kuberuntime_manager.go (getContainersToReset).
 """
@@ -27,6 +30,7 @@ def matching_action(container: Container) -> str:
     """The action of the first rule that matches the container's last exit code; "" if none does."""
     history = container.history
     assert history is not None
+    # ``is_in`` is True for the operator In and False for NotIn.
     return next((rule.action for rule in container.parsed.rules if (history.exit_code in rule.codes) == rule.is_in), "")
 
 
@@ -48,7 +52,7 @@ def advance_restart_all(state: PodState, calls: list[Call]) -> bool:
     if running:
         return False
     for container in containers:
-        if container.attempt:
+        if container.attempt:  # it has been started at least once
             _reset(container)
     state.restarting = False
     state.initialized = not state.parsed.has_init
@@ -56,6 +60,7 @@ def advance_restart_all(state: PodState, calls: list[Call]) -> bool:
 
 
 def _reset(container: Container) -> None:
+    """Put a container back into the waiting state, so that it starts again without a back-off."""
     history = container.ensure_history()
     history.due_ns = history.show_backoff_ns = 0
     history.force_restart = True  # this is no failure, so the back-off does not grow
@@ -64,7 +69,7 @@ def _reset(container: Container) -> None:
         container.restarts += 1
         container.ready = False
         history.reason, history.message = REASON, MESSAGE
-        history.last = {"exitCode": 137, "reason": REASON, "message": MESSAGE}
+        history.last = {"exitCode": 137, "reason": REASON, "message": MESSAGE}  # lastState.terminated; 137 means SIGKILL
 
 
 def must_restart(old: ContainerFacts, new: ContainerFacts) -> bool:

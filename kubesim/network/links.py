@@ -12,7 +12,7 @@ class NodeLinks:
 
     def __init__(self, latency_ns: int = LATENCY_NS) -> None:
         self._latency_ns = latency_ns
-        self._cut: dict[tuple[str, str], None] = {}
+        self._cut: dict[tuple[str, str], None] = {}  # an ordered set of (source, destination)
         self._isolated_groups: list[Container[str]] = []
         self._latency_overrides: dict[tuple[str, str], int] = {}
 
@@ -60,5 +60,5 @@ class NodeLinks:
         return (source, destination) in self._cut or any((source in group) != (destination in group) for group in self._isolated_groups)
 
     def latency_ns(self, source: str, destination: str) -> int:
-        """How long a packet takes; 0 on one node."""
+        """Return how long a packet takes from one node to another, or 0 if both are the same node."""
         return 0 if source == destination else self._latency_overrides.get((source, destination), self._latency_ns)

@@ -10,21 +10,24 @@ from kubesim.report import Report, Section
 from kubesim.report.units import counted, duration
 from kubesim.types import Object
 
-LISTED_MAX = 10  # a longer list shows only its unhealthy entries
-RATE_PODS_MIN = 1000  # with fewer Pods, a rate would measure Python's start-up
+LISTED_MAX = 10  # a table of more Deployments or Services than this shows only the unhealthy ones
+RATE_PODS_MIN = 1000  # with fewer Pods, the speed is not reported, because it would mostly measure Python's start-up
 LATENCIES = {"create_to_scheduled": "bound to a node", "create_to_running": "Running"}
 
 
 def summary_report(result: Object, flow: Flow | None = None, title: str = "kubesim run") -> Report:
-    """Return a report of ``Cluster.summary()``, including wall time and memory if present. ``flow`` adds a Deployment's trace."""
+    """Return a report of ``result``, the dict from ``Cluster.summary()``, including wall time and memory if it has them.
+
+    ``flow`` adds a section with the steps by which one Deployment became running Pods.
+    """
     waits = [(each["object"], each["count"], each["waits_for"]) for each in result["waits"]]
     sections = [
         Section("Not running, and why", ("object", "count", "waits for"), waits),
         *([flow.section()] if flow else []),
-        *_workloads(result),
-        _latencies(result),
+        *_workload_sections(result),
+        _latency_section(result),
         Section("Run", ("", ""), list(_run_statistics(result))),
-        *_writes(result),
+        *_write_sections(result),
     ]
     is_healthy = not waits and result["pods"]["phases"].keys() <= {"Running", "Succeeded"}
     return Report(title, _headline(result), "good" if is_healthy else "bad", sections=[each for each in sections if each.rows])
@@ -34,18 +37,20 @@ def with_results(summary: Report, results: Report) -> Report:
     """Merge a summary report with the figures, charts and warnings of ``Results.report``, which also covers deleted Pods."""
     # Where both reports have a section, the one from the results wins, because it has charts.
     by_heading = {section.heading: section for section in (*summary.sections, *results.sections)}
+    # Collapsed sections come last, and "Run" comes after the other open ones.
     sections = sorted(by_heading.values(), key=lambda section: (section.collapsed, section.heading == "Run"))
     verdict = "bad" if results.verdict == "bad" else summary.verdict
     return replace(results, title=summary.title, answer=summary.answer, verdict=verdict, sections=sections)
 
 
 def render(result: Object, form: str, steps: Sequence[Step] = ()) -> str:
-    """Return the report of a summary as "html" or "md"."""
+    """Return the report of a summary as text in the format ``form``, "html" or "md". ``steps`` are those of a Deployment's ``Flow``."""
     report = summary_report(result)
     return replace(report, sections=[*report.sections, *([flow_section(steps)] if steps else [])]).render(form)
 
 
 def _headline(result: Object) -> str:
+    """Return the report's opening sentences: the state of the Pods, the objects that wait, and how long the run took."""
     count, phases = result["pods"]["count"], result["pods"]["phases"]
     nodes = counted(result["nodes"]["count"], "node")
     if down := result["nodes"]["count"] - result["nodes"]["ready"]:
@@ -58,16 +63,19 @@ def _headline(result: Object) -> str:
     else:
         state = f"{counted(count, 'Pod')} in a cluster of {nodes}: {', '.join(f'{n:,} {phase}' for phase, n in phases.items())}."
     if waiting := list(dict.fromkeys(each["object"] for each in result["waits"])):
-        state += f" {waiting[0]}{f' and {len(waiting) - 1:,} more wait' if waiting[1:] else ' waits'}."
+        if len(waiting) == 1:
+            state += f" {waiting[0]} waits."
+        else:
+            state += f" {waiting[0]} and {len(waiting) - 1:,} more wait."
     span = f"{duration(result['virtual_seconds'])} of virtual time"
     cost = f"; simulating that took {duration(result['wall_seconds'])}" if "wall_seconds" in result else ""
     return f"{state}\nThe cluster was {'idle' if result['converged'] else 'still busy'} after {span}{cost}."
 
 
-def _workloads(result: Object) -> Iterator[Section]:
+def _workload_sections(result: Object) -> Iterator[Section]:
     deployments = [(_qualified_name(each), each["available"], each["replicas"]) for each in result["deployments"]]
-    lacking = [(name, available, replicas) for name, available, replicas in deployments if available < replicas]
-    yield _health_section("Deployments", ("name", "available", "replicas"), deployments, lacking, "have all their replicas available")
+    degraded = [(name, available, replicas) for name, available, replicas in deployments if available < replicas]
+    yield _health_section("Deployments", ("name", "available", "replicas"), deployments, degraded, "have all their replicas available")
     services = [(name, each["endpoints"]) for each in result["services"] if (name := _qualified_name(each)) != "default/kubernetes"]
     without_endpoints = [(name, endpoints) for name, endpoints in services if not endpoints]
     yield _health_section("Services", ("name", "endpoints"), services, without_endpoints, "have endpoints")
@@ -82,7 +90,7 @@ def _health_section(heading: str, columns: Sequence[str], rows: Sequence[Any], u
     return Section(heading, columns, unhealthy, f"The other {len(rows) - len(unhealthy):,} {healthy_text}.")
 
 
-def _latencies(result: Object) -> Section:
+def _latency_section(result: Object) -> Section:
     rows = [
         (label, each["count"], *(f"{each[key]:,.3f}" for key in ("p50_seconds", "p99_seconds", "max_seconds")))
         for name, label in LATENCIES.items()
@@ -107,7 +115,7 @@ def _run_statistics(result: Object) -> Iterator[tuple[str, str]]:
     yield "digest", f"{result['digest']} (equal runs have equal digests)"
 
 
-def _writes(result: Object) -> Iterator[Section]:
+def _write_sections(result: Object) -> Iterator[Section]:
     writes: Counter[str] = Counter()
     for name, count in result["writes_by_component"].items():
         writes["kubelets" if name.startswith(("kubelet", "system:node:")) else name] += count

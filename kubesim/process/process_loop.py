@@ -17,7 +17,7 @@ from kubesim.process.current import Killed, current
 from kubesim.process.loop import SteppedLoop
 
 LOOPBACK = "127.0.0.1"
-CANCELLATIONS_MAX = 50  # a task may catch its cancellation and wait again
+CANCELLATIONS_MAX = 50  # how often ``close`` cancels the remaining tasks, since a task may catch its cancellation and wait again
 
 
 class ProcessLoop(SteppedLoop):
@@ -25,20 +25,21 @@ class ProcessLoop(SteppedLoop):
 
     def __init__(self, runtime: Any) -> None:
         self.runtime = runtime
-        self._is_ending = False
+        self._is_closing = False
         self._executor_calls: dict[asyncio.Future[Any], None] = {}  # an ordered set of the calls in progress
-        self._background: set[asyncio.Task[Any]] = set()
+        self._spawned_tasks: set[asyncio.Task[Any]] = set()
         super().__init__(runtime.clock.monotonic, runtime.wake)
 
     def wait_for_events(self, select: Callable[[float], Any], timeout: float | None) -> Any:
         """Wait in virtual time for a socket, a timer or a callback from another thread."""
-        if self._is_ending:
+        if self._is_closing:
             return super().wait_for_events(select, timeout)
         thread = current.thread
         events = select(0)
+        # ``reach_next_timer`` advances the loop's time to the next timer, and returns True, if that is due within the clock's resolution.
         if events or timeout == 0 or self.reach_next_timer():
             return events
-        callbacks, timers = vars(self)["_ready"], vars(self)["_scheduled"]
+        callbacks, timers = vars(self)["_ready"], vars(self)["_scheduled"]  # asyncio's private ready queue and timer heap
         thread.loop = self
         try:
             deadline_ns = self._time_ns(timers[0].when()) if timers else None
@@ -59,11 +60,11 @@ class ProcessLoop(SteppedLoop):
     def _time_ns(self, when: float) -> int:
         return self.runtime.clock.origin_ns + whole_microseconds_ns(when)
 
-    def spawn(self, work: Any) -> "asyncio.Task[Any]":
+    def spawn(self, coroutine: Any) -> "asyncio.Task[Any]":
         """Start a task, and keep a reference to it so that it is not garbage collected."""
-        task = self.create_task(work)
-        self._background.add(task)
-        task.add_done_callback(self._background.discard)
+        task = self.create_task(coroutine)
+        self._spawned_tasks.add(task)
+        task.add_done_callback(self._spawned_tasks.discard)
         return task
 
     async def create_server(self, factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:  # type: ignore[override]
@@ -85,7 +86,7 @@ class ProcessLoop(SteppedLoop):
         """Do nothing, because a simulated process receives no signals."""
 
     def call_at(self, when: float, callback: Any, *arguments: Any, context: Any = None) -> asyncio.TimerHandle:  # type: ignore[override]
-        """Set a timer, except the one with which kopf kills the whole interpreter ten minutes after it began to exit."""
+        """Set a timer, but cancel the one that kopf (the operator framework) sets to kill the whole interpreter if it is slow to exit."""
         timer = super().call_at(when, callback, *arguments, context=context)
         if callback is signal.pthread_kill:
             timer.cancel()
@@ -117,11 +118,11 @@ class ProcessLoop(SteppedLoop):
         with suppress(RuntimeError):  # the loop is closed
             self.call_soon_threadsafe(finish_unless_cancelled)
 
-    def run_to_end(self, work: Any) -> Any:
+    def run_to_end(self, coroutine: Any) -> Any:
         """Run a coroutine as ``asyncio.run`` does, and close the loop."""
         asyncio.set_event_loop(self)
         try:
-            return self.run_until_complete(work)
+            return self.run_until_complete(coroutine)
         finally:
             asyncio.set_event_loop(None)
             self.close()
@@ -131,7 +132,7 @@ class ProcessLoop(SteppedLoop):
         if self.is_closed() or self.is_running():
             super().close()
             return
-        self._is_ending = True
+        self._is_closing = True
         self.set_exception_handler(lambda loop, context: None)
         try:
             self._cancel_all()

@@ -1,7 +1,7 @@
 """One thread of a simulated process (user code that runs on the simulation's virtual clock).
 
-The thread and the simulation kernel's thread run alternately, like coroutines. The process's scheduler, ``Runtime``, calls ``resume`` and
-waits; the thread runs until it calls ``block``, which yields control back.
+The thread and the simulation's main thread run alternately, like coroutines. The process's scheduler, ``Runtime``, calls ``resume`` and
+waits; the thread runs until it calls ``block``, which yields control back. To kill a process, ``Killed`` is raised in its threads.
 """
 
 import _thread
@@ -38,7 +38,7 @@ class ProcessThread:
         self.is_running = self.is_finished = self.is_in_real_wait = self.is_detached = self.needs_server = False
         self.deadline_ns: int | None = None
         self.loop: Any = None
-        self._is_ready: Callable[[], object] = lambda: True
+        self._is_ready: Callable[[], object] = lambda: True  # the condition that the blocked thread waits for
         self._kill_count = 0
         self._resume_lock = _thread.allocate_lock()  # the thread blocks on this lock, and ``resume`` releases it
         self._resume_lock.acquire()
@@ -62,7 +62,9 @@ class ProcessThread:
             self._yield_to_scheduler()
 
     def block(self, is_ready: Callable[[], object] = bool, deadline_ns: int | None = None) -> None:
-        """Yield to the scheduler until ``is_ready()`` is true or the virtual time is ``deadline_ns``. By default, only the deadline counts.
+        """Yield to the scheduler until ``is_ready()`` is true or the virtual time is ``deadline_ns``.
+
+        The default for ``is_ready``, ``bool``, returns False, so that only the deadline counts.
 
         Code outside the process that makes ``is_ready()`` true must call ``runtime.wake``.
         """

@@ -1,6 +1,7 @@
-"""The client that ``Quorum.client`` returns. It wraps the callback-based ``EtcdClient`` in calls that block while virtual time passes.
+"""The etcd client that ``Quorum.client`` returns. A ``Quorum`` is a simulated etcd cluster.
 
-Each call is recorded in the quorum's history, for ``Quorum.check``. A spawned function is user code that ``Quorum.spawn`` has started.
+The client wraps the callback-based ``EtcdClient`` in calls that block while virtual time passes. Each call is recorded in the quorum's
+history, which ``Quorum.check`` verifies. A *spawned function* is user code that ``Quorum.spawn`` runs concurrently on a simulated host.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,9 +26,9 @@ Outcome = tuple[Any, Exception | None]  # (response, error)
 
 
 class Client(Keyspace):
-    """A client of a quorum, with the methods of ``Store``. A call advances virtual time until the response arrives or it times out.
+    """A client of a quorum, with the same methods as ``Store``. A call advances virtual time until the response arrives or it times out.
 
-    The client uses its members in round robin order, and skips those that it cannot reach or that have no leader. It retries reads, and
+    The client uses the members in round robin order, and skips those that it cannot reach or that have no leader. It retries reads, and
     writes that no member has accepted. A call without a response raises ``Unavailable``, or ``OutcomeUnknown`` if it may have taken
     effect.
 
@@ -49,7 +50,7 @@ class Client(Keyspace):
 
     def _execute(self, request: Request) -> Any:
         environment = self._environment
-        environment.admit(request)
+        environment.admit(request)  # raises ValueError if clients may not send this request
 
         def send(done: Callable[[Outcome], None]) -> None:
             def on_response(response: Any, error: Exception | None) -> None:
@@ -63,7 +64,7 @@ class Client(Keyspace):
         response, error = environment.driver.wait(send)
         if error is not None:
             raise_user_error(request, error)
-        return environment.exported(response)
+        return environment.exported(response)  # converted to the form that users get
 
     def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
         """Start a watch. A read comes first, to determine the start revision or to raise Compacted before this call returns."""
@@ -104,7 +105,7 @@ class _ClientFeed:
         self._watch = client._connection.watch(record.key, record.range_end, record.start_revision, self._on_changes, self._on_end)
         if environment.history is not None:
             environment.history.watches.append(record)
-        if environment.process_name() == self._host.name:
+        if environment.process_name() == self._host.name:  # the caller is a spawned function, whose watch must end if it is killed
             self._host.on_kill[self.cancel] = None
 
     def _on_changes(self, changes: Sequence[KeyValue], revision: int) -> None:
@@ -130,7 +131,10 @@ class _ClientFeed:
             self._wake()
 
     def take(self, timeout_ns: int | None) -> list[KeyValue]:
-        """Return the new events. With no timeout, a spawned function waits indefinitely, and others for the client's timeout."""
+        """Wait for new events and return them.
+
+        If ``timeout_ns`` is None, a spawned function waits indefinitely, and any other caller waits for the client's timeout.
+        """
         environment = self._environment
         if timeout_ns is None and environment.process_name() is None:
             timeout_ns = self._timeout_ns
@@ -143,7 +147,7 @@ class _ClientFeed:
         return environment.exported(events)
 
     def _wait(self, timeout_ns: int | None) -> None:
-        """Wait for events or for the timeout. An earlier TimeoutError comes from a spawned function, and is raised again."""
+        """Wait for events or for the timeout. A TimeoutError before the deadline comes from a spawned function, and is re-raised."""
         kernel = self._environment.kernel
         start_ns = kernel.now_ns
         try:

@@ -1,4 +1,6 @@
-"""A simulated host on which a quorum's clients run, and possibly a spawned function (user code started by ``Quorum.spawn``).
+"""A simulated host for the clients of a ``Quorum``, which is a simulated etcd cluster.
+
+The host may also run a *spawned function*: user code that was started with ``Quorum.spawn``.
 
 Network faults of the host affect all its clients. Faults that kill or pause its process affect the spawned function.
 """
@@ -40,7 +42,7 @@ class ClientHost:
     # -- clients
 
     def connect(self, endpoints: list[str], timeout_ns: int) -> EtcdClient:
-        """Return a new client of the members at these addresses. It keeps the list itself, and so sees members added later."""
+        """Return a new client of the members at ``endpoints``. The list is not copied, so the client sees members that are added later."""
         send = partial(self._send, len(self._clients) << ID_BITS)
         client = EtcdClient(self._etcd.kernel, self.address, endpoints, send, timeout_ns)
         client.endpoints = endpoints

@@ -3,7 +3,8 @@
 They come from a cluster's recorder, or from a direct replay, which runs a trace through the scheduler without an API server. An attempt is
 one Pod object, so a Pod of a trace that is preempted and created again has several attempts.
 
-Dimension key: A attempts in order of creation; P Pods of the trace; R resources; X earlier sizes of resized Pods.
+The suffix of an array's name gives its dimensions: A attempts in order of creation; P Pods of the trace; R resources; X in-place resizes.
+A ``Coded`` is a dictionary-encoded column: its ``codes`` are indices into its ``values``.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,8 +22,8 @@ from kubesim.workload.traces.trace import NEVER, Trace
 
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
 
-HELD = "held by a batch queue or a quota"
-HELD_NS_MIN = 10**9  # a shorter wait gets no reason
+HELD_WAIT_REASON = "held by a batch queue or a quota"  # the wait reason of a Pod that was created later than it arrived
+HELD_NS_MIN = 10**9  # a shorter delay does not get that reason
 
 
 class Resizes(NamedTuple):
@@ -34,7 +35,10 @@ class Resizes(NamedTuple):
 
 
 class PodColumns(NamedTuple):
-    """docs/reference/results.md describes the fields. Times are ns since the start, or ``NEVER``."""
+    """One column per attribute, with an entry for each attempt. docs/reference/results.md describes the attributes.
+
+    Times are nanoseconds since the start of the run, or ``NEVER``.
+    """
 
     namespace: Coded
     name: Column | Callable[[], Column]
@@ -51,7 +55,7 @@ class PodColumns(NamedTuple):
     finished_A: Any  # whether the Pod ended by itself
     batch_A: Any  # whether its restartPolicy lets it finish
     initial_A: Any  # whether it already had a node when the run began
-    daemon_A: Any
+    daemon_A: Any  # whether it belongs to a DaemonSet
     shared_gpu_A: Any  # the index of the GPU that it has a share of, or -1
     amounts: dict[str, Any]  # cpu, memory, the other requested resources by name, and last ``pods``, which is 1 for each Pod
     trace_pod_A: Any  # the index in the trace, or -1
@@ -59,11 +63,11 @@ class PodColumns(NamedTuple):
 
 
 def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_ns: int, trace: Trace | None) -> PodColumns:
-    """Return the columns of a recorder's Pods. Those of ``trace`` are recognised by namespace and name."""
+    """Return the columns for the Pods that a cluster's recorder saw. They are matched to the Pods of ``trace`` by namespace and name."""
     pods = [record.outcome() for record in records]
     resources = [CPU, MEMORY, *sorted({name for pod in pods for name in pod.amounts} - {CPU, MEMORY, PODS}), PODS]
     nodes = Coded.of([*node_names, *(pod.node or None for pod in pods)])
-    rows = {} if trace is None else {key: pod for pod, key in enumerate(zip(_namespaces(trace).decoded(), trace.pod_names()))}
+    trace_index_by_key = {} if trace is None else {key: pod for pod, key in enumerate(zip(_namespaces(trace).decoded(), trace.pod_names()))}
     texts = {name: Coded.of(getattr(pod, name) for pod in pods) for name in ("namespace", "owner", "phase", "reason", "wait_reason")}
     times = {f"{name}_A": _times((getattr(each, name) for each in records), start_ns) for name in TIMES}
     return PodColumns(
@@ -78,7 +82,7 @@ def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_
         daemon_A=np.array([pod.is_daemon for pod in pods], bool),
         shared_gpu_A=np.array([-1 if pod.shared_gpu is None else pod.shared_gpu for pod in pods], np.int64),
         amounts=dict(zip(resources, matrix([pod.amounts for pod in pods], resources).T)),
-        trace_pod_A=np.array([rows.get((pod.namespace, pod.name), -1) for pod in pods], np.int64),
+        trace_pod_A=np.array([trace_index_by_key.get((pod.namespace, pod.name), -1) for pod in pods], np.int64),
         resizes=_resizes(records, resources, start_ns),
     )
 
@@ -121,6 +125,7 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
     pod_A, state_A, specs = attempts.pod_A, attempts.state_A, [template.spec for template in trace.templates]
     template_A = trace.template_P[pod_A]
     phases, reasons, finished = zip(*(STATES[state] for state in State))
+    # An attempt whose state maps to the phase Running, but that never became ready, gets the phase of an unscheduled Pod instead.
     ended_unready_A = (attempts.ready_ns_A == NEVER) & np.array([phase == "Running" for phase in phases])[state_A]
 
     def constant(value: Any) -> Any:
@@ -157,6 +162,7 @@ def since_arrival(pods: PodColumns, trace: Trace) -> PodColumns:
     pod_A = pods.trace_pod_A
     if not (pods.created_ns_A > trace.arrival_ns_P[pod_A]).any():
         return pods
+    # Sort the attempts by Pod. An attempt is then a retry if the one before it, at np.roll(order, 1), belongs to the same Pod.
     order = np.argsort(pod_A, kind="stable")
     is_retry = np.diff(pod_A[order], prepend=-1) == 0
     due_ns_A = trace.arrival_ns_P[pod_A]
@@ -165,6 +171,7 @@ def since_arrival(pods: PodColumns, trace: Trace) -> PodColumns:
     if not is_late_A.any():
         return pods
     created_ns_A = np.where(is_late_A, due_ns_A, pods.created_ns_A)
+    # Attempts that were delayed noticeably, and have no wait reason yet, get a new reason that is appended to the column's values.
     is_held_A = (pods.created_ns_A - created_ns_A >= HELD_NS_MIN) & pods.wait_reason.where(lambda text: not text)
-    reasons = Coded(np.where(is_held_A, len(pods.wait_reason.values), pods.wait_reason.codes), [*pods.wait_reason.values, HELD])
+    reasons = Coded(np.where(is_held_A, len(pods.wait_reason.values), pods.wait_reason.codes), [*pods.wait_reason.values, HELD_WAIT_REASON])
     return pods._replace(created_ns_A=created_ns_A, wait_reason=reasons if is_held_A.any() else pods.wait_reason)

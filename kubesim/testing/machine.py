@@ -20,6 +20,7 @@ from kubesim.types import Object
 
 ADDED_NODES_MAX = 3
 INITIAL_FAULTS_MAX = 3
+# A request fault makes one API request or watch event of a controller go wrong. ``st.runner()`` draws the running machine itself.
 _REQUEST_FAULTS = st.runner().flatmap(lambda machine: request_faults(machine.fault_kinds))
 _INITIAL_FAULTS = st.runner().flatmap(lambda machine: st.lists(request_faults(machine.fault_kinds), max_size=machine._initial_faults_max))
 
@@ -46,7 +47,8 @@ class ClusterMachine(HealingMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        for kind in {*(self.fault_kinds or ())} - {*all_kinds()}:
+        unknown_kinds = {*(self.fault_kinds or ())} - {*all_kinds()}
+        for kind in unknown_kinds:
             raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join(all_kinds())}")
         self._drawn_options: dict[str, Any] = {}
         self._added_nodes: list[str] = []
@@ -58,7 +60,8 @@ class ClusterMachine(HealingMachine):
         """The cluster of this example."""
         options = {"nodes": self.nodes, "control_planes": self.control_planes, **self._drawn_options, **self.cluster_options}
         cluster = vars(self)["cluster"] = Cluster(**options)  # cached early, because ``setup`` uses this property
-        if isinstance(cluster.apiserver, ApiServer):  # several apiservers report their writes out of order
+        # The watchdog checks every write. It needs a single apiserver, because several would report their writes out of order.
+        if isinstance(cluster.apiserver, ApiServer):
             cluster.apiserver.audit.append(Watchdog(cluster.apiserver))
         self.setup()
         return cluster
@@ -68,10 +71,13 @@ class ClusterMachine(HealingMachine):
         return RequestFaults(self.cluster.supervisor)
 
     def setup(self) -> None:
-        """Override it to apply CRDs and add controllers."""
+        """Prepare the new cluster. Override this method to apply CRDs and add controllers."""
 
     def check_converged(self) -> None:
-        """Extend it with what must hold after the faults. By itself it checks workloads, owners, endpoints and node capacity."""
+        """Check the workloads, owners, endpoints and node capacity once the cluster has recovered.
+
+        Extend this method to check your own invariants.
+        """
         objects = self.cluster.objects
         problems = [*invariants.dangling(objects), *invariants.endpoints(objects), *invariants.overcommits(objects)]
         conditions = (each for pod in objects("pods") for each in pod["status"].get("conditions", ()))
@@ -83,7 +89,7 @@ class ClusterMachine(HealingMachine):
 
     @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans(), faults=_INITIAL_FAULTS)
     def choose_seed(self, seed: int, shuffle_ties: bool, faults: Sequence[RequestFault] = ()) -> None:
-        """Build the cluster with this seed, unless it exists already, and arm ``faults`` for the first requests."""
+        """Build the cluster with this seed, unless it exists already, and make ``faults`` hit the controllers' first requests."""
         self._drawn_options = {"seed": seed, "shuffle_ties": shuffle_ties}
         for fault in faults:
             self.fail_request(fault)
@@ -107,6 +113,7 @@ class ClusterMachine(HealingMachine):
         """Arm a fault for one of the controllers' next requests or watch events."""
         self._request_faults.arm(fault)
 
+    # Quorum can be lost only if the control plane is spread over several hosts.
     @precondition(lambda self: self.cluster.config.is_spread and (self.fault_kinds is None or "lose-quorum" in self.fault_kinds))
     @rule(seconds=st.integers(1, 40), seed=st.integers(0, 9))
     def lose_quorum(self, seconds: int, seed: int) -> None:
@@ -133,7 +140,7 @@ class ClusterMachine(HealingMachine):
         cluster = self.cluster
         cluster.faults.end_all()
         if cluster.supervisor.controllers and self._request_faults.is_waiting:
-            cluster.run_for("10s")  # so that the work from the last rules still runs into the faults
+            cluster.run_for("10s")  # give the request faults that are still armed a chance to hit a request
         self._request_faults.disarm()
         for name in list(cluster.parts.kubelets.nodes):
             cluster.parts.kubelets.restore(name)

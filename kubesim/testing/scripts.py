@@ -13,9 +13,9 @@ scale KIND NAME N                     nothing
 set-image KIND NAME IMAGE             nothing (it changes the first container of the template)
 delete KIND NAME                      nothing
 fail-node NAME, restore-node NAME     nothing
-run DURATION                          the time since the start
-run-until CONDITION                   the same; conditions are those of ``Cluster.run_until``
-converge                              the same
+run DURATION                          the virtual time since the start
+run-until CONDITION                   the virtual time since the start (conditions are as for ``Cluster.run_until``)
+converge                              the virtual time since the start, once the cluster has converged
 get KIND NAME PATH...                 the values at the field paths, one per line
 list KIND [PATH...]                   one line per object: its name and the values at the paths
 count KIND PATH                       how many objects have which value at the path
@@ -23,7 +23,7 @@ events KIND NAME                      reason and message of the Events about an 
 waits                                 the objects that are waiting, each with what it waits for
 ====================================  ==============================================================================
 
-A NAME may be ``NAMESPACE/NAME``. An error is output too: ``error: ...``.
+A NAME may be ``NAMESPACE/NAME``. If a command fails, its output is the message, as ``error: ...``.
 """
 
 from collections import Counter
@@ -58,7 +58,7 @@ class Block:
 
 
 def parse_script(text: str) -> tuple[list[Block], list[str]]:
-    """The blocks of a script and the lines after the last one. Raises ValueError with the line of a block without ``----``."""
+    """Return the blocks of a script, and the lines after the last block. Raises ValueError if a block has no ``----``."""
     blocks: list[Block] = []
     before: list[str] = []
     lines = text.splitlines()
@@ -93,7 +93,7 @@ def run_script(path: str | Path, *, rewrite: bool = False) -> int:
     runner = _ScriptRunner()
     lines: list[str] = []
     for block in blocks:
-        lines += [*block.before, block.command, *block.input, SEPARATOR, *runner.play(block)]
+        lines += [*block.before, block.command, *block.input, SEPARATOR, *runner.run_block(block)]
     lines += after
     result = "\n".join(lines) + "\n"
     if rewrite:
@@ -110,19 +110,19 @@ class _ScriptRunner:
     def __init__(self) -> None:
         self._cluster: Cluster | None = None
 
-    def play(self, block: Block) -> list[str]:
-        name, *words = block.command.split()
+    def run_block(self, block: Block) -> list[str]:
+        name, *arguments = block.command.split()
         command = _COMMANDS.get(name)
         if command is None:
             raise ValueError(f"line {block.line}: there is no command {name!r}; expected one of {', '.join(_COMMANDS)}")
         try:
             if name == "cluster":
-                options: dict[str, Any] = {key: int(value) for key, _, value in (word.partition("=") for word in words)}
+                options: dict[str, Any] = {key: int(value) for key, _, value in (word.partition("=") for word in arguments)}
                 self._cluster = Cluster(**options)
                 return [f"{len(self._cluster.config.nodes)} nodes"]
             if self._cluster is None:
                 raise ValueError("the first command of a script is cluster")
-            return list(command(self._cluster, words, "\n".join(block.input) + "\n"))
+            return list(command(self._cluster, arguments, "\n".join(block.input) + "\n"))
         except (ApiError, ManifestError, NotConverged, ValueError) as error:
             return [f"error: {line}" for line in str(error).splitlines()]
 
@@ -132,12 +132,12 @@ def _name_and_namespace(word: str) -> tuple[str, str]:
     return name, namespace or "default"
 
 
-def _apply(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
+def _apply(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
     return [f"{obj['kind']} {obj['metadata']['name']}" for obj in cluster.apply(text)]
 
 
-def _scale(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    kind, reference, replicas = words
+def _scale(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    kind, reference, replicas = arguments
     name, namespace = _name_and_namespace(reference)
     cluster.scale(kind, name, int(replicas), namespace)
     return []
@@ -149,25 +149,25 @@ def set_image(cluster: Cluster, kind: str, name: str, image: str, namespace: str
     cluster.patch(kind, name, {"spec": {"template": {"spec": {"containers": [{"name": container, "image": image}]}}}}, namespace)
 
 
-def _set_image(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    kind, reference, image = words
+def _set_image(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    kind, reference, image = arguments
     name, namespace = _name_and_namespace(reference)
     set_image(cluster, kind, name, image, namespace)
     return []
 
 
-def _delete(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    cluster.delete(words[0], *_name_and_namespace(words[1]))
+def _delete(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    cluster.delete(arguments[0], *_name_and_namespace(arguments[1]))
     return []
 
 
-def _fail_node(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    cluster.fail_node(words[0])
+def _fail_node(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    cluster.fail_node(arguments[0])
     return []
 
 
-def _restore_node(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    cluster.restore_node(words[0])
+def _restore_node(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    cluster.restore_node(arguments[0])
     return []
 
 
@@ -175,41 +175,41 @@ def _since_start(cluster: Cluster) -> list[str]:
     return [f"+{format_duration(cluster.kernel.now_ns - cluster.start_ns)}"]
 
 
-def _run(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    return _since_start(cluster.run_for(words[0]))
+def _run(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    return _since_start(cluster.run_for(arguments[0]))
 
 
-def _run_until(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    return _since_start(cluster.run_until(" ".join(words)))
+def _run_until(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    return _since_start(cluster.run_until(" ".join(arguments)))
 
 
-def _converge(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
+def _converge(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
     return _since_start(cluster.run_until_converged())
 
 
-def _get(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    obj = cluster.get(words[0], *_name_and_namespace(words[1]))
-    return [f"{path}: {_format_value(obj, path)}" for path in words[2:]]
+def _get(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    obj = cluster.get(arguments[0], *_name_and_namespace(arguments[1]))
+    return [f"{path}: {_format_value(obj, path)}" for path in arguments[2:]]
 
 
-def _list(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    kind, paths = words[0], words[1:]
+def _list(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    kind, paths = arguments[0], arguments[1:]
     return [" ".join([obj["metadata"]["name"], *(_format_value(obj, path) for path in paths)]) for obj in cluster.list(kind)]
 
 
-def _count(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    counts = Counter(_format_value(obj, words[1]) for obj in cluster.list(words[0]))
+def _count(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    counts = Counter(_format_value(obj, arguments[1]) for obj in cluster.list(arguments[0]))
     return [f"{count} {value}" for value, count in sorted(counts.items())]
 
 
-def _events(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    uid = cluster.get(words[0], *_name_and_namespace(words[1]))["metadata"]["uid"]
+def _events(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
+    uid = cluster.get(arguments[0], *_name_and_namespace(arguments[1]))["metadata"]["uid"]
     events = [event for event in cluster.list("Event") if event["involvedObject"].get("uid") == uid]
     events.sort(key=lambda event: int(event["metadata"]["resourceVersion"]))
     return [f"{event['reason']}: {event['message']}" for event in events]
 
 
-def _waits(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
+def _waits(cluster: Cluster, arguments: Sequence[str], text: str) -> list[str]:
     return [str(wait) for wait in cluster.waits()]
 
 
@@ -224,7 +224,7 @@ def _format_value(obj: Object, path: str) -> str:
 
 # Each function takes the cluster, the command's arguments and its input text, and returns the lines of output.
 _COMMANDS: dict[str, Callable[[Cluster, Sequence[str], str], list[str]]] = {
-    "cluster": lambda cluster, words, text: [],
+    "cluster": lambda cluster, arguments, text: [],
     "apply": _apply,
     "scale": _scale,
     "set-image": _set_image,

@@ -1,6 +1,7 @@
-"""Predict where Pods would be placed with the scheduling engine alone, without controllers or kubelets.
+"""Predict where Pods would be placed, using only the scheduling engine, without controllers or kubelets.
 
-``whatif.plan`` uses this to search, because it is much cheaper than simulating the cluster and its changes can be undone.
+``whatif.plan`` uses a ``Forecast`` to try out many possible changes to a cluster's nodes. That is much cheaper than simulating the whole
+cluster, and each attempt can be undone. A *trial* is a block of tentative changes to the engine, which are undone unless they are kept.
 """
 
 from collections.abc import Iterable, Iterator
@@ -18,7 +19,7 @@ Stuck = list[tuple[Object, str]]  # Pods that fit nowhere, with the scheduler's 
 
 
 class Forecast:
-    """A copy of a cluster's scheduling engine. No Pod is preempted, and admission, quotas and budgets are left to a simulation."""
+    """A copy of a cluster's scheduling engine. It ignores preemption, admission, quotas and PodDisruptionBudgets."""
 
     def __init__(self, cluster: Cluster) -> None:
         engine = self._engine = cluster.parts.scheduler.engine.copy()
@@ -26,7 +27,8 @@ class Forecast:
             engine.nominator.remove(uid)
         for waiting in engine.waiting:
             engine.remove_pod(waiting.info.obj)
-        engine.trial().__enter__()  # never exited: only inside a trial does a Pod that moves again release its reserved claims
+        # Open a trial and never close it. Outside a trial, a Pod that is moved a second time would not release the claims it has reserved.
+        engine.trial().__enter__()
 
     def trial(self) -> Trial:
         """Return a context manager that undoes everything at its end."""
@@ -58,7 +60,7 @@ class Forecast:
         """Add a new node with copies of its DaemonSet Pods, ``daemons``."""
         node = template.named(name)
         self._engine.add_node(node)
-        for resource, obj in template.companions(node):
+        for resource, obj in template.companions(node):  # the objects that come with the node, such as its CSINode
             self._engine.set_object(resource.partition(".")[0], obj)
         for pod in daemons:
             self.add_pod(with_field(pod, ("metadata", "uid"), f"{name}/{uid_of(pod)}"), name)
@@ -83,8 +85,8 @@ class Forecast:
         for resource, claim in self._generated_claims(pod):
             self._engine.set_object(resource, _unbound(claim))
 
-    def place(self, pods: Iterable[Object], stops: bool = False) -> Stuck:
-        """Schedule Pods in order, and return those that fit nowhere. With ``stops``, return as soon as one does not fit."""
+    def place(self, pods: Iterable[Object], stop_at_first_failure: bool = False) -> Stuck:
+        """Schedule Pods in order, and return those that fit nowhere, each with the scheduler's message."""
         stuck = []
         for pod in pods:
             outcome = self._engine.schedule(_as_pending(pod))
@@ -92,7 +94,7 @@ class Forecast:
                 continue
             message = without_preemption(outcome.message)
             stuck.append((pod, message or f"the scheduler {pod['spec'].get('schedulerName')} is not simulated"))
-            if stops:
+            if stop_at_first_failure:
                 break
         return stuck
 
@@ -103,13 +105,13 @@ class Forecast:
             trial.cordon(name)
             for pod in pods:
                 self.remove_pod(pod)
-            stuck = self.place(pods, stops=True)
+            stuck = self.place(pods, stop_at_first_failure=True)
             if not stuck:
                 trial.keep()
         return stuck
 
     def sibling(self, pod: Object, name: str) -> Object:
-        """Return a later Pod of the same StatefulSet, with the given name and its own claims."""
+        """Return another replica of a StatefulSet's Pod, with the given name. Add its PersistentVolumeClaims to the engine."""
         volumes = []
         for volume in pod["spec"].get("volumes", ()):
             claim_name = volume.get("persistentVolumeClaim", {}).get("claimName", "")
@@ -118,11 +120,13 @@ class Forecast:
                 volume = {"name": volume["name"], "persistentVolumeClaim": {"claimName": f"{volume['name']}-{name}"}}
                 if self._engine.objects.get(CLAIMS, f"{namespace_of(pod)}/{volume['name']}-{name}") is None:
                     self._engine.set_object(CLAIMS, _renamed(_unbound(claim), f"{volume['name']}-{name}"))
-            volumes += [] if "ephemeral" in volume else [volume]
+            if "ephemeral" not in volume:
+                volumes.append(volume)
         spec = {key: value for key, value in pod["spec"].items() if key != "resourceClaims"}
         return {**_renamed(pod, name), "spec": {**spec, "volumes": volumes}, "status": {}}
 
     def _generated_claims(self, pod: Object) -> Iterator[tuple[str, Object]]:
+        """Yield (resource, claim) for the claims that were created for this Pod: for its ephemeral volumes and its devices."""
         names = [(CLAIMS, f"{name_of(pod)}-{each['name']}") for each in pod["spec"].get("volumes", ()) if "ephemeral" in each]
         names += [(DEVICE_CLAIMS, each.get("resourceClaimName")) for each in pod["status"].get("resourceClaimStatuses", ())]
         for resource, name in names:

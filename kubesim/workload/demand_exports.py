@@ -6,7 +6,7 @@ EXPECTED = "a list of rows, columns by name, or the answer of a Prometheus range
 
 
 def columns_of(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
-    """Return the columns of a JSON object by name. Raises ValueError."""
+    """Return the columns of a JSON document by name. ``source`` names the file in error messages. Raises ValueError."""
     try:
         return _columns(document, source)
     except (KeyError, TypeError, IndexError):
@@ -24,7 +24,7 @@ def _columns(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
         points = document["Datapoints"]
         return {name: [point[name] for point in points] for name in points[0]}
     if not all(isinstance(column, list) for column in document.values()):
-        raise TypeError
+        raise TypeError  # ``columns_of`` turns this into a ValueError with a message
     return document
 
 

@@ -1,5 +1,7 @@
 # Declarations for timeline.pyx, which predicts the free resources of each node over time, for backfilling.
-# Dimension key: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
+# A reservation sets resources aside for a blocked job from a future start time. A ``UnitRequest`` describes identical Pods that must start
+# together, and ``copies`` is a number of such Pods. ``earliest`` searches for their first possible start. ENDLESS is the time "never".
+# The suffix of an array's name gives its dimensions: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -9,7 +11,7 @@ from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
 
 cdef struct Track:  # the expected changes of one node's free resources
     int64_t *changes    # sorted by time; each entry is a time, followed by the C amounts that become free then
-    Py_ssize_t count, capacity
+    Py_ssize_t count, capacity  # the number of entries in ``changes``: used and allocated
     int64_t first_ns    # the start of its first reservation, or ENDLESS
     int64_t last_ns     # the start of its last reservation, or 0
     Py_ssize_t cursor   # during ``earliest``: the changes before this index are included in ``search_free_NC``
@@ -20,14 +22,14 @@ cdef struct Track:  # the expected changes of one node's free resources
 @cython.final
 cdef class Timeline:
     cdef NodeResources resources
-    cdef Track *tracks
-    cdef Item *heap
-    cdef Py_ssize_t row_count, width
+    cdef Track *tracks                        # one per node
+    cdef Item *heap                           # scratch space for a heap of nodes
+    cdef Py_ssize_t row_count, width          # N and C
     cdef int64_t now_ns
     cdef int64_t first_ns                     # the start of the earliest reservation, or ENDLESS
     cdef int64_t[::1] end_ns_P                # the expected end of each Pod with a node
     cdef int64_t[:, ::1] search_free_NC       # during ``earliest``: what is free on each node at the start time last examined
-    cdef int64_t[::1] low_C, step_C, other_C  # scratch space
+    cdef int64_t[::1] low_C, step_C, other_C  # scratch vectors: a running minimum, a running total, and a spare
     cdef int64_t[:, ::1] booked               # one row per reservation and node: the node's row, the start, the end and the amounts
     cdef Py_ssize_t booked_count
 

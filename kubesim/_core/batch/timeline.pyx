@@ -1,10 +1,17 @@
 """Predict the free resources of each node over time, so that a batch queue can backfill without delaying the jobs at its head.
 
-The prediction consists of the expected ends of running Pods, and the reservations that the current *decision* (pass over the queue) has
-made for blocked jobs. Each node has its own sorted list of changes, so adding a Pod costs the same for any number of nodes. A Pod that has
-outlasted its estimate is expected to end immediately. A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods.
+Each node has a ``Track``: a list, sorted by time, of the expected changes to its free resources. The end of a running Pod frees resources.
+A reservation for a blocked job takes them at its start and frees them at its end. A Pod that has outlasted its estimate is expected to end
+immediately. Since each node has its own list, adding a Pod costs the same for any number of nodes.
 
-Dimension key: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
+In one pass over its jobs, the queue calls:
+
+1. ``clear``, to remove the reservations of the previous pass;
+2. ``earliest`` and ``reserve``, to find and reserve the first possible start of a blocked job;
+3. ``fits_around``, to test whether a later job can start now without delaying any reservation.
+
+A *unit* is a set of Pods that must start together: a gang, or a single Pod of any other job. ``copies`` is a number of its Pods. ENDLESS is
+the time "never". The suffix of an array's name gives its dimensions: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
 """
 
 cimport cython
@@ -67,7 +74,7 @@ cdef class Timeline:
         return add_change(&self.tracks[self.resources.row_P[pod]], self.end_ns_P[pod], self.resources.footprint(pod), -1, self.width)
 
     cdef int clear(self, int64_t now_ns) except -1:
-        """Remove all reservations, to begin a decision."""
+        """Remove all reservations, to begin a new pass over the queue."""
         cdef const int64_t *booking
         cdef Track *track
         while self.booked_count:
@@ -92,7 +99,7 @@ cdef class Timeline:
         """Return where a unit can run from now for ``length_ns`` without delaying a reservation: NOWHERE, ANYWHERE or WITHIN_LIMITS.
 
         ``least`` and ``most`` are the lower and upper bound of its request. This sets ``self.resources.limits`` to the number of its Pods
-        that each node can take.
+        that each node can take. WITHIN_LIMITS means that reservations make this number lower on some nodes than what fits there now.
         """
         cdef NodeResources resources = self.resources
         cdef Py_ssize_t row
@@ -169,6 +176,7 @@ cdef class Timeline:
         self.booked_count += 1
         booking[<int> ROW], booking[<int> START_NS], booking[<int> END_NS] = row, start_ns, end_ns
         if request.gpu_milli:
+            # Assign GPUs to the Pods one by one. The reserved amounts are what was free before, minus what is left in ``low_C``.
             memcpy(amounts, free_during(self, row, start_ns, end_ns), self.width * sizeof(int64_t))
             for _ in range(copies):
                 self.resources.take(&self.low_C[0], request, &self.resources.free_NC[row, 0], True)
@@ -209,10 +217,13 @@ cdef int64_t count_from(Timeline timeline, Py_ssize_t row, const UnitRequest *re
     Return the next start time at which more may fit. Within one search, ``start_ns`` must not decrease from call to call.
     """
     cdef Track *track = &timeline.tracks[row]
+    # ``scarcest`` is the index of the change after the last one that lowered the count. No start before that change can fit more Pods.
     cdef Py_ssize_t width = timeline.width, position, scarcest
     cdef int64_t *free_C = &timeline.step_C[0]
     cdef int64_t *low = &timeline.low_C[0]
+    # The scan stops once fewer than ``useful_count`` Pods fit. If there is only one node, it has to take the whole unit.
     cdef int64_t copies, useful_count = request.count if timeline.row_count == 1 else 1
+    # Apply the changes up to the start time. Each change has width + 1 integers: its time, followed by the amounts.
     while track.cursor < track.count and track.changes[track.cursor * (width + 1)] <= start_ns:
         add(&timeline.search_free_NC[row, 0], track.changes + track.cursor * (width + 1) + 1, 1, width)
         track.cursor += 1
@@ -221,6 +232,7 @@ cdef int64_t count_from(Timeline timeline, Py_ssize_t row, const UnitRequest *re
     track.copies, track.checked_ns = timeline.resources.copies(low, request), start_ns
     scarcest = position = track.cursor
     cdef int64_t last_ns = min(start_ns + length_ns - 1, track.last_ns)
+    # Scan the changes during the run for the minimum of the free resources. After the last reservation has begun, they can only rise.
     while track.copies >= useful_count and position < track.count and track.changes[position * (width + 1)] <= last_ns:
         add(free_C, track.changes + position * (width + 1) + 1, 1, width)
         position += 1
@@ -288,7 +300,7 @@ cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_
     cdef Py_ssize_t stride = width + 1, low = 0, high = track.count, middle, column
     if time_ns >= ENDLESS:
         return 0
-    while low < high:
+    while low < high:  # binary search for the first change at or after time_ns
         middle = (low + high) // 2
         if track.changes[middle * stride] < time_ns:
             low = middle + 1

@@ -9,21 +9,21 @@ cdef struct Entry:              # one element of the 4-ary heap, 24 bytes
     uint32_t slot               # an index into ``slots``
 
 
-cdef struct Slot:               # calls[2 * slot] is an event's function, and calls[2 * slot + 1] its arguments
-    uint64_t sequence           # of the event in this slot; 0: the slot is free
+cdef struct Slot:               # one pending event; its function and arguments are in ``EventQueue.calls``
+    uint64_t sequence           # the sequence number of the event, or 0 if the slot is free
     uint64_t next_free          # while free, the next free slot; while in use, 1 for a background event and else 0
 
 
 cdef class EventQueue:
     cdef Entry* heap
     cdef Slot* slots
-    cdef list calls
+    cdef list calls             # calls[2 * slot] is an event's function, and calls[2 * slot + 1] its arguments
     cdef size_t heap_count      # live and cancelled entries
     cdef size_t heap_capacity
     cdef size_t slot_count      # slots ever used, which is the largest number of events pending at one time
     cdef size_t slot_capacity
     cdef uint64_t free_head     # the first slot of the free list; FREE_END when no slot is free
-    cdef uint64_t sequence      # of the newest event
+    cdef uint64_t sequence      # the sequence number of the newest event
     cdef uint64_t shuffle_seed  # seeds the order of events with equal time and priority; 0 keeps the order of insertion
     cdef readonly bint is_running           # True inside run_due or drain
     cdef bint stop_requested
@@ -38,10 +38,11 @@ cdef class EventQueue:
 
 
 cdef class Wakeup:              # coalesces many notifications into one scheduled call of ``function``
-    cdef EventQueue queue           # the kernel, if it can be called directly; None if it overrides ``after``
+    # The kernel is the event loop on which the call is scheduled: an ``EventQueue``, or another object with ``after`` and ``cancel``.
+    cdef EventQueue queue       # the kernel, if it is an ``EventQueue`` that does not override ``after``; otherwise None
     cdef object after           # the kernel's ``after`` method, used if ``queue`` is None
     cdef object cancel_call     # the kernel's ``cancel`` method
-    cdef int64_t handle         # of the pending call; 0: none
+    cdef int64_t handle         # the handle of the pending call, or 0 if there is none
     cdef public object function
     cdef public int64_t delay_ns
     cdef public int32_t priority

@@ -95,10 +95,12 @@ cdef inline void sift_down(Entry* heap, size_t count, size_t index) noexcept nog
 
 
 cdef inline uint64_t tie_of(EventQueue queue, uint64_t sequence) noexcept:
+    # Return the key that orders an event among those with equal time and priority.
     return sequence if queue.shuffle_seed == 0 else kubesim_scramble(sequence ^ kubesim_scramble(queue.shuffle_seed))
 
 
 cdef inline bint is_live(EventQueue queue, Entry* entry) noexcept:
+    # Return whether a heap entry is still pending, which means that its slot was neither freed nor reused.
     cdef uint64_t sequence = queue.slots[entry.slot].sequence
     return sequence != 0 and tie_of(queue, sequence) == entry.tie
 
@@ -134,6 +136,7 @@ cdef void rebuild(EventQueue queue) noexcept:
 
 cdef inline int release_slot(EventQueue queue, uint64_t index) except -1:
     # Free a slot. The caller must keep references to its function and arguments, because deallocating them here could run any code.
+    # While a slot is in use, ``next_free`` is 1 for a background event and 0 for any other.
     queue.standing_count -= <int64_t>queue.slots[index].next_free
     queue.slots[index].sequence = 0
     queue.slots[index].next_free = queue.free_head
@@ -374,6 +377,8 @@ cdef class EventQueue:
 
 cdef class Wakeup:
     """Coalesces notifications: ``function()`` is called once, ``delay_ns`` after the first of any number of ``set()`` calls.
+
+    ``kernel`` is the event loop that makes the call: an ``EventQueue``, or another object with its ``after`` and ``cancel`` methods.
 
     >>> queue = EventQueue()
     >>> wakeup = Wakeup(queue, lambda: print("awake"))

@@ -1,3 +1,8 @@
+"""Type stubs for hints.pyx, which uses the plugins' queueing hints to find the unschedulable Pods that a cluster event may help.
+
+Pods that every hint treats alike form a group. A group's *topics* are the plugins that rejected it and the keys of its volume claims.
+"""
+
 from collections.abc import Callable, Hashable, Iterable
 
 from kubesim._core.scheduler.pods import PodInfo
@@ -6,11 +11,11 @@ from kubesim.scheduler.framework.contract import ClusterEvent, Hint
 from kubesim.scheduler.queue.hints import Hints
 from kubesim.types import Object
 
-_EventRecord = tuple[ClusterEvent, Object | None, Object | None]
+_EventRecord = tuple[ClusterEvent, Object | None, Object | None]  # (event, old object, new object)
 
 class HintGroups:
-    groups: dict[Hashable, dict[str, QueuedPod]]
-    groups_by_topic: dict[str, dict[Hashable, dict[str, QueuedPod]]]
+    groups: dict[Hashable, dict[str, QueuedPod]]  # group key -> uid -> Pod
+    groups_by_topic: dict[str, dict[Hashable, dict[str, QueuedPod]]]  # topic -> group key -> uid -> Pod
     def __init__(
         self,
         hints: Hints | Callable[[], Hints],

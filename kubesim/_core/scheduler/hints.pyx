@@ -1,6 +1,7 @@
 """Use the plugins' queueing hints to find the unschedulable Pods that a cluster event may make schedulable.
 
-An *event record* is a tuple (event, old object, new object). The reference implementation is in tests/property/test_scheduler_queue.py.
+An *event record* is a tuple (event, old object, new object). For a Pod in the queue, ``queued.plugins`` has the names of the plugins that
+rejected it, and ``queued.info.facts`` is its parsed spec. The reference implementation is in tests/property/test_scheduler_queue.py.
 Upstream: pkg/scheduler/backend/queue (isPodWorthRequeuing).
 """
 
@@ -67,13 +68,16 @@ cdef class HintGroups:
     cpdef int remove(self, QueuedPod queued) except -1:
         """Remove a Pod, and its group if that is now empty."""
         group = self.group_of(queued)
-        cdef dict listeners, pods = self.groups[group]
+        cdef dict topic_groups, pods = self.groups[group]
         del pods[queued.info.uid]
         if not pods:
             del self.groups[group]
             for topic in self.topics_of(queued):
-                listeners = self.groups_by_topic.get(topic)
-                if listeners is not None and listeners.pop(group, None) is not None and not listeners:
+                topic_groups = self.groups_by_topic.get(topic)
+                if topic_groups is None:
+                    continue
+                was_removed = topic_groups.pop(group, None) is not None
+                if was_removed and not topic_groups:
                     del self.groups_by_topic[topic]
         return 0
 
@@ -86,14 +90,16 @@ cdef class HintGroups:
                 topic = self.key_of_claim(event_record[2]) if hint in self.claim_hints else plugin
                 candidate_groups.update(self.groups_by_topic.get(topic, ()))
         for pods in candidate_groups.values():
-            if self.may_help(next(iter(pods.values())), event_record):
+            if self.may_help(next(iter(pods.values())), event_record):  # one Pod stands for its whole group
                 found.extend(pods.values())
         return found
 
     cpdef bint may_help(self, QueuedPod queued, tuple event_record) except -1:
         """Return whether the hint of any plugin that rejected the Pod accepts the event."""
         cdef dict hints = self.hints_by_scheduler().get(queued.info.facts.scheduler_name)
-        for plugin, hint in () if hints is None else hints.get(event_record[0], ()):
+        if hints is None:
+            return False
+        for plugin, hint in hints.get(event_record[0], ()):
             if plugin in queued.plugins and hint(queued.info, event_record[1], event_record[2]):
                 return True
         return False

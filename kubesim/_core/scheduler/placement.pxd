@@ -1,13 +1,13 @@
 # Declarations for placement.pyx: the resource arrays of the node table, and a Pod's requests.
-# Dimension key: N rows (one per node), R resource columns.
+# The suffix of an array's name gives its dimensions: N rows (one per node), R resource columns.
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 cdef enum:
-    RING_SIZE = 4096
-    COLUMNS_MAX = 60  # the most resources in a ``Demand``; each needs one of the bits 1-60 of a ``FitKernel`` code
+    RING_SIZE = 4096  # the number of recent row changes that ``Rows.ring`` keeps
+    COLUMNS_MAX = 60  # the most resources in a ``Demand``; each needs one of the bits 1-60 in the result of a ``FitKernel``
 
 
-cdef class Rows:
+cdef class Rows:  # typed views of the node table's arrays, and a ring buffer of the rows that have changed
     cdef int64_t[:, ::1] allocatable_NR
     cdef int64_t[:, ::1] used_NR
     cdef int64_t[:, ::1] nominal_used_N2  # cpu and memory, with a default for containers that request none
@@ -22,9 +22,9 @@ cdef class Rows:
     cdef int add_usage(self, Py_ssize_t row, Demand demand, int sign) except -1
 
 
-cdef class Demand:
-    cdef readonly Py_ssize_t size
-    cdef int64_t *columns  # one allocation holds ``columns``, ``amounts`` and ``scored``, in this order
+cdef class Demand:  # the resource requests of one Pod
+    cdef readonly Py_ssize_t size  # the length of ``columns`` and of ``amounts``
+    cdef int64_t *columns  # the column of each requested resource; ``amounts`` and ``scored`` follow it in the same allocation
     cdef int64_t *amounts  # the request for each of ``columns``; never zero
     cdef int64_t *scored   # cpu and memory as NodeResourcesFit scores them
     cdef int64_t nominal0  # cpu, as it is added to ``Rows.nominal_used_N2``
@@ -36,7 +36,7 @@ cdef class Demand:
     cdef uint32_t fingerprint(self) noexcept
 
 
-cdef class FitKernel:
+cdef class FitKernel:  # the compiled NodeResourcesFit filter for one demand
     cdef Rows rows
     cdef Demand demand
 

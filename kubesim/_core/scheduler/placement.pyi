@@ -1,11 +1,19 @@
+"""Type stubs for placement.pyx, which tracks the resources that Pods use on each node and reports why a Pod does not fit.
+
+``Rows`` views the node table's arrays, a ``Demand`` holds a Pod's requests, and ``FitKernel`` is the compiled NodeResourcesFit filter.
+The suffix of an array's name gives its dimensions: N rows (one per node), R resources. The "nominal" and "scored" amounts are cpu (0) and
+memory (1) as scoring counts them, with a default for containers that request none.
+"""
+
 from collections.abc import Sequence
 
 import numpy as np
 from numpy.typing import NDArray
 
-COUNT_BIT: int
-COLUMN_BIT: int
-HOPELESS_BIT: int
+# The positions of the bits in the result of a ``FitKernel``.
+COUNT_BIT: int  # the node has its maximum number of Pods
+COLUMN_BIT: int  # bit COLUMN_BIT + i means that too little of the demand's resource i is free
+HOPELESS_BIT: int  # the Pod requests more than is allocatable, so preemption cannot help
 
 class Rows:
     column_count: int

@@ -3,7 +3,7 @@
 ``Rows`` is a view of the node table's arrays, which have one row per node, and it records which rows changed. A ``Demand`` holds a Pod's
 requests. ``FitKernel`` is the compiled NodeResourcesFit filter; its reference implementation is ``NodeResourcesFit.filter_row``.
 
-Dimension key: N rows, R resource columns.
+The suffix of an array's name gives its dimensions: N rows, R resource columns. placement.pxd describes the fields.
 """
 
 cimport cython
@@ -12,11 +12,12 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 import numpy as np
 
-cdef enum:
-    TOO_MANY_PODS_BIT = 0  # in FitKernel's code: the node has its maximum of Pods
-    SHORTAGE_BIT = 1       # plus an index in the demand: too little of that resource is free
+cdef enum:  # the positions of the bits in the result code of a ``FitKernel``
+    TOO_MANY_PODS_BIT = 0  # the node has its maximum number of Pods
+    SHORTAGE_BIT = 1       # bit SHORTAGE_BIT + i means that too little of the demand's resource i is free
     UNRESOLVABLE_BIT = 61  # the Pod requests more than is allocatable, so preemption cannot help
 
+# The same positions, under the names that Python code imports.
 COUNT_BIT, COLUMN_BIT, HOPELESS_BIT = TOO_MANY_PODS_BIT, SHORTAGE_BIT, UNRESOLVABLE_BIT
 
 
@@ -36,7 +37,7 @@ cdef class Rows:
         self.alive_N = alive_N
 
     cpdef int touch(self, Py_ssize_t row) except -1:
-        """Record that a row changed."""
+        """Record in the ring buffer that a row has changed, so that results that were cached for it can be recomputed."""
         if row < 0 or row >= self.count_N.shape[0]:
             return raise_no_such_row(self, row)
         self.ring[self.position % RING_SIZE] = <int32_t> row

@@ -1,7 +1,7 @@
 """The signatures of CEL's functions for the type checker: argument types, result type, and the overload ID used for cost lookup.
 
 A line of the table reads ``name: id (argument types) result type; ...``. A name that starts with a dot is a method, whose first argument is
-the receiver. ``A`` and ``B`` are type parameters.
+the receiver. ``A`` and ``B`` are type parameters. In an operator's name, ``_`` stands for an operand, so ``-_`` is the unary minus.
 
 Upstream: cel-go common/stdlib/standard.go and ext, apiserver/pkg/cel/library.
 """
@@ -167,22 +167,24 @@ resourcecheck_check (authz.ResourceCheck, string) authz.Decision
 .errored: decision_errored (authz.Decision) bool
 .error: decision_error (authz.Decision) string
 """
-_OVERLOAD = re.compile(r"\s*(\w+) \((.*)\) (\S.*)\Z")
+_OVERLOAD = re.compile(r"\s*(\w+) \((.*)\) (\S.*)\Z")  # groups: overload ID, argument types, result type
+# One argument type. It may contain commas inside parentheses, as ``map(A, B)`` does.
 _ARGUMENT = re.compile(r"(?:[^,()]|\([^()]*(?:\([^()]*\)[^()]*)*\))+")
-_ORDERED = ("bool", "bytes", "double", "duration", "int", "string", "timestamp", "uint")
-_NUMBERS = ("int", "uint", "double")
+_ORDERED_TYPES = ("bool", "bytes", "double", "duration", "int", "string", "timestamp", "uint")
+_NUMERIC_TYPES = ("int", "uint", "double")
 _ID_NAMES = {"int": "int64", "uint": "uint64"}  # how overload IDs spell these types
 
 
 def _comparisons(name: str) -> tuple[Overload, ...]:
     """The overloads of an ordering operator: two values of one type, or any two numeric types."""
-    pairs = [(each, each) for each in _ORDERED] + [(one, other) for one in _NUMBERS for other in _NUMBERS if one != other]
+    pairs = [(each, each) for each in _ORDERED_TYPES]
+    pairs += [(left, right) for left in _NUMERIC_TYPES for right in _NUMERIC_TYPES if left != right]
     return tuple(
         Overload(
-            f"{name}_{_ID_NAMES.get(one, one)}" + (f"_{_ID_NAMES.get(other, other)}" if one != other else ""),
-            (parse_type(one), parse_type(other)), parse_type("bool"),
+            f"{name}_{_ID_NAMES.get(left, left)}" + (f"_{_ID_NAMES.get(right, right)}" if left != right else ""),
+            (parse_type(left), parse_type(right)), parse_type("bool"),
         )
-        for one, other in pairs
+        for left, right in pairs
     )  # fmt: skip
 
 
@@ -198,29 +200,30 @@ def _parse_table_type(text: str) -> Type:
 def _generated_lines() -> list[str]:
     """Return more table lines: for the list methods that have one overload per item type, and for the named formats."""
     templates = {
-        ".isSorted": ("list_T_is_sorted (list(T)) bool", _ORDERED),
-        ".min": ("list_T_min (list(T)) T", _ORDERED),
-        ".max": ("list_T_max (list(T)) T", _ORDERED),
-        ".sum": ("list_T_sum (list(T)) T", (*_NUMBERS, "duration")),
-        ".sort": ("list_T_sort (list(T)) list(T)", _ORDERED),
-        ".@sortByAssociatedKeys": ("list_T_sortByAssociatedKeys (list(A), list(T)) list(A)", _ORDERED),
+        ".isSorted": ("list_T_is_sorted (list(T)) bool", _ORDERED_TYPES),
+        ".min": ("list_T_min (list(T)) T", _ORDERED_TYPES),
+        ".max": ("list_T_max (list(T)) T", _ORDERED_TYPES),
+        ".sum": ("list_T_sum (list(T)) T", (*_NUMERIC_TYPES, "duration")),
+        ".sort": ("list_T_sort (list(T)) list(T)", _ORDERED_TYPES),
+        ".@sortByAssociatedKeys": ("list_T_sortByAssociatedKeys (list(A), list(T)) list(A)", _ORDERED_TYPES),
     }
     lines = [f"{name}: " + "; ".join(text.replace("T", each) for each in types) for name, (text, types) in templates.items()]
     return lines + [f"format.{name}: format_{name} () kubernetes.NamedFormat" for name in FORMATS]
 
 
 def _parse_table() -> tuple[dict[str, tuple[Overload, ...]], dict[str, tuple[Overload, ...]]]:
+    """Return the overloads of the functions and those of the methods, each by name."""
     functions: dict[str, tuple[Overload, ...]] = {}
     methods: dict[str, tuple[Overload, ...]] = {}
     for line in (*_TABLE.strip().splitlines(), *_generated_lines()):
         name, _, signatures = line.partition(": ")
-        found = []
+        overloads = []
         for text in signatures.split(";"):
             match = _OVERLOAD.match(text)
             assert match is not None, line
             arguments = tuple(_parse_table_type(each.strip()) for each in _ARGUMENT.findall(match[2]) if each.strip())
-            found.append(Overload(match[1], arguments, _parse_table_type(match[3])))
-        (methods if name.startswith(".") else functions)[name.removeprefix(".")] = tuple(found)
+            overloads.append(Overload(match[1], arguments, _parse_table_type(match[3])))
+        (methods if name.startswith(".") else functions)[name.removeprefix(".")] = tuple(overloads)
     for sign, name in (("<", "less"), ("<=", "less_equals"), (">", "greater"), (">=", "greater_equals")):
         functions[sign] = _comparisons(name)
     return functions, methods

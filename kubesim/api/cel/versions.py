@@ -26,7 +26,7 @@ def _is_quantity(text: str) -> bool:
     return quantities.is_quantity(text)
 
 
-_SEMVER = re.compile(
+_SEMVER = re.compile(  # groups: major, minor, patch, pre-release, build metadata
     r"(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(?:-((?:0|[1-9]\d*|\d*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:0|[1-9]\d*|\d*[A-Za-z-][0-9A-Za-z-]*))*))?"
     r"(?:\+([0-9A-Za-z.-]+))?"
 )
@@ -35,14 +35,14 @@ _SEMVER = re.compile(
 def _semver_or_none(text: str, normalize: bool = False) -> Semver | None:
     """Parse a version. ``normalize`` first strips a leading "v" and leading zeros, and adds a missing minor or patch number."""
     if normalize and text:
-        head, mark, tail = re.match(r"v?([\d.]*)([-+]?)(.*)", text, re.DOTALL).groups()  # type: ignore[union-attr]
-        numbers = [part.lstrip("0") or "0" for part in head.split(".")] if head else []
-        text = ".".join([*numbers, *["0"] * (3 - len(numbers))]) + mark + tail
+        dotted_numbers, separator, suffix = re.match(r"v?([\d.]*)([-+]?)(.*)", text, re.DOTALL).groups()  # type: ignore[union-attr]
+        numbers = [part.lstrip("0") or "0" for part in dotted_numbers.split(".")] if dotted_numbers else []
+        text = ".".join([*numbers, *["0"] * (3 - len(numbers))]) + separator + suffix
     match = _SEMVER.fullmatch(text)
     if match is None:
         return None
-    numbers_ = int(match[1]), int(match[2]), int(match[3])
-    return Semver(numbers_, tuple(match[4].split(".")) if match[4] else (), match[5] or "")
+    major_minor_patch = int(match[1]), int(match[2]), int(match[3])
+    return Semver(major_minor_patch, tuple(match[4].split(".")) if match[4] else (), match[5] or "")
 
 
 @function("semver")
@@ -60,6 +60,8 @@ def _is_semver(text: str, normalize: bool = False) -> bool:
 
 
 def _comparison_method(test: Callable[[int], bool]) -> Callable[[Any, Any], bool]:
+    """Return a method that compares two quantities or two versions. ``test`` gets a negative number, zero or a positive number."""
+
     def compare(left: Any, right: Any) -> bool:
         require_types(type(left) is type(right) and isinstance(left, Quantity | Semver))
         return test(left.compare(right))

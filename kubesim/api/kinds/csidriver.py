@@ -15,7 +15,7 @@ from kubesim.api.kinds.parts.copy_on_write import get_in, map_spec, with_default
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
-PERIOD_SECONDS_MIN = 10
+ALLOCATABLE_UPDATE_SECONDS_MIN = 10
 _DEFAULTS = {
     "attachRequired": True,
     "podInfoOnMount": False,
@@ -63,8 +63,8 @@ def _validate(driver: Object) -> Sequence[FieldError]:
     for mode in spec.get("volumeLifecycleModes") or ():
         errs += enum_errors(mode, "spec.volumeLifecycleModes", ("Persistent", "Ephemeral"))
     period = spec.get("nodeAllocatableUpdatePeriodSeconds")
-    if period is not None and period < PERIOD_SECONDS_MIN:
-        detail = f"must be greater than or equal to {PERIOD_SECONDS_MIN} seconds"
+    if period is not None and period < ALLOCATABLE_UPDATE_SECONDS_MIN:
+        detail = f"must be greater than or equal to {ALLOCATABLE_UPDATE_SECONDS_MIN} seconds"
         errs.append(field.invalid("spec.nodeAllocatableUpdatePeriodSeconds", period, detail))
     in_secrets = spec.get("serviceAccountTokenInSecrets")
     if in_secrets is not None and not spec.get("tokenRequests"):
@@ -86,7 +86,8 @@ def _tokens_cell(driver: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
+    # The order in which an update reports errors, as upstream does: forbidden changes to the metadata (m), invalid values in other
+    # fields (S), then forbidden changes to other fields (u).
     update_order="mSu",
     group="storage.k8s.io",
     version="v1",

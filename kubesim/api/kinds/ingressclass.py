@@ -80,7 +80,8 @@ def _parameters_cell(ingress_class: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
+    # The order in which an update reports errors, as upstream does: forbidden changes to the metadata (m) and to other fields (u), then
+    # invalid values in the metadata (M) and in other fields (S).
     update_order="muMS",
     group="networking.k8s.io",
     version="v1",

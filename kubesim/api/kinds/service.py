@@ -108,7 +108,8 @@ def _validate(service: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    if cluster_address_errors(new["spec"]):  # ``_validate`` reports these, and upstream reports nothing else with them
+    # If the cluster IPs are invalid, upstream reports only that. Those errors come from ``_validate``.
+    if cluster_address_errors(new["spec"]):
         return ()
     return [*metadata_update_errors(new, old), *service_update_errors(new["spec"], old["spec"])]
 
@@ -118,7 +119,8 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
+    # The order in which an update reports errors, as upstream does: forbidden changes to the metadata (m) and to other fields (u), then
+    # invalid values in the metadata (M) and in other fields (S).
     update_order="muMS",
     group="",
     version="v1",

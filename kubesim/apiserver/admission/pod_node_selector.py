@@ -1,4 +1,7 @@
-"""PodNodeSelector: a namespace's annotation adds to the node selector of its Pods. Upstream: plugin/pkg/admission/podnodeselector."""
+"""The PodNodeSelector admission plugin: adds the node selector in a namespace's annotation to each new Pod in that namespace.
+
+Upstream: plugin/pkg/admission/podnodeselector.
+"""
 
 from kubesim.api.documents import value_at
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin, refuse

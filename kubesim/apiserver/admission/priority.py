@@ -1,4 +1,4 @@
-"""Priority: sets a Pod's priority and preemption policy from its PriorityClass, and allows only one default class.
+"""The Priority admission plugin: sets a Pod's priority and preemption policy from its PriorityClass, and allows only one default class.
 
 It also protects the system classes from deletion, which upstream does in pkg/registry/scheduling/priorityclass/storage.
 
@@ -22,13 +22,13 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
         return _with_old_priority(pod, attributes.old)
     spec = pod.get("spec") or {}
     name, value, preemption = _resolve(attributes, spec.get("priorityClassName") or "", cluster)
-    given, given_policy = spec.get("priority"), spec.get("preemptionPolicy")
-    if given is not None and given != value:
-        what = f"the integer value of priority ({given}) must not be provided in pod spec; "
-        raise refuse(attributes, f"{what}priority admission controller computed {value} from the given PriorityClass name")
+    given_priority, given_policy = spec.get("priority"), spec.get("preemptionPolicy")
+    if given_priority is not None and given_priority != value:
+        message_start = f"the integer value of priority ({given_priority}) must not be provided in pod spec; "
+        raise refuse(attributes, f"{message_start}priority admission controller computed {value} from the given PriorityClass name")
     if given_policy is not None and given_policy != preemption:
-        what = f"the string value of PreemptionPolicy ({given_policy}) must not be provided in pod spec; "
-        raise refuse(attributes, f"{what}priority admission controller computed {preemption} from the given PriorityClass name")
+        message_start = f"the string value of PreemptionPolicy ({given_policy}) must not be provided in pod spec; "
+        raise refuse(attributes, f"{message_start}priority admission controller computed {preemption} from the given PriorityClass name")
     changes: Object = {"priority": value, "preemptionPolicy": preemption}
     if name:
         changes["priorityClassName"] = name
@@ -45,15 +45,15 @@ def _with_old_priority(pod: Object, old: Object) -> Object:
 def _resolve(attributes: Attributes, name: str, cluster: ClusterReader) -> tuple[str, int, str]:
     """The class name, value and preemption policy for a Pod whose ``priorityClassName`` is ``name``, which may be empty."""
     if name:
-        found = cluster.peek(CLASSES, "", name)
-        if found is None:
+        priority_class = cluster.peek(CLASSES, "", name)
+        if priority_class is None:
             raise refuse(attributes, f"no PriorityClass with name {name} was found")
-        return name, found["value"], found.get("preemptionPolicy") or PREEMPT
-    # Several defaults can only come from before this plugin was on; upstream takes the lowest value then.
-    defaults = [found for found in cluster.peek_all(CLASSES) if found.get("globalDefault")]
+        return name, priority_class["value"], priority_class.get("preemptionPolicy") or PREEMPT
+    # Several default classes can exist only if they were created while this plugin was disabled. Upstream then takes the lowest value.
+    defaults = [priority_class for priority_class in cluster.peek_all(CLASSES) if priority_class.get("globalDefault")]
     if not defaults:
         return "", 0, PREEMPT
-    chosen = min(defaults, key=lambda found: (found["value"], found["metadata"]["name"]))
+    chosen = min(defaults, key=lambda priority_class: (priority_class["value"], priority_class["metadata"]["name"]))
     return chosen["metadata"]["name"], chosen["value"], chosen.get("preemptionPolicy") or PREEMPT
 
 
@@ -65,9 +65,9 @@ def validate(attributes: Attributes, cluster: ClusterReader) -> None:
         return
     if attributes.resource.name != CLASSES or not attributes.obj.get("globalDefault"):
         return
-    for found in cluster.peek_all(CLASSES):
-        name = found["metadata"]["name"]
-        if found.get("globalDefault") and name != attributes.name:
+    for priority_class in cluster.peek_all(CLASSES):
+        name = priority_class["metadata"]["name"]
+        if priority_class.get("globalDefault") and name != attributes.name:
             raise refuse(attributes, f"PriorityClass {name} is already marked as default. Only one default can exist")
 
 

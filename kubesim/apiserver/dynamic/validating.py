@@ -1,4 +1,7 @@
-"""ValidatingAdmissionPolicies. A failed validation leads to its binding's actions: Deny, Warn or Audit.
+"""Evaluate ValidatingAdmissionPolicies. A failed validation triggers the actions of the policy's binding: Deny, Warn or Audit.
+
+An ``Operation`` is the API request that is being admitted. An ``Invocation`` is one evaluation of a policy, with one of its
+ValidatingAdmissionPolicyBindings and one parameter object. A ``Budget`` is the CEL cost that its expressions may still spend.
 
 Upstream: apiserver/pkg/admission/plugin/policy/validating (dispatcher.go, validator.go).
 """
@@ -17,7 +20,7 @@ from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.types import Object
 
 INVALID = "Invalid"
-CODES = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
+STATUS_CODE_BY_REASON = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
 MESSAGE_BYTES_MAX = 5 * 1024
 ANNOTATION_BYTES_MAX = 10 * 1024
 FAILURE_KEY = "validation.policy.admission.k8s.io/validation_failure"
@@ -69,9 +72,9 @@ def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind
             if policy.fails_closed:
                 denied.append((invocation, Denial(0, invocation.problem)))
             continue
-        bindings = bind(invocation)
+        cel_variables = bind(invocation)
         actions = (invocation.binding or {})["spec"].get("validationActions") or ()
-        failures, annotations = _evaluate(invocation, bindings)
+        failures, annotations = _evaluate(invocation, cel_variables)
         for denial in failures:
             for action in actions:
                 if action == "Deny":
@@ -100,32 +103,32 @@ def _denial_error(operation: Operation, invocation: Invocation, denial: Denial) 
     error = forbidden(operation.resource.name, operation.name or "Unknown", message)
     reason = denial.reason or INVALID
     details = {**error.details, "causes": [{"message": message}]}
-    return ApiError(CODES.get(reason, 422), reason, error.message, details)
+    return ApiError(STATUS_CODE_BY_REASON.get(reason, 422), reason, error.message, details)
 
 
-Annotation = tuple[str, str, str]  # key, value, problem
+Annotation = tuple[str, str, str]  # an audit annotation: (key, value, error message or "")
 
 
-def _evaluate(invocation: Invocation, bindings: Mapping[str, Any]) -> tuple[list[Denial], list[Annotation]]:
+def _evaluate(invocation: Invocation, cel_variables: Mapping[str, Any]) -> tuple[list[Denial], list[Annotation]]:
     """Evaluate one invocation, and return its failed validations and its audit annotations."""
     policy = invocation.policy
-    matched = match_conditions(policy.conditions, bindings, not policy.fails_closed)
+    matched = match_conditions(policy.conditions, cel_variables, not policy.fails_closed)
     if matched.error:
         return [Denial(0, matched.error)], []
     if not matched.matches:
         return [], []
-    unprivileged = {**bindings, "authorizer": None}  # messages and annotations cannot use the authorizer
+    without_authorizer = {**cel_variables, "authorizer": None}  # messages and annotations cannot use the authorizer
     try:
-        return _denials(policy, bindings, unprivileged), [*_annotations(policy, unprivileged)]
+        return _denials(policy, cel_variables, without_authorizer), [*_annotations(policy, without_authorizer)]
     except OutOfBudget as error:
         denials = [Denial(0, str(error))] if policy.fails_closed else []
         return denials, []
 
 
-def _denials(policy: Policy, bindings: Mapping[str, Any], unprivileged: Mapping[str, Any]) -> list[Denial]:
-    """The failed validations. All of them are evaluated first, and the messages then get what is left of the budget."""
+def _denials(policy: Policy, cel_variables: Mapping[str, Any], without_authorizer: Mapping[str, Any]) -> list[Denial]:
+    """Return the failed validations. All validations are evaluated first, and their messages then get what is left of the cost budget."""
     failed: list[tuple[int, Validation, str]] = []  # (index, validation, the evaluation error or "")
-    activation, budget = with_variables(bindings)
+    activation, budget = with_variables(cel_variables)
     for index, validation in enumerate(policy.rules):
         if not validation.key:
             try:
@@ -133,7 +136,7 @@ def _denials(policy: Policy, bindings: Mapping[str, Any], unprivileged: Mapping[
                     failed.append((index, validation, ""))
             except cel.CelError as error:
                 failed.append((index, validation, str(error)))
-    activation, budget = with_variables(unprivileged, budget)
+    activation, budget = with_variables(without_authorizer, budget)
     denials = []
     for index, validation, problem in failed:
         reason = ""
@@ -147,8 +150,8 @@ def _denials(policy: Policy, bindings: Mapping[str, Any], unprivileged: Mapping[
     return denials
 
 
-def _annotations(policy: Policy, bindings: Mapping[str, Any]) -> Iterator[Annotation]:
-    activation, budget = with_variables(bindings)
+def _annotations(policy: Policy, cel_variables: Mapping[str, Any]) -> Iterator[Annotation]:
+    activation, budget = with_variables(cel_variables)
     for validation in policy.rules:
         if validation.key:
             try:
@@ -168,10 +171,10 @@ def _annotation(validation: Validation, value: Any) -> tuple[str, str]:
     return "", f"valueExpression '{validation.rule.source}' {why}"
 
 
-def _message(validation: Validation, bindings: Mapping[str, Any], budget: Budget) -> str:
+def _message(validation: Validation, cel_variables: Mapping[str, Any], budget: Budget) -> str:
     if validation.message is not None:
         try:
-            text = validation.message.evaluate(bindings, budget)
+            text = validation.message.evaluate(cel_variables, budget)
         except cel.CelError:
             text = ""
         text = text.strip() if isinstance(text, str) else ""

@@ -1,11 +1,13 @@
 """Admission webhooks: matching, building the AdmissionReview, and checking the response, with upstream's error messages.
 
-``call`` and ``call_all`` are generators that yield ``("ask", HTTP requests)`` and are resumed with the replies. Mutating webhooks are
-called one after another, and validating ones in parallel. If several deny a request, the first in configuration order is reported, whereas
-upstream reports the first to respond.
+This module does no I/O. ``call`` and ``call_all`` are generators that yield ``("ask", HTTP requests)``; the apiserver sends those requests
+and resumes the generator with the replies. An ``Operation`` is the API request that is being admitted.
+
+Mutating webhooks are called one after another, and validating ones in parallel. If several deny a request, the first in configuration order
+is reported, whereas upstream reports the first to respond.
 
 Upstream: apiserver/pkg/admission/plugin/webhook (generic/webhook.go, mutating/dispatcher.go, validating/dispatcher.go,
-request/admissionreview.go, errors/statuserror.go), client-go/rest/request.go (what it makes of a reply).
+request/admissionreview.go, errors/statuserror.go), client-go/rest/request.go (the errors for a bad reply).
 """
 
 from base64 import b64decode
@@ -28,7 +30,7 @@ REVIEW = "AdmissionReview"
 GROUP = "admission.k8s.io"
 VERSIONS = ("v1", "v1beta1")
 IGNORE, EXACT = "Ignore", "Exact"
-NAMES = ("object", "oldObject", "request", "authorizer", "params", "namespaceObject", "variables")
+CEL_VARIABLE_NAMES = ("object", "oldObject", "request", "authorizer", "params", "namespaceObject", "variables")
 STATUS_MESSAGES = {  # client-go's message for a status code, if the body is not a Status
     400: "the server rejected our request for an unknown reason",
     401: "the server has asked for the client to provide credentials",
@@ -75,22 +77,25 @@ class CallFailed(Exception):
 
 def hooks_of(configurations: Iterable[Object], is_mutating: bool) -> tuple[Hook, ...]:
     """The webhooks of all configurations, ordered by configuration name."""
-    found = []
+    hooks = []
     for configuration in sorted(configurations, key=lambda each: str(each["metadata"]["name"])):
         for index, config in enumerate(configuration.get("webhooks") or ()):
-            conditions = tuple(expression(each.get("expression", ""), NAMES) for each in config.get("matchConditions") or ())
-            found.append(Hook(configuration["metadata"]["name"], index, config, conditions, is_mutating))
-    return tuple(found)
+            conditions = tuple(expression(each.get("expression", ""), CEL_VARIABLE_NAMES) for each in config.get("matchConditions") or ())
+            hooks.append(Hook(configuration["metadata"]["name"], index, config, conditions, is_mutating))
+    return tuple(hooks)
 
 
 Bind = Callable[[str], Object]  # returns the CEL variables of the request in an API version
 
 
 def matching_version(hook: Hook, operation: Operation, versions: Sequence[str], namespaces: Namespaces, bind: Bind) -> str:
-    """The version in which a webhook matches the request, or "" if it does not. Raises ApiError 403 or 404."""
+    """Return the API version in which a webhook matches the request, or "" if it does not match. Raises ApiError 403 or 404.
+
+    ``versions`` are the equivalent versions of the resource, beginning with the one that the request uses.
+    """
     config = hook.config
-    usable = versions[:1] if config.get("matchPolicy") == EXACT else versions
-    version = version_of(config.get("rules") or (), operation, usable)
+    candidate_versions = versions[:1] if config.get("matchPolicy") == EXACT else versions
+    version = version_of(config.get("rules") or (), operation, candidate_versions)
     if not version or not namespace_matches(config.get("namespaceSelector"), operation, namespaces):
         return ""
     if not object_matches(config.get("objectSelector"), operation):
@@ -145,14 +150,14 @@ def document_of(http_request: OutboundRequest, reply: Reply) -> Object:
     if not reply.body:
         raise CallFailed(f"0-length response with status code: {reply.status} and content type: ")
     try:
-        found = orjson.loads(reply.body)
+        document = orjson.loads(reply.body)
     except orjson.JSONDecodeError as error:
         raise CallFailed(f"couldn't get version/kind; json parse error: {_go_syntax_error(reply.body, error)}") from None
-    if not isinstance(found, dict):
-        kind = {list: "array", str: "string", bool: "bool"}.get(type(found), "number")
-        what = 'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
-        raise CallFailed(f"couldn't get version/kind; json parse error: json: cannot unmarshal {kind} into Go value of type {what}")
-    return found
+    if not isinstance(document, dict):
+        kind = {list: "array", str: "string", bool: "bool"}.get(type(document), "number")
+        go_type = 'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
+        raise CallFailed(f"couldn't get version/kind; json parse error: json: cannot unmarshal {kind} into Go value of type {go_type}")
+    return document
 
 
 def _go_syntax_error(body: bytes, error: orjson.JSONDecodeError) -> str:
@@ -160,8 +165,8 @@ def _go_syntax_error(body: bytes, error: orjson.JSONDecodeError) -> str:
     text = body.decode(errors="replace")
     if error.pos >= len(text.rstrip()):
         return "unexpected end of JSON input"
-    what = "looking for beginning of value" if error.pos == len(text) - len(text.lstrip()) else "after top-level value"
-    return f"invalid character '{text[error.pos]}' {what}"
+    context = "looking for beginning of value" if error.pos == len(text) - len(text.lstrip()) else "after top-level value"
+    return f"invalid character '{text[error.pos]}' {context}"
 
 
 def _status_text(reply: Reply) -> str:
@@ -190,7 +195,7 @@ class Verdict(NamedTuple):
 
 
 def verdict_of(hook: Hook, review: Object, document: Object) -> Verdict:
-    """The response of an AdmissionReview, checked. Raises CallFailed."""
+    """Validate the AdmissionReview ``document`` that a webhook returned for ``review``, and return its response. Raises CallFailed."""
     response, uid = document.get("response"), review["request"]["uid"]
     is_beta = review["apiVersion"].endswith("beta1")
     if not isinstance(response, dict):
@@ -202,18 +207,18 @@ def verdict_of(hook: Hook, review: Object, document: Object) -> Verdict:
         if (document.get("apiVersion"), document.get("kind")) != (review["apiVersion"], REVIEW):
             got = f"{group}/{version}, Kind={document.get('kind', '')}"
             raise CallFailed(f"expected webhook response of {GROUP}/v1, Kind={REVIEW}, got {got}")
-    patch, type_ = response.get("patch") or "", response.get("patchType")
+    patch, patch_type = response.get("patch") or "", response.get("patchType")
     if hook.is_mutating:
-        if patch and type_ is None and not is_beta:
+        if patch and patch_type is None and not is_beta:
             raise CallFailed("webhook returned response.patch but not response.patchType")
-        if not patch and type_ is not None and not is_beta:
+        if not patch and patch_type is not None and not is_beta:
             raise CallFailed("webhook returned response.patchType but not response.patch")
-        if patch and type_ not in ("JSONPatch", None):
-            raise CallFailed(f"webhook returned invalid response.patchType of {_quoted(type_)}")
+        if patch and patch_type not in ("JSONPatch", None):
+            raise CallFailed(f"webhook returned invalid response.patchType of {_quoted(patch_type)}")
     elif not is_beta:
         if patch:
             raise CallFailed("validating webhook may not return response.patch")
-        if type_ is not None:
+        if patch_type is not None:
             raise CallFailed("validating webhook may not return response.patchType")
     return Verdict(response.get("allowed") is True, response.get("status") or {}, _decode_patch(patch) if hook.is_mutating else [])
 
@@ -230,13 +235,13 @@ def _decode_patch(text: str) -> list[Any]:
     if not text:
         return []
     try:
-        found = orjson.loads(b64decode(text, validate=True))
+        operations = orjson.loads(b64decode(text, validate=True))
     except (BadBase64, ValueError) as error:
         raise BadPatch(f"received undecodable patch in webhook response: {error}") from None
-    if not isinstance(found, list) or not all(isinstance(each, dict) for each in found):
+    if not isinstance(operations, list) or not all(isinstance(each, dict) for each in operations):
         why = "json: cannot unmarshal object into Go value of type jsonpatch.Patch"
         raise BadPatch(f"received undecodable patch in webhook response: {why}")
-    return found
+    return operations
 
 
 def denial_error(hook: Hook, result: Mapping[str, Any]) -> ApiError:

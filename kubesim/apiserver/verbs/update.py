@@ -1,6 +1,8 @@
-"""Update: the optimistic concurrency loop that updates and patches share, and the strategy of the main resource.
+"""The apiserver's handler for updates, and the optimistic concurrency loop that it shares with patches.
 
-The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response. ``api`` is the
+pipeline that admits, validates and stores a write. A ``Strategy`` is the step of that pipeline that differs between the object itself (the
+*main resource*) and its subresources, such as ``status``.
 
 Upstream: registry/rest/update.go (BeforeUpdate) and storage/etcd3/store.go (GuaranteedUpdate).
 """
@@ -18,7 +20,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.create import create
 from kubesim.types import Object
 
-Change = Callable[[Object], Object]  # the stored object -> what the client wants it to be
+Change = Callable[[Object], Object]  # takes the stored object, and returns the object that the client wants to store
 MODIFIED = "the object has been modified; please apply your changes to the latest version and try again"
 TRIES_MAX = 5
 
@@ -65,11 +67,9 @@ def main_resource_update(api: Pipeline, resource: Resource, request: Request, ne
     if kind.has_generation and meta.is_next_generation(resource, obj, old):
         obj = with_next_generation(obj, old)
     if errors := update_errors(kind, obj, old):
-        raise_if_invalid(
-            resource,
-            obj,
-            rerender_with_empty_values(errors, lambda each: update_errors(kind, each, old), obj, request.options.get("decoded")),
-        )
+        # Upstream's messages quote the empty lists and maps that the client sent, which decoding has dropped from ``obj``.
+        sent_body = request.options.get("decoded")
+        raise_if_invalid(resource, obj, rerender_with_empty_values(errors, lambda each: update_errors(kind, each, old), obj, sent_body))
     return obj
 
 
@@ -88,9 +88,10 @@ def raise_if_invalid(resource: Resource, obj: Object, errors: Sequence[FieldErro
 def transform(
     api: Pipeline, resource: Resource, request: Request, change: Change, strategy: Strategy, is_patch: bool = False
 ) -> Generator[Any, Any, Object]:
-    """Write ``change(old)`` through the pipeline, and try again after a conflict unless the client named a version.
+    """Read the stored object, write ``change(stored)`` through the pipeline, and return the result.
 
-    With ``is_patch`` the new state was derived from ``old``, so its version and uid are preconditions only if they differ.
+    A conflict with another writer is retried, unless the client specified a resourceVersion. With ``is_patch``, the new object inherits
+    its resourceVersion from the stored one, so that field counts as specified only if the patch changed it.
     """
     key = resource.key(request.namespace, request.name)
     for _ in range(TRIES_MAX):
@@ -111,23 +112,23 @@ def transform(
 
 def check_version(resource: Resource, key: bytes, requested: Object, old: Object, is_patch: bool = False) -> bool:
     """Raise 409 if the request names another resourceVersion or uid than the stored one. Return whether a conflict may be retried."""
-    sent_metadata, current = requested["metadata"], old["metadata"]
-    if sent_metadata is current:
+    sent_metadata, stored_metadata = requested["metadata"], old["metadata"]
+    if sent_metadata is stored_metadata:
         return is_patch
     uid, version = sent_metadata.get("uid"), sent_metadata.get("resourceVersion")
-    if uid and uid != current["uid"] and not is_patch:
-        raise conflict(resource.name, current["name"], uid_mismatch_message(key, uid, current["uid"]))
-    if is_patch and version in (current["resourceVersion"], None, ""):
+    if uid and uid != stored_metadata["uid"] and not is_patch:
+        raise conflict(resource.name, stored_metadata["name"], uid_mismatch_message(key, uid, stored_metadata["uid"]))
+    if is_patch and version in (stored_metadata["resourceVersion"], None, ""):
         return True
     if not version or version == "0":
         if not resource.kind.allow_unconditional_update:
             errors = [FieldError("metadata.resourceVersion", "FieldValueInvalid", "Invalid value: 0: must be specified for an update")]
             # upstream names the resource here, not the kind
-            raise invalid(resource.kind.plural, current["name"], errors, resource.kind.group)
+            raise invalid(resource.kind.plural, stored_metadata["name"], errors, resource.kind.group)
         return True
-    if version != current["resourceVersion"]:
+    if version != stored_metadata["resourceVersion"]:
         check_version_text(version)
-        raise conflict(resource.name, current["name"], MODIFIED)
+        raise conflict(resource.name, stored_metadata["name"], MODIFIED)
     return False
 
 

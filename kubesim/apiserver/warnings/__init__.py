@@ -25,7 +25,7 @@ _TEMPLATE_PATHS = {  # workload resource -> the path from its spec to its Pod te
     "replicationcontrollers": ("template",),
     "cronjobs.batch": ("jobTemplate", "spec", "template"),
 }
-_NAME_USED_IN = {  # where the name of such an object is used
+_NAME_USED_IN = {  # resource -> what an object's name becomes part of, which is why it should be a DNS label
     "pods": "the Pod's hostname",
     **dict.fromkeys(
         ("deployments.apps", "replicasets.apps", "replicationcontrollers", "jobs.batch", "cronjobs.batch"), "Pod names and hostnames"
@@ -85,10 +85,10 @@ def warn_of_delete(resource: Resource, request: Request) -> None:
         request.warn(f"child pods are preserved by default when jobs are deleted; {how}")
 
 
-def _service(service: Object) -> Iterator[str]:
+def _service_warnings(service: Object) -> Iterator[str]:
     spec = service["spec"]
-    type_, external = spec.get("type"), spec.get("externalIPs") or ()
-    is_headless = type_ == "ClusterIP" and spec.get("clusterIP") == "None"
+    service_type, external_ips = spec.get("type"), spec.get("externalIPs") or ()
+    is_headless = service_type == "ClusterIP" and spec.get("clusterIP") == "None"
     if "service.kubernetes.io/topology-aware-hints" in (service["metadata"].get("annotations") or ()):
         yield (
             "annotation service.kubernetes.io/topology-aware-hints is deprecated, please use service.kubernetes.io/topology-mode instead"
@@ -99,38 +99,38 @@ def _service(service: Object) -> Iterator[str]:
     else:
         for name, is_used in (
             ("loadBalancerIP", spec.get("loadBalancerIP")),
-            ("externalIPs", external),
+            ("externalIPs", external_ips),
             ("SessionAffinity", spec.get("sessionAffinity", "None") != "None"),
         ):
             if is_used:
                 yield f"spec.{name} is ignored for headless services"
-    for index, address in enumerate(external):
+    for index, address in enumerate(external_ips):
         yield from common.address(address, f"spec.externalIPs[{index}]")
-    if external and not is_headless and type_ != "ExternalName":
+    if external_ips and not is_headless and service_type != "ExternalName":
         yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
     yield from common.address(spec.get("loadBalancerIP") or "", "spec.loadBalancerIP")
     for index, network in enumerate(spec.get("loadBalancerSourceRanges") or ()):
         yield from common.network(network.strip(), f"spec.loadBalancerSourceRanges[{index}]")
-    if external and type_ == "ExternalName":
+    if external_ips and service_type == "ExternalName":
         yield 'spec.externalIPs is ignored when spec.type is "ExternalName"'
-    if spec.get("externalName") and type_ != "ExternalName":
+    if spec.get("externalName") and service_type != "ExternalName":
         yield 'spec.externalName is ignored when spec.type is not "ExternalName"'
     if spec.get("trafficDistribution") == "PreferClose":
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
 
 
-def _service_account(account: Object) -> Iterator[str]:
+def _service_account_warnings(account: Object) -> Iterator[str]:
     key = "kubernetes.io/enforce-mountable-secrets"
     if key in (account["metadata"].get("annotations") or ()):
         yield f"metadata.annotations[{key}]: deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets"
 
 
-def _ingress(ingress: Object) -> Iterator[str]:
+def _ingress_warnings(ingress: Object) -> Iterator[str]:
     if "kubernetes.io/ingress.class" in (ingress["metadata"].get("annotations") or ()) and not ingress["spec"].get("ingressClassName"):
         yield "annotation \"kubernetes.io/ingress.class\" is deprecated, please use 'spec.ingressClassName' instead"
 
 
-def _volume(volume: Object) -> Iterator[str]:
+def _volume_warnings(volume: Object) -> Iterator[str]:
     annotations = volume["metadata"].get("annotations") or ()
     if _CLASS_ANNOTATION in annotations:
         yield f"metadata.annotations[{_CLASS_ANNOTATION}]: {_CLASS_DEPRECATION}"
@@ -145,36 +145,36 @@ def _volume(volume: Object) -> Iterator[str]:
     yield from common.node_terms(terms, "spec.nodeAffinity.required.nodeSelectorTerms")
 
 
-def _claim(claim: Object) -> Iterator[str]:
+def _volume_claim_warnings(claim: Object) -> Iterator[str]:
     if _CLASS_ANNOTATION in (claim["metadata"].get("annotations") or ()):
         yield f"metadata.annotations[{_CLASS_ANNOTATION}]: {_CLASS_DEPRECATION}"
     yield from claim_warnings(claim["spec"], "spec")
 
 
-def _stateful_set(set_: Object) -> Iterator[str]:
+def _stateful_set_warnings(set_: Object) -> Iterator[str]:
     for index, claim in enumerate(set_["spec"].get("volumeClaimTemplates") or ()):
         yield from claim_warnings(claim.get("spec") or {}, f"spec.volumeClaimTemplates[{index}]")
     if (set_["spec"].get("revisionHistoryLimit") or 0) < 0:
         yield "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended"
 
 
-def _storage_class(class_: Object) -> Iterator[str]:
+def _storage_class_warnings(class_: Object) -> Iterator[str]:
     for index, topology in enumerate(class_.get("allowedTopologies") or ()):
         for number, expression in enumerate(topology.get("matchLabelExpressions") or ()):
             yield from common.deprecated_label(expression.get("key", ""), f"allowedTopologies[{index}].matchLabelExpressions[{number}].key")
 
 
-def _runtime_class(class_: Object) -> Iterator[str]:
+def _runtime_class_warnings(class_: Object) -> Iterator[str]:
     for key in sorted((class_.get("scheduling") or {}).get("nodeSelector") or ()):
         yield from common.deprecated_label(key, "scheduling.nodeSelector")
 
 
-def _address_type(slice_: Object) -> Iterator[str]:
+def _address_type_warnings(slice_: Object) -> Iterator[str]:
     if slice_.get("addressType") == "FQDN":
         yield "spec.addressType: FQDN endpoints are deprecated"
 
 
-def _endpoint_slice(slice_: Object) -> Iterator[str]:
+def _endpoint_slice_warnings(slice_: Object) -> Iterator[str]:
     if slice_.get("addressType") != "IPv6":
         return
     for index, endpoint in enumerate(slice_.get("endpoints") or ()):
@@ -182,32 +182,32 @@ def _endpoint_slice(slice_: Object) -> Iterator[str]:
             yield from common.address(address, f"endpoints[{index}].addresses[{number}]")
 
 
-def _csi_driver(driver: Object) -> Iterator[str]:
+def _csi_driver_warnings(driver: Object) -> Iterator[str]:
     spec = driver.get("spec") or {}
     if spec.get("tokenRequests") and spec.get("serviceAccountTokenInSecrets") is None:
         advice = "if supported by this CSI driver, set to true to prevent possible logging of tokens in volume attributes"
         yield f"spec.serviceAccountTokenInSecrets is unset; {advice}"
 
 
-def _node(node: Object) -> Iterator[str]:
+def _node_warnings(node: Object) -> Iterator[str]:
     if node["spec"].get("externalID"):
         yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
 
 
 _ON_WRITE: dict[str, Callable[[Object], Iterator[str]]] = {  # warnings on create and update, by resource
-    "services": _service,
-    "serviceaccounts": _service_account,
-    "persistentvolumes": _volume,
-    "persistentvolumeclaims": _claim,
-    "statefulsets.apps": _stateful_set,
-    "storageclasses.storage.k8s.io": _storage_class,
-    "runtimeclasses.node.k8s.io": _runtime_class,
-    "endpointslices.discovery.k8s.io": _endpoint_slice,
-    "nodes": _node,
+    "services": _service_warnings,
+    "serviceaccounts": _service_account_warnings,
+    "persistentvolumes": _volume_warnings,
+    "persistentvolumeclaims": _volume_claim_warnings,
+    "statefulsets.apps": _stateful_set_warnings,
+    "storageclasses.storage.k8s.io": _storage_class_warnings,
+    "runtimeclasses.node.k8s.io": _runtime_class_warnings,
+    "endpointslices.discovery.k8s.io": _endpoint_slice_warnings,
+    "nodes": _node_warnings,
 }
 _ON_CREATE: dict[str, Callable[[Object], Iterator[str]]] = {  # warnings on create only
-    "csidrivers.storage.k8s.io": _csi_driver,
-    "ingresses.networking.k8s.io": _ingress,
-    "endpointslices.discovery.k8s.io": _address_type,
+    "csidrivers.storage.k8s.io": _csi_driver_warnings,
+    "ingresses.networking.k8s.io": _ingress_warnings,
+    "endpointslices.discovery.k8s.io": _address_type_warnings,
     "podtemplates": lambda template: pod_warnings(template.get("template") or {}, "template."),
 }

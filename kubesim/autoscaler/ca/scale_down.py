@@ -1,9 +1,11 @@
 """Cluster Autoscaler's scale-down decision: find the underutilized nodes, and simulate whether their Pods fit elsewhere.
 
-Only a ``Trial`` (tentative changes to the autoscaler's copy of the cluster) is modified; ``scale_down.py`` acts on the result. Nodes are
-identified by their row in the scheduler's node table.
+Only a ``Trial`` (tentative changes to the autoscaler's copy of the cluster) is modified here; ``shrinking.py`` acts on the result.
 
-Dimension key: N rows of the node table, R resources. Upstream: core/scaledown/{eligibility,planner}, simulator/utilization.
+A node is identified by its *row* in the scheduler's node table, and ``view.at[row]`` is that node. Its *movable* Pods are those that would
+have to run elsewhere without it. An array whose name ends in ``_NR`` has a row per node and a column per resource.
+
+Upstream: core/scaledown/{eligibility,planner}, simulator/utilization.
 """
 
 from collections import Counter
@@ -44,10 +46,12 @@ def _ignored_pods(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bo
     """
     for row in view.rows(UNREADY):
         yield from ((row, pod, False) for pod in view.at[row].pods.values() if pod.info.is_terminating and not pod.is_daemon)
-    daemons, mirrors = options.ignore_daemonsets_utilization, options.ignore_mirror_pods_utilization
-    for node in view.nodes.values() if daemons or mirrors else ():
+    ignores_daemons, ignores_mirrors = options.ignore_daemonsets_utilization, options.ignore_mirror_pods_utilization
+    for node in view.nodes.values() if ignores_daemons or ignores_mirrors else ():
         if len(node.pods) > len(node.movable):
-            yield from ((node.row, pod, True) for pod in node.pods.values() if (daemons and pod.is_daemon) or (mirrors and pod.is_mirror))
+            for pod in node.pods.values():
+                if (ignores_daemons and pod.is_daemon) or (ignores_mirrors and pod.is_mirror):
+                    yield node.row, pod, True
 
 
 def eligible_rows(view: View, options: CaOptions, takes_ready: bool = True) -> list[int]:
@@ -70,22 +74,24 @@ class RemovalSimulator:
     def attempt(self, node: Node, explains: bool = False) -> KeepReason | None:
         """Simulate removing a node. Return why it is needed, or None if it is not. ``explains`` adds the filters' reasons."""
         view, pods = self._trial.view, self._trial.movable(node)
+        # Only a PodDisruptionBudget can block the eviction of an "unguarded" Pod. Pods that a drain leaves behind need no new node.
         pods_to_check = pods if view.budgets else [pod for pod in pods if not pod.is_unguarded]
         if pods_to_check:
-            pods, pods_to_check = ([pod for pod in each if not is_left_behind(pod, node, self._now_ns)] for each in (pods, pods_to_check))
+            pods = [pod for pod in pods if not is_left_behind(pod, node, self._now_ns)]
+            pods_to_check = [pod for pod in pods_to_check if not is_left_behind(pod, node, self._now_ns)]
         if node.is_protected and (keep_reason := node_blocker(node.obj, SCALE_DOWN_DISABLED)):
             return keep_reason
         if pods_to_check and (keep_reason := first_blocker(view, pods_to_check, self._options, self._now_ns, self._used_disruptions)):
             return keep_reason
         if stuck := relocate(self._trial, node, self.search, explains, DRAINING_TAINT, pods):
-            return KeepReason(
-                "NoPlaceToMovePods", f"Pod {stuck.pod.info.key} fits on no other node" + (stuck.reasons and f": {stuck.reasons}")
-            )
+            details = f": {stuck.reasons}" if stuck.reasons else ""
+            return KeepReason("NoPlaceToMovePods", f"Pod {stuck.pod.info.key} fits on no other node{details}")
         if view.budgets:
             self._use_disruptions(node, pods)
         return None
 
     def _use_disruptions(self, node: Node, pods: list[Pod]) -> None:
+        """Count the evictions of ``pods`` against their PodDisruptionBudgets, and mark the node as risky if they exceed one."""
         for pod in pods:
             for name, allowed in self._trial.view.budgets_of(pod).items():
                 self._used_disruptions[name] += 1

@@ -1,9 +1,12 @@
 """``Claim`` models a Karpenter NodeClaim while a batch of Pods is being scheduled: a node to launch whose type is still undecided.
 
-It starts with the *choices* of its NodePool's catalogue (combinations of instance type, zone and capacity type), and each added Pod narrows
-them. Resources are keyed by their column in the scheduler's node table.
+A *choice* is a combination of instance type, zone and capacity type, and a ``Catalogue`` lists the choices of one NodePool. A claim starts
+with many possible choices, and each Pod that is added rules some of them out.
 
-Dimension key: C choices of a catalogue, N rows of the node table. Upstream: provisioning/scheduling/nodeclaim.go.
+The scheduler's node table has a *row* per node and a *column* per resource, and ``pod.demand`` has a Pod's requests by column. An array
+whose name ends in ``_C`` has an element per choice, and one that ends in ``_N`` has an element per row.
+
+Upstream: provisioning/scheduling/nodeclaim.go.
 """
 
 from typing import Any
@@ -19,8 +22,8 @@ from kubesim.autoscaler.trial import Trial
 class Claim:
     """The Pods of a future node, and the choices (``choices_C``) on which all of them fit.
 
-    Only when a Pod needs all the scheduler's filters is the claim added as a node to the ``Trial``, the tentative copy of the cluster. That
-    node has the labels of the cheapest choice.
+    Most Pods can be checked with this object alone. If a Pod needs the scheduler's full set of filters, the claim is also added as a node
+    to the ``Trial``, the tentative copy of the cluster. That node has the labels of the cheapest choice.
 
     Attributes:
         row: The row of that node, or -1.
@@ -52,18 +55,21 @@ class Claim:
             choices_C &= catalogue.free_C(column) >= amount
         if choices_C.any():
             return choices_C
+        # Cache the limits, so that the next Pod that is too large is rejected without any array operations.
         self._free_max = {column: int(catalogue.free_C(column).max(initial=0, where=self.choices_C)) for column, _ in needed}
         return None
 
     def _gpu_free_with(self, pod: Pod) -> list[int]:
         """Return ``_gpu_free`` with this Pod added. A share goes to the fullest GPU that can take it, as in the scheduler."""
         assert self._gpus is not None
-        (whole_count, share), free = self._gpus.request(pod.info), list(self._gpu_free)
+        whole_count, share = self._gpus.request(pod.info)  # the number of whole GPUs, and the thousandths of a shared one
+        free = list(self._gpu_free)
         if whole_count or not share:
             return free + [0] * whole_count
         if max(free, default=0) < share:
             free.append(WHOLE)
-        free[free.index(min((left for left in free if left >= share), default=WHOLE))] -= share
+        tightest_fit = min((left for left in free if left >= share), default=WHOLE)
+        free[free.index(tightest_fit)] -= share
         return free
 
     def large_enough_C(self) -> Flags:
@@ -103,6 +109,7 @@ class Claim:
     def passes_filters(self, trial: Trial, pod: Pod, choices_C: Any, feasible_N: Any) -> bool:
         """Return whether a Pod passes the filters next to the claim's Pods, on one of these choices.
 
+        ``feasible_N`` is the filters' result for the trial's nodes as they are now.
         On success, the claim's node in the trial may have been relabelled. On failure, nothing is changed.
         """
         if choices_C[self._trial_choice]:

@@ -1,8 +1,13 @@
-"""Karpenter's topology groups. A group counts, by domain, the Pods that one spread constraint or affinity term selects.
+"""Karpenter's topology groups, which enforce topology spread constraints, Pod affinity and Pod anti-affinity.
 
-From those counts it decides on which nodes and claims (nodes to launch) the next Pod may go. ``topology.py`` creates the groups.
+A *domain* is one value of a topology label, such as a zone or a hostname. A group counts, by domain, the Pods that one spread constraint or
+affinity term selects. From those counts it decides where the next Pod may go: on which existing nodes, and on which *claims* (NodeClaims,
+the nodes that Karpenter plans to launch). ``topology.py`` creates the groups.
 
-Dimension key: N rows of the node table (one per node) when the batch began. Upstream: provisioning/scheduling/topologygroup.go.
+An array whose name ends in ``_N`` has one element for each node that existed when the batch of pending Pods began. A node's index is called
+its *row*. ``count_N`` is the number of selected Pods on each node, and ``is_counted_N`` is whether the Pods on that node count at all.
+
+Upstream: provisioning/scheduling/topologygroup.go.
 """
 
 from collections import Counter
@@ -37,16 +42,20 @@ class Rule(NamedTuple):
     """
 
     kind: Kind
-    key: str
+    key: str  # topologyKey
     selector: PodSelector
     max_skew: int = 0
-    domain_count_min: int = 0
+    domain_count_min: int = 0  # minDomains
     node_filter: Required | None = None
     tolerations: Tolerations | None = None
 
 
 class IncomingPod(NamedTuple):
-    """The Pod being placed: whether the group's selector selects it, and its node requirements without preferences."""
+    """The Pod being placed.
+
+    ``is_selected`` is whether the group's selector matches it, in which case it adds 1 to the count of its domain. ``strict`` has its node
+    requirements without the preferred ones.
+    """
 
     is_selected: bool
     strict: Requirements
@@ -98,7 +107,7 @@ class DomainGroup:
 
     def __init__(self, rule: Rule, count_N: Counts, is_counted_N: Flags, column: LabelColumn, domains: Iterable[str]) -> None:
         self.rule, self._is_counted_N, self._values = rule, is_counted_N, column.values
-        self._id_N = column.ids_N[: len(count_N)].copy()
+        self._id_N = column.ids_N[: len(count_N)].copy()  # each node's domain, as an index into the label's values
         self.counts = dict.fromkeys(sorted(domains), 0)
         for value, count in zip(column.values, np.bincount(self._id_N, count_N).tolist()):
             if count and value is not None:
@@ -111,8 +120,8 @@ class DomainGroup:
         """Return the domains that may take the Pod."""
         rule, counts = self.rule, self._eligible_counts(incoming)
         if rule.kind is Kind.SPREAD:
-            least = min(counts.values(), default=0) if len(counts) >= rule.domain_count_min else 0
-            return [domain for domain, count in counts.items() if count + incoming.is_selected - least <= rule.max_skew]
+            min_count = min(counts.values(), default=0) if len(counts) >= rule.domain_count_min else 0
+            return [domain for domain, count in counts.items() if count + incoming.is_selected - min_count <= rule.max_skew]
         if rule.kind is Kind.ANTI_AFFINITY:
             return [domain for domain, count in counts.items() if not count]
         occupied = [domain for domain, count in counts.items() if count]
@@ -136,8 +145,8 @@ class DomainGroup:
         if not domains:
             return None
         if self.rule.kind is Kind.SPREAD:
-            least = min(map(self.counts.__getitem__, domains))
-            domains = [break_tie([domain for domain in domains if self.counts[domain] == least])]
+            min_count = min(map(self.counts.__getitem__, domains))
+            domains = [break_tie([domain for domain in domains if self.counts[domain] == min_count])]
         elif self.rule.kind is Kind.AFFINITY and not self.counts[domains[0]]:
             domains = sorted({break_tie(domains), break_tie(allowed)})  # upstream picks twice for the first Pod with self-affinity
         return [Requirement(self.rule.key, "In", tuple(domains))]

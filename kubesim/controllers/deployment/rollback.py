@@ -1,7 +1,7 @@
-"""Rollback by annotation, the successor of the beta APIs' ``spec.rollbackTo``.
+"""The Deployment controller's rollback by annotation, which replaced ``spec.rollbackTo`` of the beta APIs.
 
-``deprecated.deployment.rollback.to`` names a revision (0 for the previous one). The controller restores that revision's template and
-annotations, or records an Event with the reason it cannot. It removes the annotation in both cases.
+The annotation ``deprecated.deployment.rollback.to`` names a revision (0 for the previous one). The controller restores that revision's
+template and annotations, or records an Event that explains why it cannot. It removes the annotation in both cases.
 
 Upstream: pkg/controller/deployment/rollback.go.
 """
@@ -27,20 +27,24 @@ def is_requested(deployment: Object) -> bool:
 
 
 def roll_back(rollout: Rollout) -> list[Action]:
-    """Restore the requested revision if possible, record an Event and remove the rollback annotation."""
+    """Return the actions that restore the requested revision if possible, record an Event and remove the rollback annotation.
+
+    ``rollout`` has the Deployment and, in ``rollout.all``, its ReplicaSets.
+    """
     deployment = rollout.deployment
     name = deployment["metadata"]["name"]
     to_revision = int_annotation(deployment, ROLLBACK_TO) or 0
-    former = former_revision(rollout.all, to_revision)
-    if former is None:
+    target_replica_set = former_revision(rollout.all, to_revision)
+    if target_replica_set is None:
         message = "Unable to find the revision to rollback to." if to_revision else "Unable to find last revision."
         return [RecordEvent(deployment, "Warning", "DeploymentRollbackRevisionNotFound", message), _update_without_annotation(deployment)]
-    if equal_ignoring_hash(former["spec"]["template"], deployment["spec"]["template"]):
+    if equal_ignoring_hash(target_replica_set["spec"]["template"], deployment["spec"]["template"]):
         message = f'The rollback revision contains the same template as current deployment "{name}"'
         return [RecordEvent(deployment, "Warning", "DeploymentRollbackTemplateUnchanged", message), _update_without_annotation(deployment)]
-    message = f'Rolled back deployment "{name}" to revision {revision_of(former)}'
+    message = f'Rolled back deployment "{name}" to revision {revision_of(target_replica_set)}'
     success_event = RecordEvent(deployment, "Normal", "DeploymentRollback", message)
-    return [RequestBatch([_update_without_annotation(rolled_back(deployment, former))], lambda _: [success_event])]
+    # The Event is recorded by the batch's callback, after the update.
+    return [RequestBatch([_update_without_annotation(rolled_back(deployment, target_replica_set))], lambda _: [success_event])]
 
 
 def _update_without_annotation(deployment: Object) -> Request:

@@ -18,14 +18,14 @@ DriverSegment = tuple[str, str]  # (driver name, topology segment); the segment 
 
 
 def segment_of(volume: Object) -> str:
-    """The segment in which a provisioned volume lies, by its node affinity."""
+    """Return the topology segment of a provisioned volume, which is the first value in its node affinity, or "" if it has none."""
     terms = ((volume["spec"].get("nodeAffinity") or {}).get("required") or {}).get("nodeSelectorTerms") or ()
     values = (value for term in terms[:1] for each in term.get("matchExpressions", ()) for value in each.get("values", ()))
     return str(next(values, ""))
 
 
 def segments_of(capacity: Object) -> set[str]:
-    """The segments that a CSIStorageCapacity names; none if it serves all nodes."""
+    """Return the topology segments that a CSIStorageCapacity applies to. The set is empty if it applies to all nodes."""
     return set(((capacity.get("nodeTopology") or {}).get("matchLabels") or {}).values())
 
 
@@ -44,14 +44,18 @@ class Usage:
     def used_bytes_of(self, capacity: Object) -> int:
         """Return the bytes that volumes use of a supplied CSIStorageCapacity."""
         classes = str(annotations_of(capacity).get(SHARED_BY, capacity["storageClassName"])).split(",")
-        return sum(self._class_bytes[name, segment] for name in classes for segment in segments_of(capacity) or (None,))
+        segments = segments_of(capacity) or (None,)  # None stands for the total over all segments
+        return sum(self._class_bytes[name, segment] for name in classes for segment in segments)
 
     def free_bytes_of(self, capacity: Object) -> int:
         """Return the free bytes of a supplied CSIStorageCapacity."""
         return max(quantity.value(annotations_of(capacity)[TOTAL]) - self.used_bytes_of(capacity), 0)
 
     def record_volume(self, volume: Object | None, name: str) -> None:
-        """Record a volume's size, or release it with None. The provisioner calls this before the cache has the volume."""
+        """Record the size of the volume ``name``, or release it if ``volume`` is None.
+
+        The provisioner calls this as soon as it creates a volume, before the informer cache has it.
+        """
         if name in self._by_volume:
             location, storage_class, size = self._by_volume.pop(name)
             self._add_bytes(location, storage_class, -size)
@@ -84,7 +88,7 @@ class TopologySegments:
     """The values of each node label, with the number of nodes that have each. A driver's segments are the values of its label."""
 
     def __init__(self, caches: Any) -> None:
-        self._counts: dict[str, dict[str, int]] = {}
+        self._counts: dict[str, dict[str, int]] = {}  # label -> value -> number of nodes
         caches.informer("nodes").add_keyed_handler(self._on_node)
 
     def of(self, driver: StorageDriver) -> list[str]:

@@ -1,7 +1,7 @@
-"""The order in which Pods are evicted, and the eviction message.
+"""The order in which the kubelet evicts Pods when its node is low on memory or disk, and the message of an eviction.
 
-Pods that use more than they request come first. Within each group, lower priority comes first, then the larger usage minus request, then
-the earlier arrival.
+Pods that use more than they request are evicted before all others. Ties are broken by lower priority, then by the larger difference between
+usage and request, and then by earlier arrival on the node.
 
 Upstream: pkg/kubelet/eviction/helpers.go (rankMemoryPressure, rankDiskPressureFunc, evictionMessage).
 """

@@ -15,7 +15,10 @@ PAGE_BYTES = 4096  # usage is rounded down to whole pages
 
 
 class TrackedContainer:
-    """A running container with usage curves: ``curves`` by resource, and ``volumes`` by the name of an emptyDir."""
+    """A running container with usage curves: ``curves`` by resource, and ``volumes`` by the name of an emptyDir.
+
+    ``worker`` is the kubelet's worker for its Pod, and ``index`` is its position among the Pod's containers.
+    """
 
     __slots__ = ("curves", "index", "started_ns", "volumes", "worker")
 
@@ -52,14 +55,14 @@ class NodeUsage:
         self.images_bytes = 0
 
     def total(self, resource: str, time_ns: int) -> int:
-        """What the whole node uses at a time. O(containers with a curve)."""
+        """Return the bytes of a resource that the whole node uses at a time. O(tracked containers)."""
         used = self.reserved[resource] + sum(each.used(resource, time_ns) for each in self.running.values())
         if resource == DISK:
             used += self.images_bytes + sum(each.in_volumes(time_ns) for each in self.running.values())
         return used
 
     def reaches(self, resource: str, from_ns: int, level: int) -> int:
-        """When the node's usage is ``level`` or more for the first time; NEVER_NS if it stays below."""
+        """Return the first time, from ``from_ns`` on, at which the node uses at least ``level`` bytes, or NEVER_NS if it never does."""
         return first_at_least(lambda time_ns: self.total(resource, time_ns), self.breaks(resource, from_ns), from_ns, level)
 
     def breaks(self, resource: str, from_ns: int) -> list[int]:
@@ -82,5 +85,5 @@ class NodeUsage:
         )
 
     def of_pod(self, uid: str) -> list[TrackedContainer]:
-        """The containers of one Pod. O(containers with a curve)."""
+        """Return the tracked containers of one Pod. O(tracked containers)."""
         return [each for each in self.running.values() if each.worker.uid == uid]

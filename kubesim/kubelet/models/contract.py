@@ -1,7 +1,8 @@
 """The ``Model`` interface, which decides how long operations on a simulated node take and how its containers behave.
 
 Simulated containers execute nothing. The kubelet asks the model instead when a container exits, what its probes return, and so on. A
-``PodBehaviour`` is the script for one Pod, parsed from its ``kubesim.dev/...`` annotations. Durations are nanoseconds.
+``PodBehaviour`` describes how one Pod's containers act, and is parsed from its ``kubesim.dev/...`` annotations. ``ContainerFacts`` is the
+parsed spec of a container, and a ``Stream`` is a seeded random number generator. Durations are nanoseconds.
 """
 
 from typing import Any, NamedTuple, Protocol
@@ -56,14 +57,14 @@ class ContainerBehaviour:
     )  # fmt: skip
 
     def __init__(self) -> None:
-        self.explicit_settings: tuple[str, ...] = ()  # the names of the annotated settings; they override the container's command
+        self.explicit_settings: tuple[str, ...] = ()  # the settings that annotations give; they override what the command implies
         self.run_for_ns: IntOrDistribution | None = None
         self.exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
         self.crashes: Crashes | None = None
         self.ready_after_ns: Any = 0  # this and the next three may be distributions until ``sample`` draws from them
-        self.live_for_ns: Any = None  # its liveness probe fails from then on
+        self.live_for_ns: Any = None  # how long it runs before its liveness probe starts to fail
         self.start_delay_ns: Any = 0
-        self.stop_delay_ns: Any = None  # NEVER_NS: it ignores TERM
+        self.stop_delay_ns: Any = None  # the time from SIGTERM to its exit; NEVER_NS if it ignores SIGTERM
         self.stop_exit_code: int | None = None
         self.writes: tuple[Writes, ...] = ()
         self.tails: tuple[str, ...] = ()  # the paths of files whose lines appear in the container's log
@@ -138,7 +139,10 @@ class Model(Protocol):
     def run(
         self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
-        """Return (run time, exit code), or None if the container keeps running. ``stays`` is true if it is expected to keep running."""
+        """Return (run time, exit code) for a container that starts, or None if it keeps running.
+
+        ``restarts`` is its restart count. ``stays`` is true for a container that is meant to run indefinitely rather than to completion.
+        """
 
     def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> tuple[int, int, int]:
         """Return (duration of the preStop hook, time from SIGTERM to exit, exit code) for a container that is stopped."""

@@ -25,7 +25,8 @@ from kubesim.process.patches.redirect import Function, Replacement, assigned, re
 from kubesim.process.thread import ProcessThread, serves_forever
 
 WAIT_SLICE_SECONDS = 0.1
-# kr8s's blocking API hands each call to one thread that serves the whole interpreter, so that thread cannot belong to a process.
+# kr8s is a Kubernetes client library. Its blocking API hands each call to one thread that serves the whole interpreter, so that thread
+# cannot belong to a simulated process.
 KR8S_THREAD, KR8S_MODULE = "Kr8sSyncRunnerThread", "kr8s._async_utils"
 
 
@@ -129,28 +130,29 @@ class SimpleQueue(_queue.SimpleQueue, metaclass=_SimpleQueueFactory):
     """The replacement for ``queue.SimpleQueue``."""
 
 
-def _new_reentrant_lock(thread: ProcessThread, real: Function) -> Any:
-    return vars(threading)["_PyRLock"]() if thread.runtime.adopts_threads else real()
+def _new_reentrant_lock(thread: ProcessThread, original: Function) -> Any:
+    return vars(threading)["_PyRLock"]() if thread.runtime.adopts_threads else original()
 
 
-def _timeout_clock(thread: ProcessThread, real: Function) -> float:
+def _timeout_clock(thread: ProcessThread, original: Function) -> float:
     """The clock for the timeouts of ``threading`` and ``queue``: virtual if their locks wait in virtual time, otherwise real."""
-    return real() if thread.runtime.adopts_threads else real_seconds()
+    return original() if thread.runtime.adopts_threads else real_seconds()
 
 
-def _start_thread(thread: ProcessThread, real: Function, new: threading.Thread) -> None:
+def _start_thread(thread: ProcessThread, original: Function, new_thread: threading.Thread) -> None:
+    """Replace ``Thread.start``. If possible, the runtime adopts the new thread, which means that it schedules it in virtual time."""
     thread.check_alive()
     runtime = thread.runtime
-    if new.ident is not None:  # the real method raises the error
-        real(new)
-    elif runtime.adopts_threads and not serves_forever(new) and new.name != KR8S_THREAD:
-        runtime.adopt(new, real)
+    if new_thread.ident is not None:  # it was started before, so the original method raises an error
+        original(new_thread)
+    elif runtime.adopts_threads and not serves_forever(new_thread) and new_thread.name != KR8S_THREAD:
+        runtime.adopt(new_thread, original)
     else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
-        vars(new)["run"] = partial(_run_until_killed, new.run)
-        runtime.unmanaged_threads.append(new)
+        vars(new_thread)["run"] = partial(_run_until_killed, new_thread.run)
+        runtime.unmanaged_threads.append(new_thread)
         runtime.has_real_time_helpers = True
         with outside_process():
-            real(new)
+            original(new_thread)
 
 
 def _run_until_killed(run: Function) -> None:
@@ -158,18 +160,19 @@ def _run_until_killed(run: Function) -> None:
         run()
 
 
-def _join_thread(thread: ProcessThread, real: Function, other: threading.Thread, timeout: float | None = None) -> None:
+def _join_thread(thread: ProcessThread, original: Function, other: threading.Thread, timeout: float | None = None) -> None:
+    """Replace ``Thread.join``. Wait in virtual time if a runtime schedules ``other``, and otherwise in real time."""
     adopted = next((each for runtime in open_runtimes for each in runtime.threads if each.thread is other), None)
     if adopted is None or adopted is thread:
         if other.is_alive():
             thread.begin_real_wait()
-        real(other, timeout)
+        original(other, timeout)
     elif thread.wait_for(lambda: adopted.is_finished, timeout):
-        real(other)
+        original(other)
 
 
-REPLACEMENTS: list[Replacement] = [
-    (threading, "_allocate_lock", lambda thread, real: ProcessLock()),
+REPLACEMENTS: list[Replacement] = [  # (module or class, attribute name, replacement)
+    (threading, "_allocate_lock", lambda thread, original: ProcessLock()),
     (threading, "RLock", _new_reentrant_lock),
     (threading, "_time", _timeout_clock),
     (queue, "time", _timeout_clock),
@@ -180,6 +183,6 @@ REPLACEMENTS: list[Replacement] = [
 
 @contextmanager
 def installed() -> Iterator[None]:
-    """Redirect threads and locks."""
+    """Apply the patches of this module for the duration of a ``with`` block."""
     with assigned([(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]), redirected(REPLACEMENTS):
         yield

@@ -1,5 +1,5 @@
-"""The checks behind ``Quorum.check``.
+"""The correctness checks that ``Quorum.check`` runs on a simulated etcd cluster.
 
-They verify Raft's invariants, compare each member with a reference state that executes the committed log, and verify the clients' history
-against that reference. ``observer`` connects the checks to the members. docs/reference/rules.md lists the rules.
+They verify Raft's invariants. They also execute the committed log on a reference state, and compare each member's state and each response
+that a client received with it. The module ``observer`` connects the checks to the members. docs/reference/rules.md lists the rules.
 """

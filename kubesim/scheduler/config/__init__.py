@@ -1,1 +1,1 @@
-"""Profiles, and the reader of KubeSchedulerConfiguration."""
+"""The scheduler's configuration: its profiles, and the code that reads and validates a KubeSchedulerConfiguration."""

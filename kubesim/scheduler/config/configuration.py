@@ -29,6 +29,7 @@ WEIGHT_MAX = 2**63 - 1
 PluginClasses = Mapping[str, type[Plugin]]
 
 
+# Finds the path of the field that an error message is about, in either of its two forms.
 _FIELD_PATH = re.compile(r'unknown field "([^"]+)"|^([\w.\[\]]+): ')
 
 
@@ -51,15 +52,16 @@ def read_configuration(document: Any, tie_break: str = SEEDED, plugins: Mapping[
     Raises:
         ConfigurationError: If it is invalid. The messages are upstream's, where upstream has one.
     """
-    known: PluginClasses = {**registry(), **(plugins or {}), **dict.fromkeys(NO_OP_PLUGINS, Plugin)}
-    with suppress(NotJson):  # the arguments of a custom plugin may be any Python objects
+    plugin_classes: PluginClasses = {**registry(), **(plugins or {}), **dict.fromkeys(NO_OP_PLUGINS, Plugin)}
+    # Normalise the document to plain JSON values if possible. The arguments of a custom plugin may be any Python objects.
+    with suppress(NotJson):
         document = Interner()(document)
-    errors = _errors(document, known)
+    errors = _errors(document, plugin_classes)
     if errors:
         raise ConfigurationError("\n".join(errors))
-    given: Sequence[ReadOnlyObject] = document.get("profiles") or ({},)
+    profile_entries: Sequence[ReadOnlyObject] = document.get("profiles") or ({},)
     ignored = [resource["name"] for resource in _managed_resources(document) if resource.get("ignoredByScheduler")]
-    profiles = tuple(_profile(profile, known, ignored) for profile in given)
+    profiles = tuple(_profile(profile, plugin_classes, ignored) for profile in profile_entries)
     errors = _extension_point_errors(profiles)
     if errors:
         raise ConfigurationError("\n".join(errors))
@@ -82,23 +84,23 @@ def _managed_resources(document: ReadOnlyObject) -> Iterable[ReadOnlyObject]:
     return (resource for entry in document.get("extenders") or () for resource in entry.get("managedResources") or ())
 
 
-def _profile(profile: ReadOnlyObject, known: PluginClasses, ignored: Sequence[str]) -> Profile:
+def _profile(profile: ReadOnlyObject, plugin_classes: PluginClasses, ignored: Sequence[str]) -> Profile:
     """Build one profile. ``ignored`` are the resources that extenders account for, so that NodeResourcesFit skips them."""
-    sets = profile.get("plugins") or {}
+    by_point = profile.get("plugins") or {}
     arguments = {entry["name"]: entry.get("args") or {} for entry in profile.get("pluginConfig") or ()}
     if ignored:
         fit = arguments.get("NodeResourcesFit") or {}
         arguments["NodeResourcesFit"] = {**fit, "ignoredResources": [*(fit.get("ignoredResources") or ()), *ignored]}
-    multi_point = merge_multi_point(sets.get("multiPoint") or {})
+    multi_point = merge_multi_point(by_point.get("multiPoint") or {})
     points = {
-        point: tuple(name for name in expand_multi_point(multi_point, sets.get(point) or {}) if point in known[name].extends)
+        point: tuple(name for name in expand_multi_point(multi_point, by_point.get(point) or {}) if point in plugin_classes[name].extends)
         for point in POINTS
     }
-    weights = _weights([*((sets.get("score") or {}).get("enabled") or ()), *multi_point])
+    weights = _weights([*((by_point.get("score") or {}).get("enabled") or ()), *multi_point])
     names = dict.fromkeys(entry["name"] for entry in multi_point)
     names.update(dict.fromkeys(name for enabled in points.values() for name in enabled))
-    kept = [name for name in names if name not in NO_OP_PLUGINS]
-    enabled = tuple(PluginConfig(name, weights.get(name, 1), arguments.get(name, {})) for name in kept)
+    implemented_names = [name for name in names if name not in NO_OP_PLUGINS]
+    enabled = tuple(PluginConfig(name, weights.get(name, 1), arguments.get(name, {})) for name in implemented_names)
     return Profile(profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME, enabled, points, profile.get("percentageOfNodesToScore"))
 
 
@@ -107,14 +109,14 @@ def merge_multi_point(custom: ReadOnlyObject) -> list[ReadOnlyObject]:
     disabled = {entry["name"] for entry in custom.get("disabled") or ()}
     enabled_by_name = {entry["name"]: entry for entry in custom.get("enabled") or ()}
     replaced: set[str] = set()
-    found: list[ReadOnlyObject] = []
+    merged: list[ReadOnlyObject] = []
     for default in DEFAULT_PLUGINS if ALL not in disabled else ():
         if default.name in disabled:
             continue
         if default.name in enabled_by_name:
             replaced.add(default.name)
-        found.append(enabled_by_name.get(default.name, {"name": default.name, "weight": default.weight}))
-    return found + [entry for entry in custom.get("enabled") or () if entry["name"] not in replaced]
+        merged.append(enabled_by_name.get(default.name, {"name": default.name, "weight": default.weight}))
+    return merged + [entry for entry in custom.get("enabled") or () if entry["name"] not in replaced]
 
 
 def expand_multi_point(multi_point: Sequence[ReadOnlyObject], point: ReadOnlyObject) -> tuple[str, ...]:
@@ -142,7 +144,7 @@ def _weights(entries: Iterable[ReadOnlyObject]) -> dict[str, int]:
 # ---- validation ------------------------------------------------------------------------------------------------------------------
 
 
-def _errors(document: Any, known: PluginClasses) -> list[str]:
+def _errors(document: Any, plugin_classes: PluginClasses) -> list[str]:
     if not isinstance(document, Mapping):
         return [f"configuration: expected an object, got {type(document).__name__}"]
     if document.get("apiVersion", API_VERSION) != API_VERSION or document.get("kind", KIND) != KIND:
@@ -151,15 +153,15 @@ def _errors(document: Any, known: PluginClasses) -> list[str]:
     if errors := list(field_errors(document, CONFIGURATION)):
         return errors
     errors += _percentage_errors(document, "percentageOfNodesToScore")
-    initial, longest = document.get("podInitialBackoffSeconds"), document.get("podMaxBackoffSeconds")
-    if initial is not None and initial <= 0:
-        errors.append(f"podInitialBackoffSeconds: Invalid value: {initial}: must be greater than 0")
-    if longest is not None and longest < (initial or 1):
-        errors.append(f"podMaxBackoffSeconds: Invalid value: {longest}: must be greater than or equal to PodInitialBackoffSeconds")
+    initial_backoff, max_backoff = document.get("podInitialBackoffSeconds"), document.get("podMaxBackoffSeconds")
+    if initial_backoff is not None and initial_backoff <= 0:
+        errors.append(f"podInitialBackoffSeconds: Invalid value: {initial_backoff}: must be greater than 0")
+    if max_backoff is not None and max_backoff < (initial_backoff or 1):
+        errors.append(f"podMaxBackoffSeconds: Invalid value: {max_backoff}: must be greater than or equal to PodInitialBackoffSeconds")
     errors += _extender_errors(document.get("extenders") or ())
     seen: dict[str, int] = {}
     for index, profile in enumerate(document.get("profiles") or ()):
-        errors += _profile_errors(profile, f"profiles[{index}]", known)
+        errors += _profile_errors(profile, f"profiles[{index}]", plugin_classes)
         name = profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME
         if name in seen:
             errors.append(f'profiles[{index}].schedulerName: Duplicate value: "{name}"')
@@ -191,9 +193,9 @@ def _extender_errors(entries: Sequence[ReadOnlyObject]) -> list[str]:
             errors.append(f"{path}.weight: Invalid value: {entry.get('weight') or 0}: must have a positive weight applied to it")
         for resource_index, resource in enumerate(entry.get("managedResources") or ()):
             name, where = resource.get("name") or "", f"{path}.managedResources[{resource_index}].name"
-            wrong = check_qualified_name(name) or ([] if is_extended(name) else ["is an invalid extended resource name"])
-            wrong += ["duplicate extender managed resource name"] if name in managed else []
-            errors += [f'{where}: Invalid value: "{name}": {text}' for text in wrong]
+            problems = check_qualified_name(name) or ([] if is_extended(name) else ["is an invalid extended resource name"])
+            problems += ["duplicate extender managed resource name"] if name in managed else []
+            errors += [f'{where}: Invalid value: "{name}": {text}' for text in problems]
             managed.add(name)
         if not str(entry.get("urlPrefix") or "").startswith(("http://", "https://")):
             errors.append(f'{path}.urlPrefix: Invalid value: "{entry.get("urlPrefix") or ""}": expected a URL')
@@ -224,17 +226,17 @@ def _extension_point_errors(profiles: Sequence[Profile]) -> list[str]:
     return errors
 
 
-def _percentage_errors(where: ReadOnlyObject, path: str) -> list[str]:
-    value = where.get("percentageOfNodesToScore")
+def _percentage_errors(config: ReadOnlyObject, path: str) -> list[str]:
+    value = config.get("percentageOfNodesToScore")
     if value is None or (isinstance(value, int) and 0 <= value <= 100):
         return []
     return [f"{path}: Invalid value: {value}: not in valid range [0-100]"]
 
 
-def _profile_errors(profile: ReadOnlyObject, path: str, known: PluginClasses) -> list[str]:
+def _profile_errors(profile: ReadOnlyObject, path: str, plugin_classes: PluginClasses) -> list[str]:
     errors = _percentage_errors(profile, f"{path}.percentageOfNodesToScore")
     for point, entries in (profile.get("plugins") or {}).items():
-        errors += _plugin_errors(entries or {}, f"{path}.plugins.{point}", point, known)
+        errors += _plugin_errors(entries or {}, f"{path}.plugins.{point}", point, plugin_classes)
     seen: set[str] = set()
     for index, entry in enumerate(profile.get("pluginConfig") or ()):
         name = entry.get("name") or ""
@@ -242,7 +244,7 @@ def _profile_errors(profile: ReadOnlyObject, path: str, known: PluginClasses) ->
             errors.append(f'{path}.pluginConfig[{index}]: Duplicate value: "{name}"')
         seen.add(name)
         where = f"{path}.pluginConfig[{index}].args"
-        if name in known:
+        if name in plugin_classes:
             arguments = entry.get("args") or {}
             errors += argument_field_errors(name, arguments, where) or [f"{where}.{error}" for error in argument_errors(name, arguments)]
         else:
@@ -250,14 +252,14 @@ def _profile_errors(profile: ReadOnlyObject, path: str, known: PluginClasses) ->
     return errors
 
 
-def _plugin_errors(entries: ReadOnlyObject, path: str, point: str, known: PluginClasses) -> list[str]:
+def _plugin_errors(entries: ReadOnlyObject, path: str, point: str, plugin_classes: PluginClasses) -> list[str]:
     errors = []
     seen: set[str] = set()
     for entry in entries.get("enabled") or ():
         name, weight = entry.get("name") or "", entry.get("weight", 0)
-        if name not in known:
+        if name not in plugin_classes:
             errors.append(f'{path}: plugin "{name}" does not exist')
-        elif point in POINTS and point not in known[name].extends and name not in NO_OP_PLUGINS:
+        elif point in POINTS and point not in plugin_classes[name].extends and name not in NO_OP_PLUGINS:
             errors.append(f'{path}: plugin "{name}" does not extend {point[0].upper()}{point[1:]}Plugin plugin')
         if name in seen:
             errors.append(f'{path}: plugin "{name}" already registered')

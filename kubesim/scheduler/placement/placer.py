@@ -1,9 +1,13 @@
 """Choose a node for a Pod: run the filters, account for nominated Pods, sample the feasible nodes, and score them.
 
-The filters and scores are the compiled steps of the Pod's ``Plan`` (plan.py). A ``Scan`` applies them to an array with one total score per
-row (a node's index in the node table), in which -inf marks an infeasible row.
+A *row* is a node's index in the scheduler's node table. A Pod's ``Plan`` (plan.py) lists its filters and scores as compiled steps. A
+``Scan`` applies these steps to an array with one total score per row, in which -inf marks an infeasible row. Every plugin also has a slower
+numpy implementation, which serves as the fallback and as the reference for ``check``.
 
-Array suffixes: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go (schedulePod).
+``pod.facts`` is the Pod's parsed spec, and a ``Demand`` holds its resource requests. A trailing ``_N`` marks an array with one element per
+row, and ``_F`` one with an element per feasible row.
+
+Upstream: pkg/scheduler/schedule_one.go (schedulePod).
 """
 
 from collections.abc import Callable
@@ -28,13 +32,18 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class Placer:
-    """Chooses nodes for one profile without assuming Pods on them. ``stream`` breaks ties, and ``percentage`` is
-    ``percentageOfNodesToScore``.
+    """Chooses nodes for the Pods of one scheduler profile. It is up to the caller to assume (record) a Pod on the chosen node.
+
+    Args:
+        availability: The resources that are available on each node, by Pod priority.
+        states: The numpy plugins' state after PreFilter, cached for equivalent Pods.
+        stream: The random numbers that break ties between nodes.
+        percentage: The profile's ``percentageOfNodesToScore``.
 
     Attributes:
         compiled: The fast path, which is tried first. It handles Pods that have no constraints other than resources, tolerations and node
             selectors.
-        scan: The totals of the current cycle.
+        scan: The total scores of the current scheduling cycle.
     """
 
     is_portable = False  # if true, use the portable C kernels instead of the processor-specific ones
@@ -42,7 +51,7 @@ class Placer:
     def __init__(
         self,
         framework: Framework,
-        rooms: AvailabilityCache,
+        availability: AvailabilityCache,
         states: SignatureStateCache,
         nominations: Nominations,
         stream: Stream | None,
@@ -59,7 +68,7 @@ class Placer:
         self._percentage = percentage
         self._new_scan()
         source = CycleSource(framework, stream, self._fixed_plan)
-        self.compiled = CompiledCycle(source, rooms, framework.objects, framework.gpu_devices is not None)
+        self.compiled = CompiledCycle(source, availability, framework.objects, framework.gpu_devices is not None)
 
     def _new_scan(self) -> None:
         self._layout = self._table.layout
@@ -68,7 +77,7 @@ class Placer:
     def choose(self, pod: PodInfo) -> int:
         """Return the best row, or NO_ROW if no node can take the Pod. Raises CycleError."""
         row = self.compiled.choose(pod)
-        if row != UNDECIDED:
+        if row != UNDECIDED:  # UNDECIDED means that the fast path cannot handle this Pod
             return row
         has_nominations = bool(self._nominations.nominator)
         if pod.facts.node_rules.selects_by_name and not has_nominations:  # as in a DaemonSet, the Pod may allow only one node
@@ -81,7 +90,7 @@ class Placer:
         if has_nominations:
             self._filter_by_nominated_pods(pod)
         if self._percentage != ALL:
-            self.scan.apply(self._sampling(plan))
+            self.scan.apply(self._sampling_steps(plan))
         if plan.scores or plan.python_scores:
             self._score(pod, plan)
         return self.scan.select()
@@ -106,7 +115,7 @@ class Placer:
         return None if failure is None else as_decision(pod, failure, self._framework)
 
     def feasible(self, pod: PodInfo) -> Bools:
-        """Return whether each row can take the Pod now: (row_count,). Raises CycleError."""
+        """Return a mask of the rows that can take the Pod now. Raises CycleError."""
         feasible_N = self.compiled.feasible(pod)
         if feasible_N is not None:
             return feasible_N
@@ -124,21 +133,23 @@ class Placer:
         plan = self._planner.plan(pods[0])
         if plan is None or plan.python_scores:
             return 0
-        demand, fitted = self._demands(pods[0])
-        return self.scan.place(demand, fitted, plan.filters + self._sampling(plan), plan.scores, pods, assume)
+        demand, checked_demand = self._demands(pods[0])
+        return self.scan.place(demand, checked_demand, plan.filters + self._sampling_steps(plan), plan.scores, pods, assume)
 
     def _fixed_plan(self, pod: PodInfo) -> FixedPlan | None:
-        self._demands(pod)
+        """Return the steps that the fast path can reuse for all Pods with this Pod's tolerations and node selectors, or None."""
+        self._demands(pod)  # called for its side effect: it replaces an outdated scan
         fit, plan = self._planner.fit, self._planner.fixed_plan(pod)
         if fit is None or fit.ignores_resources or plan is None:
             return None
-        return FixedPlan(self.scan, plan.filters, self._sampling(plan) + plan.scores, self._percentage != ALL)
+        return FixedPlan(self.scan, plan.filters, self._sampling_steps(plan) + plan.scores, self._percentage != ALL)
 
     def _demands(self, pod: PodInfo) -> tuple[Demand, Demand | None]:
         """Return the Pod's requests, and the part of them that NodeResourcesFit checks. Also replace the scan if the table has grown."""
         if self._layout != self._table.layout:
             self._new_scan()
-        demand, fit = pod.facts.demand or self._table.demand(pod.facts), self._planner.fit
+        demand = pod.facts.demand or self._table.demand(pod.facts)
+        fit = self._planner.fit  # the NodeResourcesFit plugin, if it is enabled
         return demand, None if fit is None else fit.without_ignored(demand)
 
     def _filter(self, pod: PodInfo) -> Plan:
@@ -146,9 +157,9 @@ class Placer:
 
         If the Pod has no plan, or the amounts are too large for the compiled code, the numpy plugins run the whole cycle.
         """
-        demand, fitted = self._demands(pod)
+        demand, checked_demand = self._demands(pod)
         plan = self._planner.plan(pod)
-        if plan is not None and self.scan.start(demand, fitted):
+        if plan is not None and self.scan.start(demand, checked_demand):
             self.scan.apply(plan.filters)
             return plan
         state = self._states.of(self._framework, pod)
@@ -159,8 +170,11 @@ class Placer:
         plan.python_scores = tuple(self._framework.score)
         return plan
 
-    def _sampling(self, plan: Plan) -> tuple[Step, ...]:
-        return () if self._percentage == ALL else (self._sampler.step(plan.node_names, self._percentage, bool(self._framework.score)),)
+    def _sampling_steps(self, plan: Plan) -> tuple[Step, ...]:
+        """Return the step that applies ``percentageOfNodesToScore``, or no step if all nodes are scored."""
+        if self._percentage == ALL:
+            return ()
+        return (self._sampler.step(plan.node_names, self._percentage, bool(self._framework.score)),)
 
     def _score(self, pod: PodInfo, plan: Plan) -> None:
         self.scan.apply(plan.scores)

@@ -9,7 +9,7 @@ from kubesim.scheduler.framework.contract import Plugin
 
 @cache
 def registry() -> dict[str, type[Plugin]]:
-    """Every plugin of this folder by upstream's name, in the sorted order of the files. Raises AssertionError on duplicates."""
+    """Return the built-in plugin classes by their upstream names, in the order of their file names. Raises AssertionError on duplicates."""
     found: dict[str, type[Plugin]] = {}
     for module in sorted(pkgutil.iter_modules(__path__), key=lambda module: module.name):
         if module.ispkg:

@@ -1,4 +1,8 @@
-"""Instantiate a profile's plugins and run them in numpy: the reference scheduling cycle, its result and its explanation."""
+"""Instantiate the plugins of a scheduler profile, and run them on numpy arrays.
+
+This is the reference implementation of the scheduling cycle, with which the compiled one must agree. The package also defines the result of
+a cycle, and explains how it came about.
+"""
 
 from kubesim.scheduler.runtime.cycle import SignatureStateCache
 from kubesim.scheduler.runtime.framework import Framework

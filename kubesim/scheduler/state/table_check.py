@@ -1,4 +1,9 @@
-"""A consistency check of the scheduler's node table: rebuild each row (one node) from its Node and Pods without numpy, and compare."""
+"""A consistency check of the scheduler's node table, which stores the nodes in numpy arrays with one row per node.
+
+Each row is rebuilt from its Node and Pods in plain Python, and compared with the arrays. The suffix of an array's name gives its
+dimensions: N rows, R resources. A ``PodInfo`` is the scheduler's record of a Pod, and its ``facts`` are the parsed spec. ``requests.real``
+has the actual requests, and the "nominal" amounts are cpu and memory with the defaults that scoring assumes for missing requests.
+"""
 
 from typing import TYPE_CHECKING
 
@@ -11,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def check_rows(table: "NodeTable") -> None:
-    """Compare every array with one rebuilt from the nodes and the Pods. Raises AssertionError. O(everything)."""
+    """Raise AssertionError if an array or index of the table differs from one rebuilt from the Nodes and Pods. This is slow."""
     assert len(table.names) == len(table.nodes) == len(table.labels) == len(table.pods) == table.row_count <= table.capacity
     assert table.node_count == sum(node is not None for node in table.nodes) == int(table.alive_N.sum())
     ports: dict[int, dict[PortKey, int]] = {}
@@ -26,10 +31,13 @@ def check_rows(table: "NodeTable") -> None:
     table.images.check()
     priorities = [info.facts.priority for pods in table.pods for info in pods.values()]
     assert table.priorities == {priority: priorities.count(priority) for priority in dict.fromkeys(priorities)}
-    table.index_of_pods.check([[(info.group_key(), info.facts.terms(info.namespace)) for info in pods.values()] for pods in table.pods])
+    # For each row, what the Pod index must record about each Pod: the key of its group, and its affinity terms.
+    indexed_pods = [[(info.group_key(), info.facts.terms(info.namespace)) for info in pods.values()] for pods in table.pods]
+    table.index_of_pods.check(indexed_pods)
 
 
 def _stored_row(table: "NodeTable", row: int) -> Object:
+    """Return what a row of the table contains, in the same form as ``expected_row``."""
     names = list(table.columns)
     return {
         "alive": bool(table.alive_N[row]),

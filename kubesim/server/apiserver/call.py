@@ -55,7 +55,7 @@ class Call:
         self.target: Target = parse_target(method, path, self.is_watch, name_in_field_selector(self.query.get("fieldSelector", "")))
 
     def set_decoded(self, decoded: Object) -> None:
-        """Record the body as it was sent. Error messages quote it, because Go's would show its empty lists and maps."""
+        """Record the body as it was sent, including empty lists and maps. Upstream's error messages show those, so ours must too."""
         self.decoded = decoded
 
     def run_once(self, function: Callable[..., Any], *arguments: Any) -> Any:
@@ -76,7 +76,7 @@ class Call:
         return result
 
     def restart_with(self, result: Any) -> None:
-        """Prepare for a restart of the handler. ``result`` is recorded as the result of the step that raised ``Suspended``."""
+        """Prepare to run the handler again after a wait. ``result`` is recorded as the result of the step that had to wait."""
         self._results.append(result)
         self._next_result = 0
 

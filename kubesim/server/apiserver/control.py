@@ -33,7 +33,7 @@ Driver = Guest | Stepped  # runs the simulation on an asyncio loop: ``Guest`` in
 
 
 def condition(server: ApiServer, text: str) -> Callable[[], bool]:
-    """Parse a condition such as ``"Deployment web available"`` into a predicate. Raises ValueError, or ApiError 404 for its kind."""
+    """Parse a condition such as ``"Deployment web available"`` into a predicate. Raises ValueError, or 404 for an unknown kind."""
     kind, namespace, name, state = parse_condition(text)
     resource = resource_of(server, kind)
     object_namespace = namespace if resource.namespaced else ""
@@ -68,15 +68,20 @@ class Control:
         return {"now": format_micro_time(self._server.kernel.now_ns), "time": "stepped" if isinstance(self._driver, Stepped) else "real"}
 
     async def _advance(self, document: Any) -> Response:
-        if not isinstance(document, dict) or not {"duration"} <= document.keys() <= {"duration", "until"}:
+        if not isinstance(document, dict) or document.keys() not in ({"duration"}, {"duration", "until"}):
             raise ValueError(f'the body is {document!r:.60}; expected {{"duration": "5m"}}, optionally with "until"')
         until = condition(self._server, str(document["until"])) if "until" in document else None
         span_ns = duration_ns("duration", document["duration"])
         if span_ns > ADVANCE_DAYS_MAX * DAY:
             raise ValueError(f"duration is {document['duration']!r}; expected at most {ADVANCE_DAYS_MAX}d in one request")
         reached = await self._driver.advance(span_ns, until)
-        warning = unit_warning("duration", document["duration"])  # for backward compatibility, an integer means nanoseconds here
-        extra_fields = ({"reached": reached} if until is not None else {}) | ({"warning": str(warning)} if warning else {})
+        # For backward compatibility, an integer duration means nanoseconds. The response may warn about the missing unit.
+        warning = unit_warning("duration", document["duration"])
+        extra_fields: dict[str, Any] = {}
+        if until is not None:
+            extra_fields["reached"] = reached
+        if warning:
+            extra_fields["warning"] = str(warning)
         return _json_response(self._time_fields() | extra_fields)
 
     def _handle_faults(self, call: Call, number: int) -> Response:

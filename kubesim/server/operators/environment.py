@@ -1,7 +1,8 @@
 """Gives a kopf operator that runs in this interpreter its own modules, ``sys.path`` and environment variables, as a real process has.
 
 An ``Environment`` lasts from one start of the operator until it ends. Its state is swapped in when the operator runs, and out when another
-operator runs or it is closed. The base class ``Login`` does the swapping, and handles the variables and the client configuration.
+operator runs or it is closed. The base class ``Login`` calls ``_install`` to swap the state in, and unwinds the exit stack ``_undo`` to
+swap it out. ``Login`` itself handles the environment variables and the configuration of Kubernetes client libraries.
 """
 
 import os
@@ -37,14 +38,14 @@ class Environment(Login):
         """Execute the operator's code, and return a new registry with its handlers. Call this in the operator's main thread."""
         self._runtime = runtime
         registry = kopf.OperatorRegistry()
-        former = kopf.get_default_registry()
+        previous_registry = kopf.get_default_registry()
         variables, path = os.environ.copy(), [*sys.path]
         self._reseed(runtime, "import")
         kopf.set_default_registry(registry)
         try:
             self.program.run()
         finally:
-            kopf.set_default_registry(former)
+            kopf.set_default_registry(previous_registry)
             self.packages |= modules.handler_packages(registry)
             self._adopt_changes(variables, path)
         self._reseed(runtime, "run")  # reseed, since a library that draws numbers on import does so only in the first run
@@ -71,9 +72,11 @@ class Environment(Login):
             self._imported[name] = None
 
     def _install(self) -> None:
+        """Swap in the operator's modules, ``sys.path`` entries and variables, and register how to swap each of them out."""
         undo = self._undo
         hidden_modules = dict.fromkeys(modules.modules_to_hide(self.program))  # ``swap`` removes keys whose value is None
-        undo.callback(swap, sys.modules, swap(sys.modules, hidden_modules | self._modules))
+        replaced_modules = swap(sys.modules, hidden_modules | self._modules)
+        undo.callback(swap, sys.modules, replaced_modules)
         undo.callback(self._swap_out_modules)
         sys.path[:0] = self._directories
         undo.callback(_remove_from_path, [*self._directories])
@@ -83,7 +86,8 @@ class Environment(Login):
 
     def _swap_out_modules(self) -> None:
         self._modules = {name: sys.modules.pop(name) for name in modules.private_modules(self._imported, self.packages)}
-        for name, module in self._modules.items():  # else `from package import module` would find it in a shared package
+        # Also remove each module from its parent package, which may be shared. Otherwise `from package import module` would still find it.
+        for name, module in self._modules.items():
             package, _, attribute = name.rpartition(".")
             if getattr(sys.modules.get(package), "__dict__", {}).get(attribute) is module:
                 delattr(sys.modules[package], attribute)

@@ -1,4 +1,4 @@
-"""Serves a simulated cluster's HTTP API to one operator.
+"""Serves a simulated cluster's HTTP API to one Kubernetes operator that is being tested against that cluster.
 
 The server has no thread. Its event loop, a ``SteppedLoop``, runs only when the simulation runs it, so requests are handled inside
 simulation events.
@@ -35,13 +35,13 @@ KEEP_ALIVE_SECONDS = 10**8
 
 def application(supervisor: Supervisor) -> App:
     """Build the HTTP API, without RBAC, of a cluster that is not served yet. Raises ValueError for a multi-host control plane."""
-    server = supervisor.plane.apiserver
+    server = supervisor.plane.apiserver  # the supervisor runs the user's controllers; ``plane`` is the control plane
     if not isinstance(server, ApiServer):
         raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
     routes, issuer = Routes(), Issuer(server, "https://kubernetes.default.svc")
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
-    # ``bool`` serves as a callback that does nothing.
+    # ``bool()`` does nothing and returns False. In this file it stands in for callbacks that are not needed, such as ``wake``.
     app = App(server, bool, routes, Authenticator({}, anonymous=False), AlwaysAllow())
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
     app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), bool, bool)
@@ -88,7 +88,8 @@ class Gateway:
             self.waiting.append(((scope["path"], scope["method"], scope["query_string"], body), released))
             await released.wait()
         if not self.is_open:
-            scope.get("kubesim.abort", bool)()
+            abort_connection = scope.get("kubesim.abort", bool)
+            abort_connection()
             return
         if not is_ordered:
             self.open_count += 1
@@ -148,7 +149,9 @@ async def _read_ahead(receive: Receive) -> tuple[bytes, Receive]:
 
 
 class _Connection(Protocol):
+    """An HTTP connection that removes its client port from ``ordered_ports`` when it closes, since another client may reuse the port."""
+
     def connection_lost(self, exc: Exception | None) -> None:
-        if self.client is not None:  # the port may be used again by a blocking client
+        if self.client is not None:
             self.app.ordered_ports.discard(self.client[1])
         super().connection_lost(exc)

@@ -2,6 +2,9 @@
 
 The calls use TLS and HTTP, but over a socket pair and on the operator's event loop. They therefore take no virtual time, need no DNS
 lookup, and cannot reach another test's operator on the same port.
+
+The operator runs only when the simulation gives it a *round*, which lasts until the operator is idle or waits for the cluster. Its own API
+requests go through its *gateway*, an HTTP server for the cluster's API that also runs only on demand.
 """
 
 import asyncio
@@ -24,7 +27,10 @@ if TYPE_CHECKING:
 
 
 class OperatorWebhooks(OutboundInterceptor):
-    """Handles the webhook calls that are addressed to a port of the operator, and passes all other calls on to ``others``."""
+    """Handles the webhook calls that are addressed to a port of the operator.
+
+    All other calls are passed on to ``self.others``, the webhook client that the apiserver used before this one was installed.
+    """
 
     def __init__(self, server: ApiServer, operator: "KopfOperator") -> None:
         super().__init__(server)
@@ -33,7 +39,9 @@ class OperatorWebhooks(OutboundInterceptor):
     def _operator_port(self, request: OutboundRequest) -> int | None:
         """Return the port of the operator that ``request`` is addressed to, or None."""
         runtime = self._operator.runtime
-        if runtime is None or runtime.is_dead or not runtime.listeners or self.others.knows(request):
+        if runtime is None or runtime.is_dead or not runtime.listeners:
+            return None
+        if self.others.knows(request):  # a registered Python function serves this webhook
             return None
         ports = [urlsplit(request.url).port or 443]
         if request.service is not None:
@@ -50,6 +58,8 @@ class OperatorWebhooks(OutboundInterceptor):
         port, operator = self._operator_port(request), self._operator
         if port is None or operator.runtime is None:
             return self.others.ask(request)
+        # Waiting is impossible if the operator or its gateway is running already, or if the gateway is handling a request of an operator
+        # that is not in lockstep, which means that the cluster's clock does not wait for it.
         if (
             operator.runtime.is_in_round
             or operator.gateway.loop.is_running()
@@ -60,8 +70,9 @@ class OperatorWebhooks(OutboundInterceptor):
         replies: list[Reply] = []
         end_ns = runtime.clock.now_ns() + request.timeout_ns
         self._send(runtime, request, port, replies.append)
+        # Alternate between the gateway and the operator. Give up if the operator restarts, exits, hangs or is paused, or on a timeout.
         while not replies and operator.runtime is runtime and operator.gateway.is_open and runtime.exit is None:
-            operator.gateway.release()
+            operator.gateway.release()  # serves the operator's waiting API requests
             if not operator.run_round(runtime) or runtime.main.is_running or runtime.is_suspended:
                 break
             if not replies and not operator.gateway.waiting:
@@ -76,7 +87,7 @@ class OperatorWebhooks(OutboundInterceptor):
         if port is None or operator.runtime is None:
             self.others.ask_later(request, done)
             return
-        pending = [done]
+        pending = [done]  # emptied by the reply or the timeout, whichever comes first, so that ``done`` is called once
 
         def finish(reply: Reply) -> None:
             if pending:

@@ -17,17 +17,18 @@ KINDS = (
 )  # fmt: skip
 SHORT_DURATIONS = ("3s", "500ms")  # longer and shorter than an election timeout
 LONG_SECONDS_MIN, LONG_SECONDS_MAX = 10, 600
-BEYOND_LEASE_SECONDS = 5  # for the lease to be revoked, and for another client to act on that
+BEYOND_LEASE_SECONDS = 5  # how far a long fault outlasts a lease: enough for it to be revoked, and for another client to react
 LATENCIES = ("3s", "300ms", "20ms")
 Names = tuple[str, ...]
 Table = list[tuple[str, list[Object]]]  # each kind with all its sets of parameters; a kind that is listed twice is drawn twice as often
 
 
 def quorum_faults(quorum: Quorum, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
-    """Arguments for ``quorum.inject(**fault)`` that hit the members or their network.
+    """Return a strategy for faults of the etcd members or their network. Pass a drawn fault to ``quorum.inject(**fault)``.
 
-    Each fault ends by itself. A third of them last longer than any existing lease with a TTL of up to ten minutes. ``kinds`` restricts
-    the kinds of faults.
+    Each fault ends by itself. One of its three possible durations is long enough for the existing leases to expire, except for leases with
+    a
+    TTL of more than ten minutes. ``kinds`` restricts the kinds of faults.
     """
     functions = tuple(process.name for process in quorum.processes)
     return _member_faults(tuple(quorum.members), functions, _allowed_kinds(kinds), _long_seconds(quorum))
@@ -54,11 +55,13 @@ def _long_seconds(quorum: Quorum) -> int:
 def _function_faults(functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
     """Return the faults of spawned functions. Pauses are drawn twice as often, since few programs handle them."""
     table = _host_fault_table(functions, PROCESS)
-    return _strategy_from_table([table[0], *table], kinds, long_seconds)
+    pauses = table[0]
+    return _strategy_from_table([pauses, *table], kinds, long_seconds)
 
 
 @lru_cache(64)
 def _member_faults(members: Names, functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
+    """Return the faults of the etcd members and their links. The spawned ``functions`` take part in partitions and cut links."""
     minorities = [list(members[start : start + size]) for size in range(1, len(members) // 2 + 1) for start in range(len(members))]
     # Each partition cuts off a minority of the members, alone or together with one spawned function.
     groups = [[[*minority, *others]] for others in ([], *([name] for name in functions)) for minority in minorities]
@@ -91,13 +94,13 @@ def _combinations(**values: Collection[Any]) -> list[Object]:
 
 def _strategy_from_table(table: Table, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
     """Draw a fault as three choices whose types do not depend on its kind, so that hypothesis shrinks it in a few runs."""
-    fitting = [(kind, choices) for kind, choices in table if kind in kinds and choices]
-    if not fitting:
+    allowed_rows = [(kind, choices) for kind, choices in table if kind in kinds and choices]
+    if not allowed_rows:
         return st.nothing()
 
     @st.composite
     def fault(draw: st.DrawFn) -> Object:
-        kind, choices = draw(st.sampled_from(fitting))
+        kind, choices = draw(st.sampled_from(allowed_rows))
         parameters = draw(st.sampled_from(choices))
         duration = draw(st.sampled_from((f"{long_seconds}s", *SHORT_DURATIONS)))
         return {"kind": kind, **parameters, "duration": duration}

@@ -3,6 +3,8 @@
 Pods are created at 1,000 per virtual second, about the rate at which kube-scheduler places them. Churn intervals, deletion rates and
 steady-state durations therefore correspond to the same number of Pods on every machine.
 
+The operations act on a ``Testbed``, which runs the simulated components and serves as their API client. Their field names are upstream's.
+
 Upstream: test/integration/scheduler_perf/executor.go.
 """
 
@@ -30,10 +32,10 @@ __all__ = ["FEATURE_GATES", "Outcome", "run"]
 POD_INTERVAL_NS = MILLISECOND  # the average virtual time between two Pod creations
 BURST_PODS = 250  # how many Pods are created before virtual time advances
 CHURN_INTERVAL_MILLISECONDS = 500
-GANGS = "GangScheduling"
+GANG_SCHEDULING = "GangScheduling"
 # Feature gates that kubesim lacks. They are reported as a possible cause when a workload's results are unexpected.
 NOT_MODELLED = ("DRAExtendedResource", "TopologyAwareWorkloadScheduling", "WorkloadAwarePreemption")
-FEATURE_GATES = (GANGS, "GenericWorkload")  # the others keep the defaults of the modelled release
+FEATURE_GATES = (GANG_SCHEDULING, "GenericWorkload")  # the gates that kubesim honours; all others keep their defaults
 
 
 def run(
@@ -47,24 +49,26 @@ def run(
         clock_ns: The clock to measure with.
         seed: Breaks ties among nodes with equal scores.
         scale: Multiplies every count that a parameter gives, and every count of nodes and Pods. A positive count stays at least 1.
-        config: The scheduler's configuration. If the case names a configuration file, only ``batch_max`` and ``backlog`` are used.
+        config: The scheduler's configuration. If the case names a configuration file, that file takes precedence, except for kubesim's
+            own settings ``batch_max`` and ``backlog``.
 
     Raises:
         ValueError: An operation failed; the message names it.
     """
-    testbed = Testbed(_configured(case, workload, config or SchedulerConfig()), seed)
+    testbed = Testbed(_scheduler_config(case, workload, config or SchedulerConfig()), seed)
     return _Run(testbed, Outcome(f"{case.name}/{workload.name}"), workload, clock_ns, scale).run(case)
 
 
-def _configured(case: Case, workload: Workload, config: SchedulerConfig) -> SchedulerConfig:
+def _scheduler_config(case: Case, workload: Workload, config: SchedulerConfig) -> SchedulerConfig:
     if case.scheduler_config_path is not None:
         document = load_document(case.scheduler_config_path)
         try:
             config = replace(read_configuration(document.value), batch_max=config.batch_max, backlog=config.backlog)
         except ConfigurationError as error:
             raise error.at_lines(str(case.scheduler_config_path), document.line_of) from None
-    if workload.feature_gates.get(GANGS) and not config.enables(GANGS):
-        config = replace(config, profiles=tuple(replace(each, plugins=(*each.plugins, PluginConfig(GANGS))) for each in config.profiles))
+    if workload.feature_gates.get(GANG_SCHEDULING) and not config.enables(GANG_SCHEDULING):
+        profiles = tuple(replace(each, plugins=(*each.plugins, PluginConfig(GANG_SCHEDULING))) for each in config.profiles)
+        config = replace(config, profiles=profiles)
     return config
 
 
@@ -74,8 +78,8 @@ class _Run:
     def __init__(self, testbed: Testbed, outcome: Outcome, workload: Workload, clock_ns: Callable[[], int], scale: float) -> None:
         self._testbed, self._outcome, self._workload, self._scale = testbed, outcome, workload, scale
         self._collector = Collector(testbed, outcome, clock_ns)
-        self._index = 0  # of the current operation, with createPodSets unrolled
-        self._created_uids: set[str] = set()  # of the Pods that createPods made
+        self._index = 0  # the index of the current operation, where each createPods of a createPodSets counts as one
+        self._created_uids: set[str] = set()  # the uids of the Pods that createPods made
         self._name_counts: Counter[tuple[str, str]] = Counter()  # (namespace, name) -> how often it has been used
         self._handlers: dict[str, Callable[[Object], object]] = {
             "createNodes": self._create_nodes,
@@ -99,38 +103,39 @@ class _Run:
         }
 
     def run(self, case: Case) -> Outcome:
-        for position, given in enumerate(case.operations):
+        for position, raw_operation in enumerate(case.operations):
             try:
-                for operation in self._expanded(given):
+                for operation in self._expanded(raw_operation):
                     self._handlers[operation["opcode"]](operation)
-                    self._testbed.sleep()
+                    self._testbed.sleep()  # just long enough for every component to see what was written
                     self._index += 1
             except (ApiError, ValueError) as error:
-                raise refusal(self._outcome.name, f"workloadTemplate[{position}] ({given['opcode']}): {error}") from error
+                raise refusal(self._outcome.name, f"workloadTemplate[{position}] ({raw_operation['opcode']}): {error}") from error
         self._collector.finish()
         self._verify()
         return self._outcome
 
-    def _expanded(self, given: Object) -> Iterator[Object]:
+    def _expanded(self, raw_operation: Object) -> Iterator[Object]:
         """Substitute the workload's parameters into an operation. createPodSets expands to one createPods per namespace."""
         params = self._workload.params
-        resolved = given | {
-            name.removesuffix("Param"): params[item.removeprefix("$")] for name, item in given.items() if name.endswith("Param")
+        # A field such as ``countParam: $pods`` sets ``count`` to the workload's parameter ``pods``.
+        resolved = raw_operation | {
+            name.removesuffix("Param"): params[item.removeprefix("$")] for name, item in raw_operation.items() if name.endswith("Param")
         }
-        if "durationParam" in given:
+        if "durationParam" in raw_operation:
             resolved["duration"] = duration(resolved["duration"])
-        resolved["templateParams"] = {key: template_parameter(item, params) for key, item in given.get("templateParams", {}).items()}
-        is_scaled = "countParam" in given or given["opcode"] in ("createNodes", "createPods")
-        resolved["count"] = (self._scaled(resolved["count"]) if is_scaled else resolved.get("count", 1)) * resolved.get(
-            "countMultiplier", 1
-        )
+        template_params = raw_operation.get("templateParams", {})
+        resolved["templateParams"] = {key: template_parameter(item, params) for key, item in template_params.items()}
+        is_scaled = "countParam" in raw_operation or raw_operation["opcode"] in ("createNodes", "createPods")
+        count = self._scaled(resolved["count"]) if is_scaled else resolved.get("count", 1)
+        resolved["count"] = count * resolved.get("countMultiplier", 1)
         if resolved["count"] > COUNT_MAX:
             raise ValueError(f"the count is {resolved['count']}; expected at most {COUNT_MAX}")
-        if given["opcode"] != "createPodSets":
+        if raw_operation["opcode"] != "createPodSets":
             yield resolved
             return
         for index in range(resolved["count"]):
-            yield from self._expanded(given["createPodsOp"] | {"namespace": f"{given['namespacePrefix']}-{index}"})
+            yield from self._expanded(raw_operation["createPodsOp"] | {"namespace": f"{raw_operation['namespacePrefix']}-{index}"})
 
     def _scaled(self, count: int) -> int:
         return max(1, round(count * self._scale)) if count else 0
@@ -152,7 +157,7 @@ class _Run:
         return operation.get("namespace") or f"namespace-{self._index}"
 
     def _with_unique_name(self, obj: Object, namespace: str = "") -> Object:
-        """Append a number to a name that has been used before. A Node also gets a name if it has none, and its defaults."""
+        """Return ``obj``, with a number appended to its name if that was used before. A Node also gets its defaults and a missing name."""
         name = obj["metadata"].get("name")
         if name and (number := self._next_number(namespace, f"{obj['kind']}/{name}")):
             obj = {**obj, "metadata": {**obj["metadata"], "name": f"{name}-{number}"}}
@@ -207,7 +212,7 @@ class _Run:
         number = operation.get("number") or (1 if recreates else COUNT_MAX)
         interval_ns = (operation.get("intervalMilliseconds") or operation.get("intervalPods") or CHURN_INTERVAL_MILLISECONDS) * MILLISECOND
         sources = [template.objects(COUNT_MAX) for template in operation["templates"]]
-        alive: dict[int, list[Object]] = {}
+        alive: dict[int, list[Object]] = {}  # the objects that exist, by the number of the tick that created them, modulo ``number``
 
         def tick(count: int) -> None:
             if count % number in alive:

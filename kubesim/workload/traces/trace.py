@@ -3,7 +3,7 @@
 A job has one or more Pods. The trace stores numpy arrays rather than objects, so that millions of Pods fit in memory, and builds a Pod
 object only on demand. Jobs and Pods are identified by their indices.
 
-Dimension key: J jobs in order of arrival; P Pods, with those of a job adjacent; R resources.
+The suffix of an array's name gives its dimensions: J jobs in order of arrival; P Pods, with those of a job adjacent; R resources.
 """
 
 from collections.abc import Iterator, Sequence
@@ -62,18 +62,18 @@ class Template(NamedTuple):
 class Trace:
     """Jobs in order of arrival, and optionally nodes. ``read_trace`` builds a trace from a table; the constructor takes Pod objects.
 
-    The Pods of a job share its arrival, duration and template.
+    The Pods of a job share its arrival, duration and template. The constructor's ``stays`` is a list with a ``TracePod`` for each Pod.
     """
 
     nodes: list[Object]
     source: str  # the file, for messages
     templates: Sequence[Template]
     owners: Sequence[str]
-    resources: tuple[str, ...]
+    resources: tuple[str, ...]  # the names of the columns of ``requests_PR``; cpu and memory come first
     requests_PR: Any  # millicores, bytes or counts
     arrival_ns_J: Any
-    duration_ns_J: Any  # NEVER: it does not finish
-    time_limit_ns_J: Any  # NEVER: it has none
+    duration_ns_J: Any  # NEVER if the job does not finish
+    time_limit_ns_J: Any  # NEVER if the job has no time limit
     size_J: Any  # its number of Pods
     gang_J: Any  # whether it is a gang: its Pods start all together or not at all
     template_J: Any  # an index into ``templates``
@@ -92,6 +92,7 @@ class Trace:
 
     def __init__(self, nodes: list[Object], stays: list[TracePod]) -> None:
         by_arrival = sorted(stays, key=lambda trace_pod: trace_pod[0])  # by index, since ``stays`` may contain ordinary tuples
+        # Storing ``stays`` in the instance fills the cached property of that name.
         vars(self).update(_defaults(len(stays)) | _columns_of(by_arrival), nodes=nodes, stays=stays)
 
     @classmethod
@@ -149,8 +150,9 @@ class Trace:
         """Return each job's total request of CPUs and GPUs, and its duration."""
         amounts = dict(zip(self.resources, self.requests_PR.T))
         gpu_milli_P = np.maximum(amounts.get(GPU, 0) * WHOLE, amounts.get(SHARE_RESOURCE, np.zeros(self.pod_count, np.int64)))
-        totals = (np.bincount(self.job_P, each_P, self.job_count) for each_P in (amounts[CPU], gpu_milli_P))
-        return Work(next(totals), next(totals), self.duration_ns_J)
+        cpu_milli_J = np.bincount(self.job_P, amounts[CPU], self.job_count)
+        gpu_milli_J = np.bincount(self.job_P, gpu_milli_P, self.job_count)
+        return Work(cpu_milli_J, gpu_milli_J, self.duration_ns_J)
 
     @property
     def other_columns(self) -> list[str]:
@@ -173,7 +175,9 @@ class Trace:
     def job_name(self, job: int) -> str:
         """Return the name of a job."""
         name = self.name_J[job]
-        return name if isinstance(name, str) else name.decode() if isinstance(name, bytes) else f"pod-{name}"
+        if isinstance(name, str):
+            return name
+        return name.decode() if isinstance(name, bytes) else f"pod-{name}"
 
     def job_names(self) -> list[str]:
         """Return the name of every job."""
@@ -212,6 +216,7 @@ class Trace:
         return {}
 
     def _spec(self, template: Template, amounts: list[int]) -> Object:
+        """Return the cached Pod spec of a template with these requests. Resources other than cpu and memory also get limits."""
         key = (id(template), *amounts)
         if key not in self._specs:
             if len(self._specs) == SPECS_CACHED:
@@ -231,6 +236,7 @@ class Trace:
         jobs = np.asarray(jobs, np.int64)
         changes = {field.name: getattr(self, field.name)[jobs] for field in fields(self) if field.name.endswith("_J")}
         size_J = changes["size_J"]
+        # The old index of each selected Pod is its new index plus the distance by which the first Pod of its job has moved.
         pods = np.repeat(self.first_pod_J[jobs] - (size_J.cumsum() - size_J), size_J) + np.arange(size_J.sum())
         changes["requests_PR"] = self.requests_PR[pods]
         changes["gone_ns_P"] = None if self.gone_ns_P is None or duration_ns is not None else self.gone_ns_P[pods]
@@ -241,7 +247,7 @@ class Trace:
             changes["name_J"] = np.array(names, object)
         if duration_ns is not None:
             changes["duration_ns_J"] = np.full(len(jobs), duration_ns, np.int64)
-            # Each template becomes two, whose restart policies suit jobs that finish and jobs that do not.
+            # Template i becomes two: 2 * i with restartPolicy Never for jobs that finish, and 2 * i + 1 with Always for the others.
             changes["template_J"] = 2 * changes["template_J"] + (changes["duration_ns_J"] == NEVER)
             changes["templates"] = [_with_restart_policy(each, policy) for each in self.templates for policy in ("Never", "Always")]
         trace = self._copy_with(**changes)
@@ -297,9 +303,9 @@ class Trace:
         return self._build_trace_pods()
 
     def _build_trace_pods(self) -> list[TracePod]:
-        gone = [NEVER] * self.pod_count if self.gone_ns_P is None else self.gone_ns_P.tolist()
-        times = enumerate(zip(self.arrival_ns_P.tolist(), gone))
-        return [TracePod(come_ns, None if gone_ns == NEVER else gone_ns, self.pod(pod)) for pod, (come_ns, gone_ns) in times]
+        deletions_ns = [NEVER] * self.pod_count if self.gone_ns_P is None else self.gone_ns_P.tolist()
+        times = enumerate(zip(self.arrival_ns_P.tolist(), deletions_ns))
+        return [TracePod(arrival, None if deletion == NEVER else deletion, self.pod(pod)) for pod, (arrival, deletion) in times]
 
     def refreshed(self) -> "Trace":
         """Return a trace that reflects any changes that the caller has made to the list ``stays``."""
@@ -359,14 +365,14 @@ def _columns_of(stays: Sequence[TracePod]) -> dict[str, Any]:
     numbers = {key: number for number, key in enumerate(templates)}
     annotations = [pod["metadata"].get("annotations") or {} for pod in pods]
     owners, owner_J = np.unique(np.array([each.get(OWNER_ANNOTATION, "") for each in annotations], object), return_inverse=True)
-    gone = [NEVER if gone_ns is None else gone_ns for _, gone_ns, _ in stays]
+    deletions_ns = [NEVER if deletion_ns is None else deletion_ns for _, deletion_ns, _ in stays]
     return {
         "source": "<trace>",
         "templates": list(templates.values()),
         "owners": owners.tolist(),
         "resources": resources,
         "requests_PR": np.array([[each.get(name, 0) for name in resources] for each in requests], np.int64).reshape(count, len(resources)),
-        "arrival_ns_J": np.array([come_ns for come_ns, _, _ in stays], np.int64),
+        "arrival_ns_J": np.array([arrival_ns for arrival_ns, _, _ in stays], np.int64),
         "duration_ns_J": np.array([_duration_ns(each.get(RUN_FOR)) for each in annotations], np.int64),
         "time_limit_ns_J": np.full(count, NEVER),
         "size_J": np.ones(count, np.int64),
@@ -376,7 +382,7 @@ def _columns_of(stays: Sequence[TracePod]) -> dict[str, Any]:
         "line_J": np.arange(1, count + 1),
         "name_J": np.array([pod["metadata"].get("name", "") for pod in pods], object),
         "objects": pods,
-        "gone_ns_P": np.array(gone, np.int64) if gone.count(NEVER) < count else None,
+        "gone_ns_P": np.array(deletions_ns, np.int64) if deletions_ns.count(NEVER) < count else None,
     }
 
 

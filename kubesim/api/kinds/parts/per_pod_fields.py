@@ -1,8 +1,8 @@
 """Split a Pod spec into its per-Pod fields and the part shared with other Pods of its template.
 
-A StatefulSet sets the hostname, a DaemonSet the affinity and the scheduler the node name, so each such Pod has a separate spec dict.
-``shared_part`` returns one dict with the remaining fields for all Pods of a template. Caches keyed by spec identity then work as they do
-for a ReplicaSet's Pods.
+Many caches in kubesim are keyed by the id() of a Pod's spec. That works well for a ReplicaSet, whose Pods share one spec dict. But a
+StatefulSet sets the hostname, a DaemonSet the affinity and the scheduler the node name, so each such Pod has a separate spec dict.
+``shared_part`` leaves those fields out and returns the same dict for all Pods of a template, so that the caches work for them too.
 """
 
 from typing import Any
@@ -34,7 +34,7 @@ shared_part: IdentityMemo[Object] = IdentityMemo(_shared_part)
 
 
 def with_per_pod_fields(part: Object, spec: Object) -> Object:
-    """Combine a transformed shared part with the per-Pod fields of a spec."""
+    """Return a full spec made of ``part``, a shared part that the caller may have transformed, and the per-Pod fields of ``spec``."""
     full_spec = {**part, **{name: spec[name] for name in PER_POD_FIELDS if name in spec}}
-    shared_part.remember(full_spec, part)
+    shared_part.remember(full_spec, part)  # from now on, shared_part(full_spec) returns ``part``
     return full_spec

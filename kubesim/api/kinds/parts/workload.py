@@ -47,6 +47,7 @@ def template_errors(spec: Object, path: str, *, with_spec: bool = True) -> list[
         return [field.invalid("spec.selector", _without_empty(selector), "invalid label selector")]
     errs = selector_matches_template_errors(selector, template, path)
     errs += pod_template_errors(template, path) if with_spec else template_metadata_errors(template, path)
+    # An error about the list of containers itself is reported without the errors about the restart policy.
     if errs and any(error.field == f"{path}.spec.containers" for error in errs):
         return errs
     return errs + restart_policy_errors(template, path)

@@ -1,1 +1,1 @@
-"""Claims, volumes and storage classes, as the volume plugins share them."""
+"""Code that the scheduler's volume plugins share for working with PersistentVolumeClaims, PersistentVolumes and StorageClasses."""

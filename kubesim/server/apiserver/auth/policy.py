@@ -415,8 +415,9 @@ CONTROLLER_RULES: dict[str, str] = {
         R; storage.k8s.io; csidrivers""",
 }
 
-# Both map a ClusterRole to the one that its rules are aggregated into. The first has the roles that have an aggregationRule themselves.
+# A ClusterRole with an aggregationRule -> the role that it is in turn aggregated into, or "" if there is none
 AGGREGATED_ROLES = {"admin": "", "edit": "admin", "view": "edit"}
+# A ClusterRole with its own rules -> the role that it is aggregated into
 AGGREGATION_SOURCES = {"system:aggregate-to-admin": "admin", "system:aggregate-to-edit": "edit", "system:aggregate-to-view": "view"}
 _USER, _GROUP = "User", "Group"
 # The name of a ClusterRole and of its binding -> the (kind, name) of each subject

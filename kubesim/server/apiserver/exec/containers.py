@@ -25,6 +25,7 @@ class Containers:
     def __init__(self, server: ApiServer, kubelets: Kubelets | None) -> None:
         self._server = server
         self._kubelets = kubelets
+        # The files that shell commands have written. The callback returns whether the Pod with a uid still exists.
         self._written = WrittenFiles(lambda uid: any(pod["metadata"]["uid"] == uid for pod in server.peek_all("pods")))
 
     def find(self, namespace: str, name: str, container: str) -> tuple[Object, str]:
@@ -65,7 +66,8 @@ class Containers:
 
     def is_unscheduled(self, namespace: str, name: str, container: str) -> bool:
         """Whether a Pod is unscheduled, in which case a log request returns No Content. Raises ApiError 404 or 400."""
-        return not self.find(namespace, name, container)[0]["spec"].get("nodeName")
+        pod, _ = self.find(namespace, name, container)
+        return not pod["spec"].get("nodeName")
 
     def check_port_forward(self, namespace: str, name: str) -> None:
         """Raise upstream's error for an invalid port-forward target."""
@@ -108,7 +110,7 @@ class Containers:
             return []
         if last_termination is None:
             return lines
-        end_ns = parse_time(last_termination["finishedAt"]) + SECOND  # the status has whole seconds
+        end_ns = parse_time(last_termination["finishedAt"]) + SECOND  # round up, because the status has only whole seconds
         if not previous:
             return [line for line in lines if line.time_ns >= end_ns]
         return [line for line in lines if parse_time(last_termination["startedAt"]) <= line.time_ns < end_ns]
@@ -136,9 +138,8 @@ class Containers:
             tail = parse_log_option(query, "tailLines")
             selected = selected[-tail:] if tail else []
         has_timestamps = query.get("timestamps") in ("true", "1")
-        return "".join(
-            f"{_format_timestamp(line.time_ns)} {line.text}\n" if has_timestamps else f"{line.text}\n" for line in selected
-        ), count
+        text = "".join(f"{_format_timestamp(line.time_ns)} {line.text}\n" if has_timestamps else f"{line.text}\n" for line in selected)
+        return text, count
 
     def has_terminated(self, namespace: str, name: str, container: str) -> bool:
         """Whether a container has terminated, or its Pod no longer exists."""

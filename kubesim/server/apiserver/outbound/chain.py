@@ -30,7 +30,7 @@ class OutboundInterceptor:
         return self.others.functions
 
     def knows(self, question: OutboundRequest) -> bool:
-        """Whether a Python function serves the request ``build_request``."""
+        """Whether a registered Python function, rather than an HTTP server, handles this outbound request."""
         return self.others.knows(question)
 
     def close(self) -> None:

@@ -21,7 +21,11 @@ UNCONVERTED_TYPES = ("BOOKMARK", "ERROR")
 
 
 class ConversionQueue:
-    """The conversion queue of one watch. ``on_ready`` is called when an asynchronous response arrives."""
+    """Converts the events of one watch in batches.
+
+    ``view`` describes the resource at the version that the client watches. ``on_ready`` is called when the webhook has responded
+    asynchronously; the caller should then call ``process`` again to collect the converted events.
+    """
 
     def __init__(self, server: ApiServer, view: WebhookView, on_ready: Callable[[], object]) -> None:
         self._server = server

@@ -32,7 +32,7 @@ FORMAT_VERSION = 1
 BATCH_RECORD_TYPE = 17  # the types below 16 are used by etcd's log
 LOG_BYTES_MAX = 64 << 20
 RETRY_SECONDS = 0.5
-BadJournal = BadDataDir
+BadJournal = BadDataDir  # another name for the same exception
 
 
 class SavedState(NamedTuple):
@@ -100,10 +100,11 @@ class Journal:
                     store.put(key.encode(), value, lease)
             store.commit()
         leases: dict[int, list[bytes]] = {}
-        for kv in store.range(b"\0", b"\0").kvs:
+        for kv in store.range(b"\0", b"\0").kvs:  # this range selects all keys
             if kv.lease:
                 leases.setdefault(kv.lease, []).append(kv.key)
-        ttl = EVENT_TTL_SECONDS + LONGER_SECONDS  # the remaining time is not saved, so each lease gets the full TTL of an Event's
+        # The leases' remaining times are not saved, so each one starts again with the full TTL of a lease for Events.
+        ttl = EVENT_TTL_SECONDS + LONGER_SECONDS
         state.leases.load([LeaseRecord(lease, ttl, tuple(keys)) for lease, keys in sorted(leases.items())], now_ns)
 
     def attach(self, store: RevisionStore, kernel: Kernel | None = None) -> None:
@@ -127,6 +128,7 @@ class Journal:
                 raise OSError(error.errno, error.strerror)
 
     async def _write_forever(self) -> None:
+        """Append the new changes to the log in a worker thread, wake the callers of ``durable``, and take a snapshot when one is due."""
         loop = asyncio.get_running_loop()
         while await self._has_work.wait():
             self._has_work.clear()
@@ -147,7 +149,7 @@ class Journal:
                 await asyncio.sleep(RETRY_SECONDS)
                 self._has_work.set()
             elif self._log.total_bytes > LOG_BYTES_MAX:
-                with contextlib.suppress(OSError):  # the log still has everything
+                with contextlib.suppress(OSError):  # a failed snapshot loses nothing, because the log still has all changes
                     if self._log.total_bytes > self._directory.snapshot_bytes():
                         await loop.run_in_executor(self._executor, self._replace_log, *self._take_snapshot())
 

@@ -14,7 +14,8 @@ from kubesim.types import Object
 def simulated_nodes(nodes: Sequence[Object], leases: Sequence[Object]) -> list[Object]:
     """Return the Nodes that belong to simulated kubelets, as opposed to those of a real kubelet or a client.
 
-    Such a Node has a Lease that kubesim renews lazily, is marked for kwok, or reports kubesim as its OS image.
+    A Node is simulated if its Lease has the annotation with which kubesim skips periodic renewals, if it is marked as a fake node for the
+    kwok tool, or if it reports kubesim as its OS image.
     """
     simulated_names = {name_of(lease) for lease in leases if get_in(lease, "metadata", "annotations", LAZY_RENEWAL)}
     simulated_names.update(name_of(node) for node in nodes if is_for_kwok(node))
@@ -29,17 +30,19 @@ def start_nodes(kubelets: Kubelets, stored: Sequence[Object], requested: Sequenc
     by_name = {name_of(node): node for node in stored}
     if stored:
         healthy = {name_of(node) for node in requested if not is_down(node)}
-        kubelets.adopt_nodes((), {name_of(node) for node in stored if is_down(node)} - healthy, by_name)
+        still_down = {name_of(node) for node in stored if is_down(node)} - healthy
+        kubelets.adopt_nodes((), down=still_down, only=by_name)
     for node in requested:
         if name_of(node) not in by_name:
             kubelets.add_node(node)
         elif is_down(by_name[name_of(node)]) and not is_down(node):
             kubelets.disconnect(name_of(node))
-            kubelets.reconnect(name_of(node))  # reports Ready
+            kubelets.reconnect(name_of(node))  # reconnecting makes the kubelet report the Node as Ready
     return list(_warnings(by_name, requested))
 
 
 def _warnings(stored: dict[str, Object], requested: Sequence[Object]) -> Iterator[str]:
+    """Yield warnings about differences between ``--nodes`` and the stored Nodes that are not acted on."""
     if unlisted := stored.keys() - set(map(name_of, requested)):
         yield f"--nodes leaves out {len(unlisted)} of the stored nodes, such as {min(unlisted)}; they run until you delete them"
     for node in requested:

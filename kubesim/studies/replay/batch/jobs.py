@@ -1,9 +1,9 @@
-"""The views of a trace's jobs that a batch queue passes to a user's sort key function.
+"""The objects that describe queued jobs to a user's sort function, when a recorded workload (a trace) is replayed through a batch queue.
 
-An ``order`` function receives one ``Job`` at a time. A ``rank`` function receives ``QueuedJobs``, which has an array per attribute.
-Both views read from ``JobColumns``.
+The user can sort the queue in two ways. An ``order`` function receives one ``Job`` at a time. A ``rank`` function receives all of them as
+``QueuedJobs``, which has a numpy array per attribute. Both read their data from ``JobColumns``.
 
-Dimension key: J jobs of the trace, P its Pods, R its resources.
+The suffix of an array's name gives its dimensions: J jobs of the trace, P its Pods, R its resources.
 """
 
 from collections.abc import Callable, Mapping
@@ -53,7 +53,7 @@ class JobColumns:
 
     Attributes:
         states: Tracks which jobs wait or run, and their progress.
-        read: The headers of the extra columns that ``other_J`` was called for. They are not reported as ignored.
+        read: The headers of the extra columns that were read through ``other_J``. Only the unread ones are reported as ignored.
         estimate_ns_J: The run time that backfilling assumes: the time limit, or the actual run time if that is longer.
     """
 
@@ -63,7 +63,8 @@ class JobColumns:
         self.priority_J = np.array([each.spec.get("priority") or 0 for each in trace.templates], np.int64)[trace.template_J]
         work_ns_J = np.where(pods.work_ns_J == NEVER, ENDLESS_NS, pods.work_ns_J)
         self.estimate_ns_J: Ints = np.maximum(np.maximum(work_ns_J, trace.time_limit_ns_J), 1)
-        will_end_J = (work_ns_J != ENDLESS_NS) | (trace.gone_ns_P is not None)
+        has_deletion_times = trace.gone_ns_P is not None
+        will_end_J = (work_ns_J != ENDLESS_NS) | has_deletion_times
         self.states = Jobs(trace, self.priority_J, work_ns_J, self.estimate_ns_J, will_end_J)
         self._extra_columns: dict[str, NDArray[Any]] = {}
 
@@ -152,6 +153,7 @@ class QueuedJobs:
     def __getitem__(self, header: str) -> NDArray[Any]:
         if not isinstance(header, str):
             raise TypeError(f"the column is {header!r}; expected a header. The jobs are columns, such as jobs.duration, and not rows")
+        # jobs["duration"] means jobs.duration, unless the file has an extra column of that name.
         if isinstance(getattr(QueuedJobs, header, None), property) and header not in self._columns.trace.other_columns:
             return np.asarray(getattr(self, header))
         return self._columns.other_J(header)[self.index]
@@ -188,14 +190,18 @@ class QueuedJobs:
 
     @property
     def remaining(self) -> Floats:
-        """How long each job still has to run, including the cost of resuming. For a job of independent Pods, the mean of its Pods."""
+        """How long each job still has to run, including the time that it takes to resume after a suspension.
+
+        If a job's Pods start independently rather than as a gang, this is the mean over its Pods.
+        """
         return self._columns.states.remaining(self.index, self._now_ns)
 
     @property
     def elapsed(self) -> Floats:
-        """How long each job has run so far. For a job of independent Pods, the mean of its Pods.
+        """How long each job has run so far. If a job's Pods start independently, this is the mean over its Pods.
 
-        This includes the time that it ran before a ``warm_start`` window began, and excludes the cost of resuming.
+        If the replay begins in the middle of the trace (``warm_start``), the time that the job ran before then is included. The time
+        spent on resuming after a suspension is not.
         """
         return self._columns.states.elapsed(self.index, self._now_ns)
 

@@ -1,7 +1,9 @@
-"""Read Slurm's accounting records, as ``sacct --parsable2`` prints them. Each job becomes a gang with one Pod for each node.
+"""Read Slurm's accounting records, as ``sacct --parsable2`` prints them. Each job becomes a gang (Pods that start together) of one
+Pod per node.
 
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
-have kubesim's standard field names, such as "arrival" and "cpu".
+have kubesim's standard field names, such as "arrival" and "cpu". A field whose name starts with "asked_" has what the job requested, as
+opposed to what it was allocated. TRES and GRES are Slurm's lists of trackable and generic resources.
 """
 
 import re
@@ -45,6 +47,7 @@ FALLBACKS = {  # sacct's headers for each field, the preferred one first
     **headers_for("node_list", "NodeList"),
 }
 IGNORED_HEADERS = ("JobName", "ExitCode", "NTasks", "MaxRSS", "TotalCPU", "CPUTime", "CPUTimeRAW", "Cluster", "Group", "UID", "GID")
+# A file must have at least one field of each group.
 REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "asked_cpu", "allocated", "requested"))
 LAYOUT = Layout(ignored_headers([*FALLBACKS, *IGNORED_HEADERS]), REQUIRED, FALLBACKS)
 FREE_TEXT = (  # the columns that may contain the separator "|"
@@ -58,18 +61,19 @@ FREE_TEXT = (  # the columns that may contain the separator "|"
     "extra",
 )
 COMMAND = "sacct --parsable2 --format JobID,Account,Submit,Start,End,Elapsed,Timelimit,AllocTRES,State"
-NON_TIMES = ("unknown", "unlimited", "partition_limit", "invalid")
+TIME_PLACEHOLDERS = ("unknown", "unlimited", "partition_limit", "invalid")  # what sacct prints in place of a time
 # Prefixes of the trackable resources (TRES) that need no warning, because they are modelled or are not requests.
 UNREPORTED_TRES = ("billing", "energy", "vmem", "pages", "fs/", "ic/", "cpu", "mem", "node", "gres/gpu")
-SPLITS_MAX = 1000  # how many ways to split a row with surplus bars are tried
+SPLITS_MAX = 1000  # the most ways to split a row that are tried when its free text contains the separator "|"
+_TIME_CELL = re.compile(r"(?i)[\d:T .+Z-]*|none|" + "|".join(TIME_PLACEHOLDERS))
 _CELL_PATTERNS = {  # what a valid cell of each field looks like
-    **dict.fromkeys(("arrival", "start", "end", "duration", "time_limit"), re.compile(r"(?i)[\d:T .+Z-]*|none|" + "|".join(NON_TIMES))),
+    **dict.fromkeys(("arrival", "start", "end", "duration", "time_limit"), _TIME_CELL),
     **dict.fromkeys(("name", "nodes", "asked_nodes", "cpu", "asked_cpu", "slurm_memory"), re.compile(r"(\d.*)?")),
     **dict.fromkeys(("allocated", "requested"), re.compile(r"(\S+=\S+)?")),
     "state": re.compile(r"[A-Z_+]*( by \d+)?"),
 }
 _FIELDS = {header_key(title): column.field for title, column in FALLBACKS.items() if column}
-_AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)([KMGTP]?)([cn?]?)")
+_AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)([KMGTP]?)([cn?]?)")  # number, binary suffix, "c" (per core) or "n" (per node)
 
 
 def matches(content: Content) -> bool:
@@ -87,6 +91,7 @@ def _is_fixed_width(content: Content) -> bool:
 
 
 def _rows(content: Content, skipped_lines: int) -> Iterator[tuple[int, list[str]]]:
+    """Yield (line number, cells) for each line, beginning with the header."""
     header: list[str] = []
     for number, line in islice(enumerate(text_lines(content.text), 1), skipped_lines, None):
         cells = line.rstrip("\n").split("|")
@@ -100,11 +105,11 @@ def _rejoin_free_text(cells: list[str], header: Sequence[str], where: str) -> li
     Try each way to assign the surplus bars to the free-text columns, and keep the one in which the other cells are valid. Raises ValueError
     if several are valid and disagree.
     """
-    free = [index for index, title in enumerate(header) if title in FREE_TEXT]
+    free_text_columns = [index for index, title in enumerate(header) if title in FREE_TEXT]
     fields = {index: _FIELDS[title] for index, title in enumerate(header) if title in _FIELDS}
-    choices = list(islice(combinations_with_replacement(free, len(cells) - len(header)), SPLITS_MAX))
+    choices = list(islice(combinations_with_replacement(free_text_columns, len(cells) - len(header)), SPLITS_MAX))
     plausible_rows = {}
-    for extra_bars in choices:
+    for extra_bars in choices:  # for each surplus bar, the index of the column that contains it
         rest = iter(cells)
         row = ["|".join(islice(rest, 1 + extra_bars.count(index))) for index in range(len(header))]
         if len(choices) == 1 or all(_CELL_PATTERNS[name].fullmatch(row[index]) for index, name in fields.items() if name in _CELL_PATTERNS):
@@ -154,7 +159,7 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
 
 def _time_text(text: str) -> str:
     """Normalise a time cell: a placeholder such as "Unknown" becomes empty, and MM:SS becomes 0:MM:SS."""
-    if text.lower() in NON_TIMES:
+    if text.lower() in TIME_PLACEHOLDERS:
         return ""
     return f"0:{text}" if text.count(":") == 1 and "-" not in text else text
 
@@ -170,6 +175,7 @@ def _warn_of_other_resources(frame: Frame, context: ReadContext) -> None:
 
 
 def _set_amounts(frame: Frame) -> None:
+    """Set the fields "nodes", "cpu", "gpu" and "memory" to each job's totals."""
     fields = ("cpu", "nodes", "slurm_memory", "allocated", "requested", "gres", "asked_cpu", "asked_nodes", "asked_gres")
     for field, totals in zip(("nodes", "cpu", "gpu", "memory"), frame.convert(fields, _totals).T):
         if field in fields or field not in frame:  # keep a "gpu" or "memory" column that the user has mapped
@@ -195,7 +201,9 @@ def _resources(row: Row, field: str) -> dict[str, float]:
 
 
 def _count(row: Row, field: str) -> float:
-    return _amount(row, field, row.cells.get(field, "0").partition("-")[0])[0]
+    """Return the number in a cell. For a range such as 2-4, return its lower end."""
+    count, _ = _amount(row, field, row.cells.get(field, "0").partition("-")[0])
+    return count
 
 
 def _gpus(amounts: dict[str, float]) -> float:
@@ -211,4 +219,6 @@ def _amount(row: Row, field: str, text: str, unit: str = "") -> tuple[float, str
     """Parse a number with an optional binary suffix (default ``unit``). Also return "c" if it is per core, or "n" if per node."""
     if (parts := _AMOUNT.fullmatch(text)) is None:
         raise row.error(field, "an amount as sacct writes it, such as 4, 8G or cpu=8,mem=160G")
-    return float(parts[1]) * 1024 ** " KMGTP".index(parts[2] or unit or " "), parts[3]
+    number, suffix, per = parts.groups()
+    exponent = " KMGTP".index(suffix or unit or " ")
+    return float(number) * 1024**exponent, per

@@ -1,5 +1,9 @@
-"""A column-oriented reader for tables in CSV, JSON, Parquet or memory. It is used for traces, nodes and demand files.
+"""A column-oriented reader for tables in CSV, JSON, Parquet or memory. It reads workload traces, lists of nodes and load time series.
 
-``Content`` loads a source, ``Grid`` splits it into columns of ``Cells``, ``headers`` maps those columns to the standard fields of a
-``Frame``, and ``values`` converts them to arrays.
+A table passes through four stages:
+
+1. ``Content`` loads the source.
+2. ``Grid`` splits it into columns, each of which is a ``Cells`` object.
+3. The module ``headers`` maps the column headers to kubesim's field names, such as "arrival" or "cpu". The result is a ``Frame``.
+4. The module ``values`` converts the columns of the ``Frame`` to numpy arrays.
 """
