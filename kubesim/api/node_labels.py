@@ -21,8 +21,8 @@ TEMPORARY_TAINT_PREFIXES = (
     "cloud.google.com/impending-node-termination", *(f"{each}-taint.cluster-autoscaler." for each in ("startup", "status", "ignore")),
 )  # fmt: skip
 KWOK = "kwok.x-k8s.io/node"  # a Node annotation; the value "fake" marks a node that kwok simulates
-OLD_LABELS = {"kubernetes.io/os": "beta.kubernetes.io/os", "kubernetes.io/arch": "beta.kubernetes.io/arch"}
-TERMINATION = "karpenter.sh/termination"  # a finalizer, which Karpenter removes when the machine is gone
+OLD_LABELS = {"kubernetes.io/os": "beta.kubernetes.io/os", "kubernetes.io/arch": "beta.kubernetes.io/arch"}  # current key -> beta key
+KARPENTER_FINALIZER = "karpenter.sh/termination"  # Karpenter removes it from a Node when the machine is gone
 _ZONE_OR_REGION_KEY = re.compile(r"(^|[/.-])(zone|zone-?id|region)$", re.IGNORECASE)
 _MACHINE_ID_KEY = re.compile(r"(^|[/._-])(hostname|(node|host|machine|instance|server)[._-]?(id|name|ip)|serial|uuid)$", re.IGNORECASE)
 
@@ -67,9 +67,9 @@ def permanent_taints(node: Object) -> list[Object]:
 def release_patch(node: Object) -> Object | None:
     """Return a merge patch that removes Karpenter's finalizer so that the Node can be deleted, or None if the Node does not have it."""
     finalizers = node["metadata"].get("finalizers") or ()
-    if TERMINATION not in finalizers:
+    if KARPENTER_FINALIZER not in finalizers:
         return None
-    remaining = [each for each in finalizers if each != TERMINATION]
+    remaining = [each for each in finalizers if each != KARPENTER_FINALIZER]
     return {"metadata": {"finalizers": remaining or None}}
 
 
@@ -91,7 +91,11 @@ class MachineLabels:
         self._storage_keys = set(storage_keys)
 
     def of(self, node: Object) -> list[str]:
-        """The keys of the labels whose values are unique to this machine."""
+        """Return the keys of the labels that identify this node's machine.
+
+        Such a label is not about a zone, region or pool, and no two nodes have the same value for it. In addition, its value is the node's
+        name or hostname, or storage selects nodes by it, or its key looks like that of an ID.
+        """
         labels = labels_of(node)
         names = (name_of(node), labels.get(HOSTNAME))
         unshared_keys = (key for key in labels if key not in self._shared_keys and not is_zone_or_region_label(key) and "pool" not in key)

@@ -46,12 +46,12 @@ def _containers(spec: Object) -> Iterator[Object]:
         yield from spec.get(field) or ()
 
 
-def _context(container: Object) -> Object:
+def _security_context(container: Object) -> Object:
     """Return the ``securityContext`` of a container or of a Pod spec."""
     return container.get("securityContext") or {}
 
 
-def _with_noun(names: Iterable[str], noun: str = "container") -> str:
+def _format_names(names: Iterable[str], noun: str = "container") -> str:
     """Format names after their noun: ``container "a"`` or ``containers "a", "b"``."""
     listed = list(names)
     return f"{noun}{'s' if len(listed) > 1 else ''} {_quoted(listed)}"
@@ -63,7 +63,7 @@ def _quoted(names: Iterable[str]) -> str:
 
 def _containers_where(spec: Object, is_bad: Callable[[Object], bool]) -> list[str]:
     """Return the names of the containers whose security context satisfies ``is_bad``."""
-    return [container["name"] for container in _containers(spec) if is_bad(_context(container))]
+    return [container["name"] for container in _containers(spec) if is_bad(_security_context(container))]
 
 
 def _is_windows(spec: Object) -> bool:
@@ -72,7 +72,7 @@ def _is_windows(spec: Object) -> bool:
 
 def _privilege_escalation(metadata: Object, spec: Object) -> Violation | None:
     offenders = [] if _is_windows(spec) else _containers_where(spec, lambda context: context.get("allowPrivilegeEscalation") is not False)
-    detail = f"{_with_noun(offenders)} must set securityContext.allowPrivilegeEscalation=false"
+    detail = f"{_format_names(offenders)} must set securityContext.allowPrivilegeEscalation=false"
     return Violation("allowPrivilegeEscalation != false", detail) if offenders else None
 
 
@@ -83,13 +83,13 @@ def _added_capabilities(context: Object) -> list[str]:
 def _capabilities(metadata: Object, spec: Object) -> Violation | None:
     offenders, forbidden = [], set()
     for container in _containers(spec):
-        extra = [name for name in _added_capabilities(_context(container)) if name not in _DEFAULT_CAPABILITIES]
+        extra = [name for name in _added_capabilities(_security_context(container)) if name not in _DEFAULT_CAPABILITIES]
         if extra:
             offenders.append(container["name"])
             forbidden.update(extra)
     if not offenders:
         return None
-    detail = f"{_with_noun(offenders)} must not include {_quoted(sorted(forbidden))} in securityContext.capabilities.add"
+    detail = f"{_format_names(offenders)} must not include {_quoted(sorted(forbidden))} in securityContext.capabilities.add"
     return Violation("non-default capabilities", detail)
 
 
@@ -98,12 +98,13 @@ def _capabilities_restricted(metadata: Object, spec: Object) -> Violation | None
         return None
     not_dropping_all = _containers_where(spec, lambda context: "ALL" not in ((context.get("capabilities") or {}).get("drop") or ()))
     adding_forbidden = _containers_where(spec, lambda context: any(name != "NET_BIND_SERVICE" for name in _added_capabilities(context)))
-    forbidden = sorted({name for each in _containers(spec) for name in _added_capabilities(_context(each)) if name != "NET_BIND_SERVICE"})
+    added = {name for container in _containers(spec) for name in _added_capabilities(_security_context(container))}
+    forbidden = sorted(added - {"NET_BIND_SERVICE"})
     details = []
     if not_dropping_all:
-        details.append(f'{_with_noun(not_dropping_all)} must set securityContext.capabilities.drop=["ALL"]')
+        details.append(f'{_format_names(not_dropping_all)} must set securityContext.capabilities.drop=["ALL"]')
     if adding_forbidden:
-        details.append(f"{_with_noun(adding_forbidden)} must not include {_quoted(forbidden)} in securityContext.capabilities.add")
+        details.append(f"{_format_names(adding_forbidden)} must not include {_quoted(forbidden)} in securityContext.capabilities.add")
     return Violation("unrestricted capabilities", "; ".join(details)) if details else None
 
 
@@ -114,7 +115,7 @@ def _host_namespaces(metadata: Object, spec: Object) -> Violation | None:
 
 def _host_paths(metadata: Object, spec: Object) -> Violation | None:
     names = [volume["name"] for volume in spec.get("volumes") or () if volume.get("hostPath") is not None]
-    return Violation("hostPath volumes", _with_noun(names, "volume")) if names else None
+    return Violation("hostPath volumes", _format_names(names, "volume")) if names else None
 
 
 def _host_ports(metadata: Object, spec: Object) -> Violation | None:
@@ -126,7 +127,7 @@ def _host_ports(metadata: Object, spec: Object) -> Violation | None:
             ports.update(found)
     uses = "use" if len(offenders) > 1 else "uses"
     plural = "s" if len(ports) > 1 else ""
-    detail = f"{_with_noun(offenders)} {uses} hostPort{plural} {', '.join(sorted(ports))}" if offenders else ""
+    detail = f"{_format_names(offenders)} {uses} hostPort{plural} {', '.join(sorted(ports))}" if offenders else ""
     return Violation("hostPort", detail) if offenders else None
 
 
@@ -142,21 +143,21 @@ def _probed_hosts(metadata: Object, spec: Object) -> Violation | None:
             offenders.add(container["name"])
             hosts |= found
     what = f"{'use' if len(offenders) > 1 else 'uses'} probe or lifecycle host{'s' if len(hosts) > 1 else ''} {_quoted(sorted(hosts))}"
-    return Violation("probe or lifecycle host", f"{_with_noun(sorted(offenders))} {what}") if offenders else None
+    return Violation("probe or lifecycle host", f"{_format_names(sorted(offenders))} {what}") if offenders else None
 
 
 def _privileged(metadata: Object, spec: Object) -> Violation | None:
     offenders = _containers_where(spec, lambda context: bool(context.get("privileged")))
-    return Violation("privileged", f"{_with_noun(offenders)} must not set securityContext.privileged=true") if offenders else None
+    return Violation("privileged", f"{_format_names(offenders)} must not set securityContext.privileged=true") if offenders else None
 
 
 def _proc_mount(metadata: Object, spec: Object) -> Violation | None:
     offenders = _containers_where(spec, lambda context: context.get("procMount") not in (None, "Default"))
-    mounts = (_context(each).get("procMount") for each in _containers(spec))
+    mounts = (_security_context(each).get("procMount") for each in _containers(spec))
     forbidden = sorted({mount for mount in mounts if mount is not None and mount != "Default"})
     if not offenders:
         return None
-    return Violation("procMount", f"{_with_noun(offenders)} must not set securityContext.procMount to {_quoted(forbidden)}")
+    return Violation("procMount", f"{_format_names(offenders)} must not set securityContext.procMount to {_quoted(forbidden)}")
 
 
 def _volume_types(metadata: Object, spec: Object) -> Violation | None:
@@ -170,21 +171,21 @@ def _volume_types(metadata: Object, spec: Object) -> Violation | None:
         return None
     uses, plural = ("use", "s") if len(offenders) > 1 else ("uses", "")
     what = f"{uses} restricted volume type{plural if len(types) > 1 else ''} {_quoted(sorted(types))}"
-    return Violation("restricted volume types", f"{_with_noun(offenders, 'volume')} {what}")
+    return Violation("restricted volume types", f"{_format_names(offenders, 'volume')} {what}")
 
 
 def _offending_locations(spec: Object, is_bad: Callable[[Object], bool]) -> str:
     """Describe where the forbidden setting is: the Pod, some of its containers, or both."""
     offenders = _containers_where(spec, is_bad)
-    locations = ["pod"] if is_bad(_context(spec)) else []
+    locations = ["pod"] if is_bad(_security_context(spec)) else []
     if offenders:
-        locations.append(_with_noun(offenders))
+        locations.append(_format_names(offenders))
     return " and ".join(locations)
 
 
 def _forbidden_values(spec: Object, value: Callable[[Object], str | None], allowed: Iterable[str | None]) -> list[str]:
     """Return the sorted values of one setting, in the Pod's and its containers' security contexts, that are not in ``allowed``."""
-    settings = (value(_context(each)) for each in (spec, *_containers(spec)))
+    settings = (value(_security_context(each)) for each in (spec, *_containers(spec)))
     return sorted({setting for setting in settings if setting not in allowed and setting is not None})
 
 
@@ -203,8 +204,10 @@ def _non_root(metadata: Object, spec: Object) -> Violation | None:
     reason = "runAsNonRoot != true"
     if where := _offending_locations(spec, lambda context: context.get("runAsNonRoot") is False):
         return Violation(reason, f"{where} must not set securityContext.runAsNonRoot=false")
-    implicit = [] if _context(spec).get("runAsNonRoot") else _containers_where(spec, lambda context: context.get("runAsNonRoot") is None)
-    return Violation(reason, f"pod or {_with_noun(implicit)} must set securityContext.runAsNonRoot=true") if implicit else None
+    if _security_context(spec).get("runAsNonRoot"):
+        return None
+    offenders = _containers_where(spec, lambda context: context.get("runAsNonRoot") is None)
+    return Violation(reason, f"pod or {_format_names(offenders)} must set securityContext.runAsNonRoot=true") if offenders else None
 
 
 def _run_as_user(metadata: Object, spec: Object) -> Violation | None:
@@ -227,10 +230,12 @@ def _seccomp(metadata: Object, spec: Object) -> Violation | None:
 def _seccomp_restricted(metadata: Object, spec: Object) -> Violation | None:
     if _is_windows(spec):
         return None
-    if explicit := _seccomp(metadata, spec):
-        return explicit
-    offenders = [] if _seccomp_profile(_context(spec)) else _containers_where(spec, lambda context: _seccomp_profile(context) is None)
-    detail = f'pod or {_with_noun(offenders)} must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
+    if baseline_violation := _seccomp(metadata, spec):
+        return baseline_violation
+    if _seccomp_profile(_security_context(spec)):
+        return None
+    offenders = _containers_where(spec, lambda context: _seccomp_profile(context) is None)
+    detail = f'pod or {_format_names(offenders)} must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
     return Violation("seccompProfile", detail) if offenders else None
 
 
@@ -263,7 +268,7 @@ def _selinux(metadata: Object, spec: Object) -> Violation | None:
     types = _forbidden_values(spec, _selinux_type, _ALLOWED_SELINUX_TYPES)
     forbidden = [f"type{'s' if len(types) > 1 else ''} {_quoted(types)}"] if types else []
     for part in ("user", "role"):
-        if any((_context(each).get("seLinuxOptions") or {}).get(part) for each in (spec, *_containers(spec))):
+        if any((_security_context(each).get("seLinuxOptions") or {}).get(part) for each in (spec, *_containers(spec))):
             forbidden.append(f"{part} may not be set")
 
     def is_bad(context: Object) -> bool:
@@ -284,7 +289,8 @@ def _host_process(metadata: Object, spec: Object) -> Violation | None:
     return Violation("hostProcess", f"{where} must not set securityContext.windowsOptions.hostProcess=true") if where else None
 
 
-# The tables are keyed by upstream's check IDs. At the restricted level, stricter checks replace those in this first table.
+# The tables are keyed by upstream's check IDs. The level "baseline" runs _ONLY_BASELINE and _BASELINE. The level "restricted" runs
+# _BASELINE and _RESTRICTED, which has stricter versions of the checks in _ONLY_BASELINE.
 _ONLY_BASELINE: dict[str, Check] = {
     "capabilities_baseline": _capabilities,
     "hostPathVolumes": _host_paths,

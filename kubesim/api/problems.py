@@ -6,7 +6,7 @@ from typing import Any
 
 from kubesim.errors import Error
 
-ALIKE_MAX = 3
+REPEATS_MAX = 3  # how many warnings with the same message and source are still listed separately
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,10 +46,13 @@ def refusal(source: str, message: str) -> ManifestError:
 
 
 def deduplicate_warnings(warnings: Iterable[object]) -> Iterator[str]:
-    """Yield the distinct warnings. If a message occurs more than ``ALIKE_MAX`` times in one source, yield it once with a count."""
+    """Yield the distinct warnings. If a message occurs more than ``REPEATS_MAX`` times in one source, yield it once with a count."""
     groups: dict[object, list[str]] = {}
     for text, warning in {str(each): each for each in warnings}.items():
         key = (warning.source, warning.message) if isinstance(warning, Problem) else text
         groups.setdefault(key, []).append(text)
     for texts in groups.values():
-        yield from texts if len(texts) <= ALIKE_MAX else [f"{texts[0]} (and {len(texts) - 1:,} more like it)"]
+        if len(texts) <= REPEATS_MAX:
+            yield from texts
+        else:
+            yield f"{texts[0]} (and {len(texts) - 1:,} more like it)"

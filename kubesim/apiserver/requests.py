@@ -5,7 +5,7 @@ logged, delayed, lost, repeated and compared. The verbs are upstream's (get, lis
 deletecollection); ``options`` holds the query parameters and body options by upstream's own camelCase names:
 
 ====================  =============================================================================================
-key                   meaning
+key                   its values, the verbs that use it, and its meaning
 ====================  =============================================================================================
 gracePeriodSeconds    int, delete
 propagationPolicy     "Background", "Foreground" or "Orphan", delete
@@ -17,7 +17,7 @@ limit, continue       int and str, list
 resourceVersion       str, get and list
 resourceVersionMatch  "Exact" or "NotOlderThan", list
 dryRun                True
-fieldManager          str, writes: the field manager; ``defaultManager`` (the user agent's name) when it is empty
+fieldManager          str, writes: the field manager; if it is empty, the option ``defaultManager`` (the user agent) is used
 force                 True, apply: take fields over from other managers
 fieldValidation       "Strict", "Warn" or "Ignore": what patch does about unknown and duplicate fields
 decoded               the body of a write before empty lists and maps were dropped; used to word errors as Go does
@@ -26,7 +26,7 @@ warnings              a list; the server appends the warnings of this request
 userInfo              {"username", "uid", "groups", "extra"} of the authenticated user
 ====================  =============================================================================================
 
-The body ``obj`` is read-only from the moment it is sent: the server may store parts of it as they are.
+The body ``obj`` is read-only from the moment it is sent: the server may store parts of it without copying them.
 """
 
 from collections.abc import Callable
@@ -42,7 +42,10 @@ __all__ = [
 
 
 class Suspended(Exception):
-    """A request waits for a webhook or for etcd. ``then(done)`` continues it; ``done`` gets the response or the ApiError."""
+    """Raised when a request cannot finish at once, because it waits for a webhook or for etcd.
+
+    The caller continues it with ``then(done)``. The callback ``done`` later receives the response or the ApiError.
+    """
 
     def __init__(self, then: Callable[[Callable[[Any], object]], None]) -> None:
         super().__init__("the request waits for a webhook or for etcd")

@@ -1,6 +1,7 @@
-"""The records that an autoscaler keeps for each Pod and node, and per-node arrays for computations over all nodes.
+"""The records that a node autoscaler (Cluster Autoscaler or Karpenter) keeps for each Pod and node.
 
-The base classes are compiled, and have the fields that hot loops read. Dimension key: N rows of the scheduler's node table, one per node.
+``Columns`` has per-node arrays for computations over all nodes. Their names end in ``_N``, and they are indexed by *row*, a node's index in
+the scheduler's node table. The base classes are compiled, and have the fields that hot loops read.
 """
 
 from collections.abc import Mapping
@@ -30,7 +31,8 @@ SCALE_DOWN_DISABLED = f"{CA_PREFIX}scale-down-disabled"
 NODE_ANNOTATIONS = frozenset((SCALE_DOWN_DISABLED, DO_NOT_DISRUPT))
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 LONG_AGO_NS = -(2**62)
-# The phase of a row. A probe stands for a node that could be launched; an upcoming node was launched and is not ready yet.
+# The phase of a row. A PROBE is a hypothetical node, used to test what would fit on a new one. An UPCOMING node was launched and is not
+# ready yet.
 ABSENT, PROBE, UPCOMING = map(int, (records.ABSENT, records.PROBE, records.UPCOMING))
 READY, UNREADY, DELETING = map(int, (records.READY, records.UNREADY, records.DELETING))
 
@@ -45,8 +47,8 @@ class Pod(PodBase):
         is_checked: Whether it has been checked for being too large for every pool.
         is_disrupted: Whether it is being preempted or evicted.
         is_unguarded: Whether it is known that only a PodDisruptionBudget could block its eviction.
-        is_simple: Whether only resources and node rules decide where it fits (see ``filters``), with no preferred node affinity and at most
-            one required term.
+        is_simple: Whether only resources, tolerations, ``nodeSelector`` and at most one required node affinity term decide where it fits.
+            A Pod with preferred node affinity is not simple.
         order: A sort key that puts the largest Pods first, and then the oldest.
     """
 
@@ -58,15 +60,20 @@ class Pod(PodBase):
 
     @classmethod
     def of(cls, obj: Object, facts: PodFacts, demand: Demand, now_ns: int, number: int) -> "Pod":
-        """Build the record of a Pod object. ``facts`` is its parsed spec, and ``demand`` its requests by column of the node table."""
+        """Build the record of a Pod object.
+
+        ``facts`` is its parsed spec, and ``demand`` its resource requests. ``number`` is a sequence number that breaks ties in ``order``.
+        """
         metadata, controller = obj["metadata"], controller_of(obj)
         created = metadata.get("creationTimestamp")
         pod = cls(PodInfo(obj, facts), demand, parse_time(created) if created else now_ns, number)
-        pod.annotations, pod.is_unguarded = annotations_of(obj), False
+        pod.annotations = annotations_of(obj)
+        pod.is_unguarded = False
         pod.owner = (controller["kind"], controller["name"]) if controller else ("", "")
         pod.is_daemon = pod.owner[0] == "DaemonSet" or pod.annotations.get(f"{CA_PREFIX}daemonset-pod") == "true"
         pod.is_mirror = MIRROR in pod.annotations or pod.owner[0] == "Node"
-        is_replaced = "deletionTimestamp" in metadata and pod.owner[0] != "StatefulSet"  # a StatefulSet waits until the Pod is gone
+        # A terminating Pod has been replaced already, except that a StatefulSet waits until the Pod is gone.
+        is_replaced = "deletionTimestamp" in metadata and pod.owner[0] != "StatefulSet"
         pod.moves = not (pod.is_daemon or pod.is_mirror or is_replaced)
         pod.is_disrupted = is_true(obj, "DisruptionTarget")
         pod.cost = eviction_cost(facts.priority, _deletion_cost(pod.annotations.get(DELETION_COST, "")))
@@ -93,7 +100,7 @@ def _deletion_cost(text: str) -> float:
 
 
 class Node(NodeBase):
-    """An autoscaler's record of a node, which may exist, be starting, or be a probe.
+    """An autoscaler's record of a node, which may exist, be starting, or be hypothetical (a PROBE).
 
     Attributes:
         offering: Its pool, zone and capacity type in the cloud; None for a node that belongs to no pool.
@@ -116,7 +123,8 @@ class Node(NodeBase):
 
     def update(self, obj: Object) -> None:
         """Store the latest Node object."""
-        self.obj, self.is_protected = obj, not NODE_ANNOTATIONS.isdisjoint(annotations_of(obj))
+        self.obj = obj
+        self.is_protected = not NODE_ANNOTATIONS.isdisjoint(annotations_of(obj))
 
     @property
     def is_ready(self) -> bool:
@@ -139,7 +147,8 @@ class Columns(ColumnsBase):
     intricate_count_N: Any  # the number of its movable Pods for which ``is_simple`` is False
     cost_N: Any  # the sum of its movable Pods' eviction costs
     changed_ns_N: Any  # when a movable Pod was last added or removed
-    held_ns_N: Any  # not considered for removal until then: it was found needed (Cluster Autoscaler), or nominated (Karpenter)
+    # Until this time the node is not considered for removal, because Cluster Autoscaler found it necessary or Karpenter nominated it.
+    held_ns_N: Any
     DEFAULTS = (
         ("phase_N", ABSENT), ("group_N", -1), ("price_N", 0.0), ("movable_count_N", 0), ("cost_N", 0.0),
         ("type_N", -1), ("is_spot_N", False), ("intricate_count_N", 0), ("changed_ns_N", LONG_AGO_NS), ("held_ns_N", LONG_AGO_NS),
@@ -155,7 +164,7 @@ class Columns(ColumnsBase):
         if missing := capacity - len(self.phase_N):
             for name, default in self.DEFAULTS:
                 setattr(self, name, np.append(getattr(self, name), np.full(missing, default)))
-            self.bind()
+            self.bind()  # point the compiled base class at the new arrays
 
     def clear(self, row: int) -> None:
         """Reset a row to the default values."""

@@ -109,7 +109,7 @@ def _print_version(context: click.Context, parameter: click.Parameter, is_wanted
 @_tls_options("peer-")
 @click.option("--version", is_flag=True, is_eager=True, expose_value=False, callback=_print_version, help="Print etcd's version.")
 @click.pass_context
-def etcd(context: click.Context, **given: object) -> None:
+def etcd(context: click.Context, **flag_values: object) -> None:
     """Serve etcd's v3 API, alone or as a member of a cluster.
 
     \b
@@ -119,7 +119,7 @@ def etcd(context: click.Context, **given: object) -> None:
     if context.invoked_subcommand is not None:
         return
     flags = Flags()
-    for name, value in given.items():
+    for name, value in flag_values.items():
         if name.startswith("peer_"):
             setattr(flags.peer_tls, name.removeprefix("peer_"), value)
         elif name in Tls.__slots__:
@@ -152,7 +152,7 @@ SKIP_HASH_CHECK = click.option("--skip-hash-check", is_flag=True, help="Accept a
 @FILE
 @_identity_options
 @SKIP_HASH_CHECK
-def snapshot_restore(file: Path, skip_hash_check: bool, **given: Any) -> None:
+def snapshot_restore(file: Path, skip_hash_check: bool, **flag_values: Any) -> None:
     """Make a data directory from FILE, for one member of a new cluster.
 
     \b
@@ -163,7 +163,7 @@ def snapshot_restore(file: Path, skip_hash_check: bool, **given: Any) -> None:
     """
     from kubesim.server.etcd.restore import restore
 
-    flags = Flags(**given)
+    flags = Flags(**flag_values)
     with _exit_on_bad_input(f"kubesim etcd snapshot restore {file}"):
         restore(file, flags, not skip_hash_check)
     print(f"restored {file} to {flags.directory} for the member {flags.name}", file=sys.stderr)

@@ -84,7 +84,7 @@ queue_options = option_group(
         help="Skip scheduling retries that are certain to fail, or make and report all of them.  [default: screened]",
     ),
 )
-# Scheduler options of run, explain, replay, serve and the what-if commands.
+# The scheduler options of the commands run, explain, replay and serve, and of the what-if commands.
 scheduler_options = option_group(
     cluster_option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments."),
     cluster_option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=PLUGIN_HELP),
@@ -97,7 +97,7 @@ autoscaler_options = option_group(
     cluster_option("--pools", metavar="FILE", help="The node pools that it can launch, with prices.  [default: like the nodes]"),
     cluster_option("--autoscaler-option", "autoscaler_options", multiple=True, metavar="FLAG=VALUE", help=AUTOSCALER_OPTION_HELP),
 )
-# Options of run, explain and replay that compare applies to all its variants.
+# Options of the commands run, explain and replay. The command compare has them too, and applies them to every configuration it compares.
 run_options = option_group(
     cluster_option("--zones", type=int, metavar="N", help="Spread the nodes that have no zone label over N zones."),
     cluster_option("--control-planes", type=int, metavar="N", help="Number of control plane nodes.  [default: 1]"),
@@ -110,7 +110,7 @@ run_options = option_group(
         help='Stop when the cluster is idle, or after a virtual time such as "90s" or "12h".  [default: converged]',
     ),
 )
-# All cluster options, for run, explain and replay.
+# All cluster options, for the commands run, explain and replay.
 cluster_options = option_group(
     cluster_option("--nodes", type=node_count, metavar="N", help=NODES_HELP),
     cluster_option("--nodes-file", metavar="FILE", help=NODES_FILE_HELP),
@@ -176,9 +176,14 @@ def flag_values(flags: Sequence[str]) -> dict[str, str]:
     As in Go, a flag without a value means "true". The values of a repeated flag whose name ends in ``-label`` are joined with commas.
     """
     values: dict[str, str] = {}
-    for name, equals, value in (flag.partition("=") for flag in flags):
-        earlier = f"{values[name]}," if name in values and name.endswith("-label") else ""
-        values[name] = earlier + value if equals else "true"
+    for flag in flags:
+        name, equals_sign, value = flag.partition("=")
+        if not equals_sign:
+            values[name] = "true"
+        elif name in values and name.endswith("-label"):
+            values[name] += f",{value}"
+        else:
+            values[name] = value
     return values
 
 
@@ -219,8 +224,8 @@ def check_output(output: str | None, table_format: str) -> None:
 def save_output(output: str | None, table_format: str, results: "Results", report: str | None, document: Callable[[], "Report"]) -> None:
     """Write the folder of ``--output`` and the file of ``--report``, if those options are given.
 
-    The results go to a staging folder first, and so does a report that belongs inside the output folder. If either write fails, the output
-    folder can be used again.
+    ``report`` is the report's path, and ``document()`` builds its content. The results go to a staging folder first, and so does a report
+    that belongs inside the output folder. If either write fails, the output folder can therefore be used again.
     """
 
     def add_report(staging: Path | None) -> None:

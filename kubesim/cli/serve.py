@@ -14,7 +14,7 @@ from kubesim.cli.reporting import print_error
 from kubesim.server.apiserver.flags import BadFlags, Flags
 
 DEFAULTS = Flags()
-BOOLEAN = "[true|false]"
+BOOLEAN = "[true|false]"  # the metavar of a flag in Go's style: ``--flag`` alone means ``--flag=true``
 Command = Callable[..., Any]
 
 
@@ -80,7 +80,7 @@ def _flag_option(name: str, metavar: str, help_text: str, *aliases: str) -> Call
 @_flag_option("seed", "N", "Seed for all random choices.")
 @click.option("--outbound-loopback-only", is_flag=True, help="Connect to webhooks, aggregated APIs and etcd on loopback addresses only.")
 @click.option("--json", "as_json", is_flag=True, help="Print the URL and the kubeconfig path as one line of JSON when ready.")
-def serve(manifests: tuple[str, ...], nodes_file: str | None, as_json: bool, **given: Any) -> None:
+def serve(manifests: tuple[str, ...], nodes_file: str | None, as_json: bool, **flag_values: Any) -> None:
     """Serve a simulated cluster to kubectl, helm and other Kubernetes clients.
 
     MANIFESTS are applied at startup. Separate the items of a LIST with commas. Stop the server with Ctrl-C.
@@ -98,14 +98,14 @@ def serve(manifests: tuple[str, ...], nodes_file: str | None, as_json: bool, **g
         print(f'kubesim serve needs the package {error.name}; run pip install ".[server]" in the checkout', file=sys.stderr)
         raise SystemExit(EXIT_BAD_INPUT) from None
     if click.get_current_context().get_parameter_source("nodes") is click.core.ParameterSource.DEFAULT:
-        default_nodes = "0" if given["dumps"] else given["nodes"]  # a dump brings its nodes with it
-        given["nodes"] = nodes_file or default_nodes
+        default_nodes = "0" if flag_values["dumps"] else flag_values["nodes"]  # a dump brings its nodes with it
+        flag_values["nodes"] = nodes_file or default_nodes
     elif nodes_file:
         raise click.UsageError("--nodes and --nodes-file are both given; expected one of them")
     with shared.bad_input():
-        given["cluster"] = shared.cluster_arguments()
+        flag_values["cluster"] = shared.cluster_arguments()
     try:
-        run(Flags(**given), manifests, as_json)
+        run(Flags(**flag_values), manifests, as_json)
     except (BadFlags, CannotStart) as error:
         print_error(str(error), "kubesim serve")
         raise SystemExit(EXIT_BAD_INPUT) from None

@@ -14,7 +14,7 @@ from kubesim.cli.reporting import print_json, print_report, print_warnings, repo
 if TYPE_CHECKING:
     from kubesim.whatif import Answer
 
-ROWS_MAX = 40
+ROWS_MAX = 40  # the most rows of a table that are printed
 common_options = shared.option_group(
     from_option(required=True),
     shared.scheduler_options,
@@ -68,7 +68,9 @@ def drain(nodes: tuple[str, ...], **options: Any) -> int:
     """
     from kubesim import whatif
 
-    if bool(nodes) == bool(options["selector"]) and (nodes or not options["each"]):
+    has_both = nodes and options["selector"]
+    has_none = not (nodes or options["selector"] or options["each"])
+    if has_both or has_none:
         raise BadInput("expected either node names or -l SELECTOR, or --each node")
     return _run_analysis(whatif.drain, nodes, **options)
 
@@ -135,7 +137,7 @@ def _run_analysis(
     report: str | None,
     **options: Any,
 ) -> int:
-    """Load the cluster from ``dumps``, run ``analysis`` on it and print the result. Return 1 if that is harmful, else 0."""
+    """Load the cluster from ``dumps``, run ``analysis`` and print its result. Return the exit status: 1 if it found harm, else 0."""
     from kubesim.drive.session import infrequent_gc
 
     with shared.bad_input(), infrequent_gc():

@@ -8,7 +8,8 @@ A request on a broken connection may or may not have been executed. ``send`` ret
 409 caused by their own first attempt. ``send_once`` does not retry a write: it fails with 503 if the write was certainly not executed,
 and with 504 if that is unknown.
 
-A network message is a tuple that carries a list of *frames*. ``number`` identifies the request or watch that a frame belongs to.
+A network message is a tuple that carries a list of *frames*. Its tag is "c" for data from the client and "s" for data from the server.
+``number`` identifies the request or watch that a frame belongs to.
 
 - To the server: ``("c", connection, ("open" | "more", frames))``, or ``("close", connection)``. The frames are:
 
@@ -105,7 +106,7 @@ class NetworkLink:
         self.user = user
         self.host = host
         self.settings = settings or LinkSettings()
-        self.sent_count = self.retried_count = self.connection_count = 0
+        self.sent_count = self.retried_count = self.connection_count = 0  # the totals of requests, retries and connections
         self.is_closed = False
         self._network = network
         self._resolve = resolve
@@ -114,12 +115,12 @@ class NetworkLink:
         self._requests: dict[int, _PendingRequest] = {}
         self._subscriptions: dict[int, _Subscription] = {}
         self._outgoing_frames: list[tuple[Any, ...]] = []
-        self._flush = Wakeup(kernel, self._send_frames)
-        self.event_sink = BatchingSink(kernel, self._send_events)
+        self._flush = Wakeup(kernel, self._send_frames)  # ``set()`` schedules one call of ``_send_frames``
+        self.event_sink = BatchingSink(kernel, self._send_events)  # collects Kubernetes Events, to create them in one request
         self._failure_count = 0  # consecutive connections without any response, for the back-off
         self._reconnect_handle = 0  # the timer of the next connection attempt; 0 if none is scheduled
         self._last_received_ns = self._last_ping_ns = 0
-        self._sent_count = self._received_count = 0  # messages on this connection
+        self._messages_sent = self._messages_received = 0  # on the current connection
         self._ping_timer = Timer(kernel)
         self._ping_delay_ns = 0  # the delay with which that timer was started; 0 if it is not running
         self._paused: list[tuple[str, tuple[Any, ...]]] | None = None  # while paused, the (source, message) pairs received; else None
@@ -149,7 +150,7 @@ class NetworkLink:
     @property
     def message_counts(self) -> tuple[int, int]:
         """The numbers of messages sent and received on the current connection."""
-        return self._sent_count, self._received_count
+        return self._messages_sent, self._messages_received
 
     @property
     def is_idle(self) -> bool:
@@ -220,7 +221,7 @@ class NetworkLink:
         self._queue_watch(self._last_number)
 
     def start_lazy_lease(self, request: Request, period_ns: int) -> LazyLease:
-        """Write a lease that counts as renewed every ``period_ns`` until it is cancelled: see ``DirectLink.start_lazy_lease``."""
+        """Write a Lease once, and have it count as renewed every ``period_ns`` until it is cancelled, without further requests."""
         return LazyLease(self, request, period_ns)
 
     # -- crashes and pauses
@@ -274,8 +275,8 @@ class NetworkLink:
             self._last_number += 1
             self._connection = self._last_number
             self._last_received_ns = self._last_ping_ns = self.kernel.now_ns
-            self._sent_count = self._received_count = 0
-        self._sent_count += 1
+            self._messages_sent = self._messages_received = 0
+        self._messages_sent += 1
         for frame in self._outgoing_frames:
             if frame[0] == "request":
                 pending = self._requests.get(frame[1])
@@ -295,9 +296,9 @@ class NetworkLink:
             self._schedule_ping(delay_ns)
 
     def _schedule_ping(self, delay_ns: int) -> None:
-        # This is a background timer, which does not keep the cluster from counting as idle. It outlives the response, so otherwise the
-        # alternating requests of two leader election candidates would keep the cluster busy forever. Idle detection uses ``is_waiting`` to
-        # find requests in flight.
+        # This is a background timer, which does not keep the cluster from counting as idle. It is still pending after the response has
+        # arrived. If it were a normal timer, the alternating requests of two leader election candidates would keep the cluster busy
+        # forever. Idle detection uses ``is_waiting`` to find requests in flight.
         self._ping_delay_ns = delay_ns
         self._ping_timer.start(delay_ns, self._ping)
 
@@ -311,7 +312,7 @@ class NetworkLink:
             return
         if now_ns - self._last_received_ns >= self.settings.busy_ping_ns or now_ns - self._last_ping_ns >= self.settings.idle_ping_ns:
             self._last_ping_ns = now_ns
-            self._queue_frame(("ping", self._sent_count + 1))
+            self._queue_frame(("ping", self._messages_sent + 1))
         if self._last_ping_ns > self._last_received_ns and not self._requests:  # a pong is outstanding
             self._schedule_ping(self.settings.busy_ping_ns)
         else:
@@ -332,12 +333,12 @@ class NetworkLink:
             self._on_connection_lost(was_refused=kind == "refused")
             return
         self._failure_count = 0
-        self._received_count += 1
+        self._messages_received += 1
         for frame in message[2]:
             if frame[0] == "answer":
                 self._on_response(frame[1], frame[2])
             elif frame[0] == "pong":
-                if frame[1:] != (True, self._received_count):  # a message was lost in one of the two directions
+                if frame[1:] != (True, self._messages_received):  # a message was lost in one of the two directions
                     self._on_connection_lost(was_refused=False)
                     return
             elif frame[1] in self._subscriptions:

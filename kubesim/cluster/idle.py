@@ -1,9 +1,12 @@
 """Speed up a highly available control plane by skipping its periodic work while it is idle.
 
 Lease renewals, leader election polls, health checks, VRRP advertisements and pings repeat forever, but change nothing in a healthy cluster.
-Once each has succeeded, ``IdlePlane`` suspends their timers ("sleeps"). Before any other message or fault it resumes each timer at its next
-due time, so fail-overs take exactly as long as without skipping. Skipped renewals are not written to etcd, but readers see a Lease as if
-they had been.
+Once each has succeeded, ``IdlePlane`` suspends their timers ("sleeps"). It wakes just before any other message is sent or a fault is
+injected. Each timer then resumes at its next due time, so fail-overs take exactly as long as without skipping. Skipped renewals are not
+written to etcd, but readers see a Lease as if they had been.
+
+A *candidate* is a component that takes part in a leader election. A ``NetworkLink`` is a component's API client, whereas a ``Link`` is the
+network path between two hosts.
 
 Skipping also works while hosts or processes are down. It is off during a network fault, a disk fault or a pause, and while a client other
 than the controller manager watches the leader election Leases.
@@ -24,7 +27,8 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.cluster.ha import HAControlPlane
 
-CHECK_NS = 370 * MILLISECOND  # does not divide the other periods, so the check does not always coincide with a periodic request
+# How often to check for idleness. This does not divide the other periods, so the check does not always coincide with a periodic request.
+CHECK_NS = 370 * MILLISECOND
 LEASE_PREFIX = f"/registry/leases/{NAMESPACE}/".encode()
 
 
@@ -62,7 +66,7 @@ class IdlePlane:
         self._wake()
         self._active_ns = self._plane.kernel.now_ns
 
-    # -- deciding
+    # -- deciding whether the control plane is idle
 
     def _check(self) -> None:
         self._timer.start(CHECK_NS, self._check)
@@ -73,12 +77,13 @@ class IdlePlane:
             self._sleep()
 
     def _check_for_writes(self) -> None:
+        """Record the time and revision if anything other than a Lease renewal was written since the last check."""
         store = self._plane.store
         previous, self._checked_revision = self._checked_revision, store.revision
-        renewed = {LEASE_PREFIX + candidate.name.encode() for candidate in self._plane.candidates}
-        # More changes than Leases since the last check cannot all be renewals, and need not be read.
-        may_be_only_renewals = store.compact_revision <= previous and 0 <= store.revision - previous <= len(renewed)
-        if not may_be_only_renewals or any(change.key not in renewed for change in store.changes(previous)):
+        lease_keys = {LEASE_PREFIX + candidate.name.encode() for candidate in self._plane.candidates}
+        # If there were more changes since the last check than there are Leases, assume other writes without reading the changes.
+        may_be_only_renewals = store.compact_revision <= previous and 0 <= store.revision - previous <= len(lease_keys)
+        if not may_be_only_renewals or any(change.key not in lease_keys for change in store.changes(previous)):
             self._written_revision = store.revision
             self._active_ns = self._plane.kernel.now_ns
 
@@ -112,12 +117,13 @@ class IdlePlane:
             return False  # another client watches etcd, and would miss the renewals
         serving = {process.host for process in plane.apiservers.values() if process.is_running}
         balancers = self._balancers()
-        master = max(balancers, key=lambda balancer: balancer.settings.priority, default=None)
-        if master is None or not all(balancer.is_steady(serving, master.host) for balancer in balancers):
+        vrrp_master = max(balancers, key=lambda balancer: balancer.settings.priority, default=None)
+        if vrrp_master is None or not all(balancer.is_steady(serving, vrrp_master.host) for balancer in balancers):
             return False
         return all(map(self._is_apiserver_idle, plane.apiservers.values()))
 
     def _is_apiserver_idle(self, process: ApiProcess) -> bool:
+        """Whether an apiserver has no work, has seen all of etcd's changes, and avoids exactly the etcd members that are down."""
         client, etcd, network = process.etcd, self._plane.etcd_cluster, self._plane.network
         usable = {host for host in client.endpoints if etcd.member(host).is_running and network.is_up(client.host)}
         if client.is_waiting or usable & client.avoided:
@@ -142,8 +148,9 @@ class IdlePlane:
         plane = self._plane
         if link.connection is None:
             return True
-        balancer = next(each for each in plane.balancers if each.host == plane.address.holder)
+        balancer = next(each for each in plane.balancers if each.host == plane.address.holder)  # the one that has the virtual IP
         backend = balancer.connections.get(link.connection)
+        # The apiserver at the other end must have counted the same messages as the client.
         counts = [each.message_counts((balancer.host, link.connection)) for each in plane.apiservers.values() if each.host == backend]
         return counts == [link.message_counts] and plane.network.is_up(link.host)
 

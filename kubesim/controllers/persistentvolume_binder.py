@@ -1,8 +1,10 @@
 """The PersistentVolume controller: binds PVCs to PVs one to one, and reclaims PVs whose claim was deleted.
 
-Keys are ``claim namespace/name`` and ``volume name``. Binding takes four writes and survives a crash after any of them: the PV's
-``claimRef``, its phase, the PVC's ``volumeName``, its phase. ``claimRef`` is written first and includes the claim's uid, so a PV is never
-bound to two claims.
+Claims and volumes share one work queue, whose keys are "claim NAMESPACE/NAME" and "volume NAME". The sync functions send no requests
+themselves. They return actions (API requests and Events), which the controller manager carries out.
+
+Binding takes four writes, and survives a crash after any of them. They set the PV's ``claimRef``, the PV's phase, the PVC's ``volumeName``
+and the PVC's phase. ``claimRef`` is written first and includes the claim's uid, so a PV is never bound to two claims.
 
 Upstream: pkg/controller/volume/persistentvolume/pv_controller.go. Not modelled: the 15 s resync (PV and class events enqueue pending claims
 instead), the recycler, and in-tree provisioners and deleters, except the deleter of host paths under /tmp.
@@ -39,7 +41,7 @@ from kubesim.controllers.volume import (
 )
 from kubesim.types import Object
 
-CLAIM, VOLUME = "claim ", "volume "
+CLAIM, VOLUME = "claim ", "volume "  # the prefixes of work queue keys
 DELETABLE_PATH = re.compile(r"/tmp/.+")
 
 
@@ -108,7 +110,7 @@ class PersistentVolumeBinder(ControllerBase):
     }
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Take the next step of a claim or a volume."""
+        """Sync the claim or volume with this work queue key. ``view`` reads the informer caches."""
         if key.startswith(VOLUME):
             volume = view.get(VOLUMES, key.removeprefix(VOLUME))
             return DONE if volume is None else Result(sync_volume(volume, view))

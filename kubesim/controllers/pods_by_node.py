@@ -12,16 +12,16 @@ from kubesim.controllers.owned_pods import ENDED
 from kubesim.controllers.view import PODS_BY_NODE, Caches
 from kubesim.types import Object
 
-ENDED_MAX = 12_500  # --terminated-pod-gc-threshold
+ENDED_MAX = 12_500  # terminal Pods beyond this number are garbage collected (--terminated-pod-gc-threshold)
 EMPTY: dict[str, None] = {}
 
 
 class PodsByNode:
     """Pod keys by node, in the order first seen, and the keys of the terminal Pods in ``ended``. O(1) per event.
 
-    A Pod event gets the PODS_BY_NODE flag if the Pod's node is missing or tainted, if the Pod is terminating while unscheduled, or if too
-    many
-    Pods are terminal. The event handlers of taint eviction and Pod garbage collection run only for these few events.
+    The index also filters Pod events for taint eviction and Pod garbage collection, whose handlers run only for events that have the flag
+    PODS_BY_NODE. It sets that flag if the Pod's node is missing or tainted, if the Pod is terminating while unscheduled, or if too many
+    Pods are terminal.
     """
 
     __slots__ = ("_by_node", "_nodes", "_pods", "ended")
@@ -37,6 +37,7 @@ class PodsByNode:
         """The keys of the Pods bound to a node."""
         return self._by_node.get(node, EMPTY)
 
+    # The informer calls this for an update only if one of these fields changed, or if the phase entered or left the listed values.
     @looks_at("spec", "status.phase=Succeeded|Failed", "metadata.deletionTimestamp")
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Update the indexes for a Pod event."""
@@ -55,7 +56,7 @@ class PodsByNode:
         else:
             needs_attention = new is not None and "deletionTimestamp" in new["metadata"]
         if needs_attention or len(self.ended) > ENDED_MAX:
-            self._pods.changed |= PODS_BY_NODE
+            self._pods.changed |= PODS_BY_NODE  # ``changed`` has the flags of the event that is being delivered
 
     def _move(self, key: str, old_node: str | None, new_node: str | None) -> None:
         if old_node:

@@ -17,10 +17,12 @@ from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, R
 from kubesim.types import Object
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
-POD_CLAIM = "resource.kubernetes.io/pod-claim-name"
+POD_CLAIM = "resource.kubernetes.io/pod-claim-name"  # a claim's annotation that names its entry in the Pod's ``spec.resourceClaims``
 ENDED = ("Succeeded", "Failed")
 
 
+# The decorators in this file let the informer skip calls. With ``only_for``, it skips objects whose spec lacks the field. With
+# ``looks_at``, it skips updates that change none of the listed fields, and so all updates if none are listed.
 @only_for("resourceClaims")
 @looks_at()
 def templates_of_pod(pod: Object) -> tuple[str, ...]:

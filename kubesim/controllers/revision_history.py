@@ -22,10 +22,10 @@ from kubesim.types import Object
 DATA_SCHEMA = "io.k8s.api.apps.v1.DaemonSet"  # the data is a patch of spec.template, which a StatefulSet has too
 RESOURCE = "controllerrevisions.apps"
 HASH_LABEL = "controller.kubernetes.io/hash"
-POD_LABEL = "controller-revision-hash"
+POD_LABEL = "controller-revision-hash"  # the label that identifies a Pod's revision
 
 
-@looks_at("metadata.ownerReferences")
+@looks_at("metadata.ownerReferences")  # the informer skips updates that leave this field unchanged
 def orphans_by_namespace(obj: Object) -> tuple[str, ...]:
     """Index function: the namespace of an object that has no controller."""
     return () if controller_uid_of(obj) else (obj["metadata"]["namespace"],)

@@ -23,9 +23,10 @@ from kubesim.controllers.worker import AddKey, Worker
 from kubesim.kernel import MILLISECOND, Kernel
 from kubesim.types import Object
 
-BUSY_NS = 10 * MILLISECOND  # how long a key stays in progress after a write
-# Each controller's limit on rate-limited updates: --kube-api-qps and --kube-api-burst as upstream's scalability tests set them.
+BUSY_NS = 10 * MILLISECOND  # after a reconcile that writes, its key counts as being processed for this long and is not reconciled again
+# Each controller's rate limit for updates. These are --kube-api-qps and --kube-api-burst as upstream's scalability tests set them.
 UPDATES_PER_SECOND, UPDATES_BURST = 100, 100
+# The Kubernetes version whose handling of stale caches is simulated.
 # "1.36": a key is not reconciled until the caches show all of its writes (KEP-5647).
 # "pre-1.36": only the controllers with Pod expectations wait, for the Pods that they created or deleted, and for five minutes at most.
 MODES = ("1.36", "pre-1.36")
@@ -33,7 +34,7 @@ Observer = Callable[[int, str, str, str], object]  # (time_ns, controller, resou
 
 
 class ControllerManager:
-    """Runs controllers over one API client and one set of informers.
+    """Runs controllers over one API client (``link``) and one set of informers. ``kernel`` is the simulation's event loop.
 
     >>> ControllerManager(kernel, link, controllers).start()  # doctest: +SKIP
     """
@@ -76,7 +77,7 @@ class ControllerManager:
         self._is_started = True
         self.informers.when_needed(list(self._watched), self._add_unblock_handler)
         discovery = self.caches.built(Discovery)
-        if discovery is not None:  # some controller handles every kind
+        if discovery is not None:  # it exists only if a controller that handles every kind, such as the garbage collector, uses it
             discovery.on_new.append(self._watch_custom)
         self.informers.start()
         self.informers.when_synced(self._start_workers)
@@ -105,7 +106,7 @@ class ControllerManager:
     def _add_unblock_handler(self, informer: Informer) -> None:
         """Add the handler that requeues the keys blocked on this informer's cache. It runs at the next change, after the other handlers."""
         blocked = self.blocked[informer.resource] = {}
-        informer.add_handler(partial(_requeue_blocked, blocked), blocked)
+        informer.add_handler(partial(_requeue_blocked, blocked), blocked)  # it is called only while ``blocked`` is not empty
 
     def _start_workers(self) -> None:
         for worker in self.workers:

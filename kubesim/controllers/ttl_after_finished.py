@@ -1,6 +1,7 @@
 """The TTL-after-finished controller: deletes a finished Job and its Pods after ``ttlSecondsAfterFinished``.
 
-An uncached GET confirms the expiry first. The wait is a background timer: the simulated cluster counts as idle even while it is pending.
+Before deleting, it reads the Job from the API server instead of the cache, to confirm that it has expired. It waits for the expiry with a
+background timer, which means that the simulated cluster counts as idle even while the timer is pending.
 
 Upstream: pkg/controller/ttlafterfinished/ttlafterfinished_controller.go.
 """

@@ -13,8 +13,9 @@ from kubesim.api.selectors import Selector
 from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, looks_at
 from kubesim.types import Object
 
-# Bit flags that a derived view sets on the informer event being delivered. A controller's event handler that is decorated with
-# ``told_by(flag)`` runs only for the events that have this flag.
+# Bit flags with which a derived view marks an informer event as relevant to controllers. Each is named after the view that sets it. An
+# event handler that is decorated with ``told_by(flag)`` runs only for the events that have this flag. ``FIRST_SIGNAL`` is the lowest bit
+# that informers do not use themselves.
 PODS_BY_NODE, OWNER_GRAPH, SERVICE_ENDPOINTS, BUDGET_MEMBERS, DAEMON_NODES = (FIRST_SIGNAL << shift for shift in range(5))
 # One flag per kind of Pod owner, so that a Pod event triggers only the handler of the controller that owns the Pod.
 OWNED_PODS = {
@@ -25,6 +26,7 @@ OWNED_PODS = {
 Derived = TypeVar("Derived")
 
 
+# ``looks_at`` lists the fields that a function reads besides the name and namespace, so that the informer can skip other updates.
 @looks_at()
 def _namespace_of(obj: Object) -> tuple[str]:
     return (obj["metadata"].get("namespace", ""),)
@@ -49,11 +51,12 @@ class _LazyInformers(dict[str, Informer]):
 
 
 class Caches:
-    """The informer caches of one component, with the read methods of ``contract.View``.
+    """The informer caches of one component. This implements ``contract.View``, through which controllers read the cluster.
 
-    ``informer(resource)`` returns the shared informer of a resource. ``when_needed(resources, set_up)`` calls ``set_up`` with the informer
-    of
-    each resource, at once or when that informer is created.
+    Args:
+        informer: Returns the shared informer of a resource.
+        when_needed: ``when_needed(resources, set_up)`` calls ``set_up`` with the informer of each resource, either at once or when that
+            informer is created. By default it creates the informers at once.
     """
 
     __slots__ = ("_derived", "_informers", "cached", "informer", "when_needed")
@@ -90,7 +93,7 @@ class Caches:
         return {key: obj for key, obj in informer.indexed("labels", rarest).items() if selector.matches(labels_of(obj))}
 
     def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
-        """Return the objects that the named index files under ``value``, by key, in the order they were first seen. O(result)."""
+        """Return the objects whose value in the named index is ``value``, by key, in the order they were first seen. O(result)."""
         return self._informers[resource].indexed(index, value)
 
     def derived(self, build: Callable[["Caches"], Derived]) -> Derived:

@@ -21,7 +21,7 @@ class Branching:
     A subclass implements ``_branch_kernel``, which returns its discrete-event kernel. It may extend ``_branch_obstacle`` and ``_reseed``.
     """
 
-    _other_copies = ""  # a subclass's hint at other ways to copy it, appended to the error of pickle and deepcopy
+    _other_copies = ""  # text that a subclass appends to the error from pickle and deepcopy, to suggest other ways to copy it
 
     def _branch_kernel(self) -> Kernel:
         raise NotImplementedError
@@ -82,7 +82,7 @@ class Branching:
         from kubesim.drive.child_process import in_children  # multiprocessing is slow to import
 
         for function, seed in pairs:
-            check_plain("the function of a branch", function)
+            check_plain("the function of a branch", function)  # rejects async and generator functions
             _check_seed(seed)
         obstacle = self._branch_obstacle() if hasattr(os, "fork") else "this system has no os.fork"
         if obstacle:
@@ -93,7 +93,7 @@ class Branching:
         if seed is not None:
             self._reseed(int(seed))
             random.seed(self._branch_kernel().seed)
-        return plain_result("the function of a branch", function(self))
+        return plain_result("the function of a branch", function(self))  # rejects a coroutine or generator as the result
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> NoReturn:
         name = type(self).__name__

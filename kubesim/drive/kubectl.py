@@ -25,9 +25,9 @@ RESOURCES = (
     "replicationcontrollers", "controllerrevisions.apps", "daemonsets.apps", "statefulsets.apps", "deployments.apps", "replicasets.apps",
     "jobs.batch", "pods", "nodes", "leases.coordination.k8s.io",
 )  # fmt: skip
-OPTIONAL = ("nodepools.karpenter.sh",)  # custom resources that a simulation reads
+OPTIONAL = ("nodepools.karpenter.sh",)  # custom resources that a simulation uses if the cluster has them
 REQUEST_TIMEOUT = "2m"
-FORBIDDEN, UNSERVED = "(Forbidden)", "doesn't have a resource type"
+FORBIDDEN, UNKNOWN_RESOURCE = "(Forbidden)", "doesn't have a resource type"  # parts of kubectl's error messages
 ERROR_LINES_MAX = 12
 MESSAGE_BYTES_MAX = 1 << 16
 Notify = Callable[[str], object]
@@ -79,7 +79,7 @@ class Dumper:
             if resource not in OPTIONAL:
                 self.warnings.append(f"listing {resource} was forbidden, so the dump lacks them")
             return b""
-        is_unserved = resource in (*RESOURCES, *OPTIONAL) and any(UNSERVED in line for line in lines)  # as in an older cluster
+        is_unserved = resource in (*RESOURCES, *OPTIONAL) and any(UNKNOWN_RESOURCE in line for line in lines)  # as in an older cluster
         if status and not is_unserved:
             cause = "\n".join(list(dict.fromkeys(lines))[-ERROR_LINES_MAX:]) or f"exit status {status}"
             raise SnapshotError(f"kubectl get {resource} failed: {cause}")
@@ -107,6 +107,6 @@ class Dumper:
 
     def _forward_messages(self, text: str) -> None:
         for line in text.splitlines():
-            if line.strip() and FORBIDDEN not in line and UNSERVED not in line and line not in self._forwarded_lines:
+            if line.strip() and FORBIDDEN not in line and UNKNOWN_RESOURCE not in line and line not in self._forwarded_lines:
                 self._forwarded_lines.add(line)
                 self._on_message(line)

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from kubesim._core.store.records import KeyValue
 from kubesim.etcd.errors import EtcdError
 
+# gRPC status codes.
 RESOURCE_EXHAUSTED = 8
 DATA_LOSS = 15
 
@@ -20,8 +21,8 @@ KINDS = (NOSPACE, CORRUPT)
 QUOTA_BYTES = 2 << 30
 FILE_BYTES_MIN = 20 << 10  # the size of an empty backend file
 RECORD_BYTES = 64  # the overhead of a record, beyond its key and value
-LEASE_COST_BYTES = 64
-PUT_COST_BYTES = 256
+LEASE_COST_BYTES = 64  # the size that the quota check assumes for a lease grant
+PUT_COST_BYTES = 256  # the size that the quota check assumes for a put, beyond its key and value
 
 
 class NoSpace(EtcdError):

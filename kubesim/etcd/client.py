@@ -25,11 +25,11 @@ from kubesim.kernel.timer import Timer
 
 RETRYABLE_KINDS = frozenset(("get", "range", "count", "grant", "keep_alive", "revoke", "time_to_live", "member_list", "status"))
 RETRIES_MAX = 100
-BACKOFF_NS = 25 * MILLISECOND  # after each round of all members
+BACKOFF_NS = 25 * MILLISECOND  # the pause after a request has failed at every member
 BACKOFF_FACTOR_MAX = 16  # the pause doubles up to this factor while connections are refused
 
 PROBE_INTERVAL_NS = 1 * SECOND  # how often a failed member is probed; gRPC's interval between attempts to reconnect
-PROBE = ("status",)
+PROBE = ("status",)  # the request with which a failed member is probed
 DISCONNECTS = (ConnectionRefused, ConnectionLost)
 
 Done = Callable[[Any, Exception | None], object]
@@ -186,6 +186,7 @@ class EtcdClient:
         """Whether to retry at another member: always after a refused connection, and for ``RETRYABLE_KINDS`` after any Unavailable."""
         if isinstance(error, ConnectionRefused):
             return True
+        # The first item of a request is its kind, and the first item of ``status_of`` is the gRPC status code.
         return request[0] in RETRYABLE_KINDS and status_of(error)[0] == UNAVAILABLE
 
     def _finish(self, call: _Call, response: Any, error: Exception | None) -> None:
@@ -199,7 +200,7 @@ class EtcdClient:
             self._avoid(call.endpoint)
         call.done(None, DeadlineExceeded())
 
-    # -- skipping idle time
+    # -- suspending the timers while the cluster is idle, which speeds up the simulation
 
     @property
     def is_waiting(self) -> bool:
@@ -272,6 +273,7 @@ class EtcdClient:
             if len(self._avoided) >= len(self.endpoints):
                 watch.backoff_factor = min(2 * watch.backoff_factor, BACKOFF_FACTOR_MAX)
             return
+        # The remaining kinds are "watched", which ends with a revision, and "watch_ended", which ends with an error.
         _, _, number, changes, revision_or_error = message
         if number <= watch.number:
             return  # a duplicate

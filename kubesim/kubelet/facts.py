@@ -74,6 +74,8 @@ class ContainerFacts:
         probes: Its startup, readiness and liveness probe, each None if it has none.
         env_refs: The ConfigMaps and Secrets that its environment requires.
         predicted_exit: When and how its command exits, if it is a simple one such as ``sleep 5``.
+        rules: Its ``restartPolicyRules``.
+        present_message: The message of the Event which reports that its image is on the node already.
         creating: Its container status before the first start.
         running: The template of its container status while it runs.
     """
@@ -135,7 +137,7 @@ class ContainerFacts:
 
 
 class RestartRule(NamedTuple):
-    """One of a container's ``restartPolicyRules``. It matches the exit ``codes`` if ``is_in``, and all others if not."""
+    """One of a container's ``restartPolicyRules``. With ``is_in`` it matches the exit codes in ``codes``, and otherwise all others."""
 
     action: str
     is_in: bool
@@ -231,6 +233,7 @@ def _volume_refs(volume: Object) -> list[ObjectRef]:
 
 
 def _host_ports(spec: Object) -> tuple[tuple[str, str, int], ...]:
+    """Return the (host IP, protocol, port) of each host port of the regular and sidecar containers."""
     ports = []
     for container in [*spec["containers"], *(each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always")]:
         for port in container.get("ports") or ():
@@ -245,7 +248,9 @@ class ParsedPodSpec:
     ``ephemeral_names`` are the names of the Pod's existing ephemeral containers, in order.
 
     Attributes:
+        ephemeral: The request for ephemeral storage, in bytes. (``has_ephemeral`` and ``ephemeral_order`` are about ephemeral containers.)
         scalars: The (name, amount) of the requests other than CPU, memory and ephemeral storage.
+        may_restart_all: Whether a container has a restart rule with the action RestartAllContainers.
         volume_refs: The ConfigMaps and Secrets that the volumes require.
         plugin_volumes: The volumes that need a ``VolumePlugin``, such as PersistentVolumeClaims.
         app_order: The indexes of the regular containers, in the order of their statuses.
@@ -287,7 +292,8 @@ class ParsedPodSpec:
 
     def __init__(self, spec: Object, ephemeral_names: Sequence[str] = ()) -> None:
         self.spec = spec
-        self.spec_copy = dict(spec)  # the cache writes each Pod's nodeName into it, so that one == recognises the template
+        # The cache writes each Pod's nodeName into this copy. A single comparison then shows whether that Pod has the same spec.
+        self.spec_copy = dict(spec)
         self.restart_policy: str = spec.get("restartPolicy") or "Always"
         init = spec.get("initContainers") or ()
         self.has_init = bool(init)
@@ -332,7 +338,7 @@ class ParsedPodSpec:
         self.app_order = tuple(each.index for each in ordered if each.kind == APP)
         self.ephemeral_order = tuple(each.index for each in ordered if each.kind == EPHEMERAL) if ephemeral else ()
         self.creating_status: list[Any] = [self.containers[index].creating for index in self.app_order]
-        self.init_creating_status: list[Any] = [each.creating for each in self.containers if each.kind < APP] if init else []
+        self.init_creating_status: list[Any] = [each.creating for each in self.containers if each.kind in (INIT, SIDECAR)] if init else []
         self.conditions_cache: dict[Any, Any] = {}
 
     def matches(self, spec: Object) -> bool:
@@ -383,7 +389,7 @@ class ParsedSpecCache:
 
         ``ephemeral_names`` are the names of the Pod's existing ephemeral containers, in order.
         """
-        if spec.get("ephemeralContainers"):  # not cached: it is specific to one Pod, but shares the template's key
+        if spec.get("ephemeralContainers"):  # such a spec is specific to one Pod, and would replace the template's cache entry
             return ParsedPodSpec(spec, ephemeral_names)
         containers = spec["containers"]
         parsed = self._entries.get(id(containers))

@@ -5,7 +5,11 @@ randomness or I/O. It changes ``state`` in place, since a copy per event would b
 changed, and ``status.render`` builds the status later, so simultaneous events yield one status update.
 
 Like upstream's pod worker it is serial and level-triggered. After any event, ``_sync`` examines all containers and starts those that are
-due, with one SYNC_POD call at a time. A container's ``parsed`` attribute is its parsed spec, and the kind ``APP`` is a regular container.
+due. It returns a call ``(SYNC_POD, needs_sandbox, container indexes)``, and makes no other such call until SYNC events have reported the
+results. The call ``(TIMER, time_ns, is_background)`` requests a WAKE event; a background timer does not keep the cluster from being idle.
+
+A container's ``parsed`` attribute is its parsed spec, ``attempt`` counts its starts, and ``history`` has its last exit and its back-offs.
+The kind ``APP`` is a regular container.
 
 Upstream: pkg/kubelet/pod_workers.go, kubelet.go (SyncPod), kuberuntime/kuberuntime_manager.go (computePodActions).
 """
@@ -37,9 +41,9 @@ from kubesim.kubelet.pod_state import (
 from kubesim.kubelet.restart_rules import must_restart
 from kubesim.types import Object
 
-RELIST_NS = SECOND  # a failure is reported at once, and the back-off that follows it one PLEG relist later
+RELIST_NS = SECOND  # the PLEG's relist period: a status shows a failure at once, and the resulting back-off this much later
 SANDBOX_RETRY_NS = 10 * SECOND
-AWAITED_SANDBOX_TRIES = 30  # after this many failures, the retry is a background timer, so the cluster can count as idle
+FOREGROUND_SANDBOX_TRIES = 30  # after this many failures, the retry is a background timer, so the cluster can count as idle
 PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff")
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
 
@@ -252,7 +256,10 @@ def _due_ephemeral(state: PodState, now_ns: int, calls: list[Call]) -> list[int]
 
 
 def _wake_time(container: Container, now_ns: int) -> int:
-    """Return when a stopped container next needs attention, because its back-off shows or ends; 0 if it may start now."""
+    """Return 0 if a stopped container may start now, and otherwise when to examine it again.
+
+    That is when its status should begin to show the back-off, or else when the back-off ends.
+    """
     history = container.history
     if history is None or history.due_ns <= now_ns:
         return 0
@@ -277,13 +284,14 @@ def _phase_by_exit_codes(state: PodState) -> str:
 
 
 def _on_sync(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    """Handle the progress of a SYNC_POD call: the sandbox's IP, the results of container starts, and the end of the call."""
     _, is_done, ip, results, error = event
     if ip is not None:
         state.sandbox = True
         state.ip = ip
-    started = 0
+    started_count = 0
     for result in results:
-        started += _record_start(state, result, now_ns, calls)
+        started_count += _record_start(state, result, now_ns, calls)
     if not is_done:
         return
     state.syncing = False
@@ -291,10 +299,10 @@ def _on_sync(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> N
         state.sandbox_failures += 1
         state.sandbox_due_ns = now_ns + SANDBOX_RETRY_NS
         calls.append((RECORD, "Warning", "FailedCreatePodSandBox", error, None))
-        calls.append((TIMER, state.sandbox_due_ns, state.sandbox_failures >= AWAITED_SANDBOX_TRIES))
+        calls.append((TIMER, state.sandbox_due_ns, state.sandbox_failures >= FOREGROUND_SANDBOX_TRIES))
         return
     state.dirty = True
-    if started < len(state.containers):  # otherwise all containers are running
+    if started_count < len(state.containers):  # otherwise all containers are running
         _sync(state, now_ns, calls)
 
 
@@ -494,6 +502,7 @@ def _on_reprobe(state: PodState, event: Event, now_ns: int, calls: list[Call]) -
 
 
 def _on_retry(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    """Retry a waiting container, because the image, ConfigMap or Secret that it lacked exists now."""
     _, index, retry_ns = event
     container = state.containers[index]
     if container.history is not None and container.status == WAITING and not state.terminating:
@@ -502,6 +511,7 @@ def _on_retry(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> 
 
 
 def _on_resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    """Start the probes and timers of a Pod whose state was rebuilt from its reported status."""
     _, ready_delays_ns = event
     for container, delay_ns in zip(state.containers, ready_delays_ns):
         if container.status != RUNNING or container.parsed.kind not in (SIDECAR, APP):
@@ -520,7 +530,7 @@ def _on_resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
 
 
 def terminated_state(container: Container) -> Object:
-    """The ``terminated_state`` state of a container, with upstream's field order."""
+    """Return the ``terminated`` state for a container's status, with upstream's field order."""
     history = container.history
     assert history is not None
     state: Object = {"exitCode": history.exit_code, "reason": history.exit_reason}

@@ -1,7 +1,11 @@
-"""The state of a Pod's state machine (``pod_machine.py``), with its events (inputs) and calls (actions for the Pod worker to carry out).
+"""The data of the state machine that a kubelet runs for each Pod (``pod_machine.py``): its state, events and calls.
 
-Events and calls are tuples. The first item is one of the constants below. The comment beside each constant lists the other items, if there
-are any, before a colon. ``index`` is a container's position in ``PodState.containers``. Times are absolute, in nanoseconds.
+An *event* is an input to the machine. A *call* is an action that the machine returns for the Pod worker to carry out. Both are tuples whose
+first item is one of the constants below. The comment beside each constant lists the other items, if there are any, before a colon. For
+example, a READY event is ``(READY, index, attempt)``.
+
+``index`` is a container's position in ``PodState.containers``, and ``attempt`` counts that container's starts. Times are absolute, in
+nanoseconds.
 
 Invariants: a terminal ``phase`` never changes; a container's ``restarts`` only grows; ``done`` implies that no container runs; ``syncing``
 is set from a SYNC_POD call until its last SYNC event.
@@ -35,7 +39,7 @@ RESUME = 14  # a list of each container's ready_delay_ns or None: the state was 
 # Calls.
 MOUNT = 0  # set up the volumes
 SYNC_POD = 1  # needs_sandbox, indexes: make the sandbox, then start these containers in order
-STOP = 2  # index, attempt, grace_ns: pre-stop hook, TERM, KILL
+STOP = 2  # index, attempt, grace_ns: run the preStop hook, send SIGTERM, and send SIGKILL after the grace period
 TIMER = 3  # time_ns, is_background: send WAKE at that time; a background timer does not keep the cluster from being idle
 ASK_PROBE = 4  # index, attempt, kind, time_ns: run a probe at that time
 BECOME_READY = 5  # index, attempt, time_ns: send READY at that time
@@ -45,13 +49,14 @@ TEARDOWN = 8  # no container runs: remove sandbox and volumes, give the resource
 DELETE = 9  # after the next status write, delete the API object with grace 0
 FORGET = 10  # the API object is deleted and no container runs: drop the worker
 
+# The result of starting one container:
 # (index, time_ns, container_id, image_id, ready_delay_ns or None for never, error reason, error message, retry_ns)
 StartResult = tuple[int, int, str, str, int | None, str, str, int]
 Event = tuple[Any, ...]
 Call = tuple[Any, ...]
 
 WAITING, RUNNING, EXITED = 0, 1, 2  # the values of ``Container.status``
-PENDING, RUN, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "Failed"
+PENDING, RUN, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "Failed"  # the values of ``PodState.phase``
 
 
 class Probe:
@@ -129,7 +134,8 @@ class Container:
     def __init__(self, parsed: ContainerFacts) -> None:
         self.parsed = parsed  # the container's parsed spec
         self.status = WAITING
-        self.attempt = self.exit_timer = 0
+        self.attempt = 0
+        self.exit_timer = 0  # the handle of the timer at which the simulated container exits, or 0
         self.restarts = 0
         self.started = False
         self.ready = False
@@ -214,11 +220,11 @@ class PodState:
         self.initialized = not parsed.has_init
         self.mounted = self.sandbox = self.syncing = self.terminating = self.done = self.dirty = False
         self.deleted = self.gone = self.rejected = self.restarting = False
-        self.sandbox_due_ns = 0
+        self.sandbox_due_ns = 0  # after a failure, the earliest time to try to create the sandbox again
         self.sandbox_failures = 0
-        self.awaits_retry = False  # the cause of a back-off has changed since the last attempt began
+        self.awaits_retry = False  # the cause of a failure has changed since the last attempt began, so the next retry may succeed
         self.wake_ns = 0
-        self.kill_at_ns = 0
+        self.kill_at_ns = 0  # when the grace period of the termination ends
         self.deadline_ns = NEVER_NS
         self.final_phase = ""
         self.resizes: dict[str, Object] = {}  # the conditions about a resize, by type

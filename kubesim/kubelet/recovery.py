@@ -1,6 +1,7 @@
-"""Rebuilds a ``PodState`` from the status that another kubelet has reported. This is the inverse of ``status.render``.
+"""Rebuild the kubelet's internal state of a Pod (``PodState``) from the status that another kubelet has reported.
 
-A kubelet uses it to adopt the Pods that already run on its node, for example after a dump of a real cluster was restored.
+A kubelet uses this to adopt the Pods that already run on its node, for example after a dump of a real cluster was restored. It is the
+inverse of ``status.render``. A container's ``History`` has its last exit, waiting reason and back-off, and ``attempt`` counts its starts.
 """
 
 from functools import lru_cache
@@ -13,7 +14,7 @@ from kubesim.kubelet.pod_state import EXITED, NEVER_NS, RUN, RUNNING, Container,
 from kubesim.types import Object
 
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
-OWN_CONDITIONS = (status.READY_TO_START, status.INITIALIZED, status.READY, status.CONTAINERS_READY, status.ALL_RESTARTING)
+KUBELET_CONDITIONS = (status.READY_TO_START, status.INITIALIZED, status.READY, status.CONTAINERS_READY, status.ALL_RESTARTING)
 DOUBLINGS_MAX = 5  # enough for the restart back-off to reach its maximum
 _time_ns = lru_cache(4096)(parse_time)
 
@@ -29,7 +30,7 @@ def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
     # In a Running Pod without container statuses, assume that the regular containers run and are ready.
     assumed = {"state": {"running": {}}, "ready": True} if state.phase == RUN and not statuses else {}
     for container in state.containers:
-        default = assumed if container.parsed.kind == APP else {}
+        default = assumed if container.parsed.kind == APP else {}  # APP is a regular container
         _recover_container(container, statuses.get(container.parsed.name, default), now_ns)
         if is_frozen and container.status != RUNNING:
             container.ensure_history().due_ns = NEVER_NS
@@ -37,7 +38,7 @@ def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
     conditions = {each["type"]: each for each in reported.get("conditions", ())}
     state.initialized |= state.phase == RUN or conditions.get(status.INITIALIZED, {}).get("status") == "True"
     unreported = {"status": "Unknown", "lastTransitionTime": state.started}
-    condition_types = OWN_CONDITIONS if state.parsed.may_restart_all else OWN_CONDITIONS[:-1]
+    condition_types = KUBELET_CONDITIONS if state.parsed.may_restart_all else KUBELET_CONDITIONS[:-1]  # without ALL_RESTARTING
     state.conditions = [{"type": name, **unreported, **conditions.get(name, {})} for name in condition_types]
 
 
@@ -48,7 +49,7 @@ def _recover_container(container: Container, reported: Object, now_ns: int) -> N
     container.ready = reported.get("ready", False)
     container.started = reported.get("started", "running" in current)
     container.container_id, container.image_id = reported.get("containerID", ""), reported.get("imageID", "")
-    last_run = current.get("running", current.get("terminated", last))
+    last_run = current.get("running", current.get("terminated", last))  # the state of its latest run; None if it never ran
     if last_run is not None:
         container.attempt = container.restarts + 1
         container.started_ns = _time_ns(last_run["startedAt"]) if last_run.get("startedAt") else now_ns
@@ -60,12 +61,15 @@ def _recover_container(container: Container, reported: Object, now_ns: int) -> N
     if "terminated" in current:
         container.status = EXITED
     elif waiting := current.get("waiting"):
-        container.ensure_history().reason, container.ensure_history().message = waiting.get("reason", ""), waiting.get("message", "")
+        history = container.ensure_history()
+        history.reason = waiting.get("reason", "")
+        history.message = waiting.get("message", "")
     if last_run is not None:
         _recover_exit(container.ensure_history(), last_run, container.restarts, now_ns)
 
 
 def _recover_exit(history: History, ended: Object, restarts: int, now_ns: int) -> None:
+    """Restore the last exit of a container that is not running, and the restart back-off that its number of restarts implies."""
     history.exit_code, history.exit_reason = ended.get("exitCode", 0), ended.get("reason", "")
     history.finished_ns = _time_ns(ended["finishedAt"]) if ended.get("finishedAt") else now_ns
     if restarts:

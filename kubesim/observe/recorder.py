@@ -22,7 +22,7 @@ ARCHIVED_TOGETHER = 256  # the records of removed Pods are compressed in batches
 
 @dataclass(slots=True)
 class PodRecord:
-    """One Pod. ``state`` is the stored object while the Pod lives, and the much smaller outcome afterwards."""
+    """The history of one Pod. ``state`` is the stored Pod object until the Pod ends, and its much smaller ``PodOutcome`` afterwards."""
 
     state: Any
     created_ns: int
@@ -30,7 +30,7 @@ class PodRecord:
     bound_ns: int | None = None
     ready_ns: int | None = None
     ended_ns: int | None = None
-    unbound_status: Object | None = None  # the last status without a node: it says why the Pod waited
+    unbound_status: Object | None = None  # the Pod's last status before it was bound, which shows why it waited
     resizes: tuple[tuple[int, Object], ...] = ()  # (time of the resize, the Pod before it)
     number: int = 0  # position in order of creation
 
@@ -39,7 +39,7 @@ class PodRecord:
         return self.state if self.ended_ns is not None else outcome_of(self.state, self.unbound_status, ended=False)
 
 
-_values_of = attrgetter(*(field.name for field in fields(PodRecord)))
+_values_of = attrgetter(*(field.name for field in fields(PodRecord)))  # converts a PodRecord to the tuple of its fields
 
 
 class NodeState(NamedTuple):
@@ -61,7 +61,10 @@ def is_removal(request: Request, obj: Object, revision: int) -> bool:
 
 
 class Recorder(WriteObserver):
-    """An audit function that keeps a record per Pod (by uid, in order of creation) and the states of each node (by name)."""
+    """Observes the apiserver's writes, and keeps a record per Pod (by uid, in order of creation) and the states of each node (by name).
+
+    ``objects(resource)`` returns the stored objects of a resource.
+    """
 
     def __init__(self, start_ns: int, objects: Callable[[str], Iterable[Object]]) -> None:
         self.start_ns = start_ns

@@ -1,4 +1,4 @@
-"""The content of a report, independent of its format."""
+"""The content of a report on a simulation, independent of whether it is rendered as HTML, Markdown or terminal text."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

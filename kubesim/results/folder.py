@@ -1,4 +1,4 @@
-"""Create and read the output folder of a run or a study.
+"""Create and read the output folder of a run, or of a study such as a comparison of several runs.
 
 The folder's manifest, ``kubesim.json``, records the kind of output and its format version. A folder that is in use is never overwritten.
 """
@@ -20,7 +20,7 @@ TABLE_FORMATS = ("csv", "parquet")
 
 
 def check_unused(folder: Path) -> None:
-    """Raise ValueError unless ``folder`` is empty or can be created."""
+    """Raise ValueError unless ``folder`` is empty, apart from staging directories, or can be created."""
     existing = next(path for path in (folder, *folder.resolve().parents) if path.exists())
     if not existing.is_dir():
         raise ValueError(f"{existing} is a file; expected a new or empty folder")
@@ -61,14 +61,15 @@ def read_manifest(folder: Path, kind: str) -> dict[str, Any]:
     """Return the manifest of a folder of this kind. Raises ValueError for any other folder."""
     try:
         manifest = json.loads((folder / MANIFEST).read_bytes())
-        found = manifest["kind"]
-        is_newer = manifest["format_version"] > (newest := FORMAT_VERSIONS.get(found, FORMAT_VERSION))
+        actual_kind = manifest["kind"]
+        supported_version = FORMAT_VERSIONS.get(actual_kind, FORMAT_VERSION)
+        is_newer = manifest["format_version"] > supported_version
     except (OSError, ValueError, KeyError, TypeError):
         raise ValueError(f"{folder} has no readable {MANIFEST}; expected the output folder of a {kind}") from None
     if is_newer:
-        raise ValueError(f"{folder} has format version {manifest['format_version']}; this kubesim reads up to {newest}")
-    if found != kind:
-        raise ValueError(f"{folder} holds the results of a {found}, not of a {kind}; expected another folder")
+        raise ValueError(f"{folder} has format version {manifest['format_version']}; this kubesim reads up to {supported_version}")
+    if actual_kind != kind:
+        raise ValueError(f"{folder} holds the results of a {actual_kind}, not of a {kind}; expected another folder")
     return manifest
 
 

@@ -1,7 +1,8 @@
 """Compute the result tables for Services and workloads: replicas over time, availability, replica-hours and unserved demand.
 
-A ``Group`` is the recorded replica counts of one Service or workload, and its key is (namespace, kind, name). A demand is a modelled load
-on a workload; it is unserved where it exceeds the capacity of the ready replicas.
+A ``Group`` is one Service or workload, and its key is (namespace, kind, name). Its ``rows()`` record its numbers of desired, existing and
+ready replicas over time; each ``Row`` is valid until the next. A demand is a modelled load on a workload. The part of it that exceeds the
+capacity of the ready replicas is unserved.
 """
 
 from collections.abc import Iterable, Sequence
@@ -28,7 +29,12 @@ class Demand(Protocol):
 
 def with_services(results: Results, groups: Iterable[Group], demands: Iterable[Demand], start_ns: int, end_ns: int) -> Results:
     """Return the results with the tables and metrics of these Services and workloads, if there are any."""
-    logs = {group: [*rows, rows[-1]._replace(time_ns=end_ns)] for group in sorted(groups, key=_services_first) if (rows := group.rows())}
+    # Each log gets a copy of its last row at ``end_ns``, so that the last state has a duration too.
+    logs: dict[Group, list[Row]] = {}
+    for group in sorted(groups, key=_services_first):
+        recorded_rows = group.rows()
+        if recorded_rows:
+            logs[group] = [*recorded_rows, recorded_rows[-1]._replace(time_ns=end_ns)]
     if not logs:
         return results
     demand_logs = {demand: [*demand.log, (end_ns, *demand.log[-1][1:])] for demand in demands if demand.log}
@@ -42,6 +48,7 @@ def with_services(results: Results, groups: Iterable[Group], demands: Iterable[D
 
 
 def _services_first(group: Group) -> tuple[bool, tuple[str, ...]]:
+    """Sort key that puts Services before workloads."""
     return group.key[1] != SERVICE, group.key
 
 
@@ -56,25 +63,31 @@ def _summary(group: Group, rows: Sequence[Row]) -> dict[str, Any]:
     all of that time counts as downtime.
     """
     spans = [(row, after.time_ns - row.time_ns) for row, after in pairwise(rows)]
-    first = next((index for index, row in enumerate(rows) if row.ready), 0)
-    wanted = [(row, span_ns) for row, span_ns in spans[first:] if row.desired]
-    wanted_ns = sum(span_ns for _, span_ns in wanted)
-    down_ns = sum(span_ns for row, span_ns in wanted if not row.ready)
-    started = next((index for index, row in enumerate(rows) if row.ready >= max(row.replicas, 1)), first)  # all Pods are ready
-    is_up = [float(row.ready > 0) for row, _ in wanted[-1:]]  # for a run that ends at the instant in which the first Pod serves
+    first_ready = next((index for index, row in enumerate(rows) if row.ready), 0)
+    desired_spans = [(row, span_ns) for row, span_ns in spans[first_ready:] if row.desired]
+    desired_ns = sum(span_ns for _, span_ns in desired_spans)
+    down_ns = sum(span_ns for row, span_ns in desired_spans if not row.ready)
+    first_all_ready = next((index for index, row in enumerate(rows) if row.ready >= max(row.replicas, 1)), first_ready)
+    availability: float | None = None
+    if desired_ns:
+        availability = 1 - down_ns / desired_ns
+    elif desired_spans:  # no time has passed, as when the run ends at the instant in which the first Pod becomes ready
+        last_row, _ = desired_spans[-1]
+        availability = float(last_row.ready > 0)
     return {
         **_key_columns(group),
-        "availability": 1 - down_ns / wanted_ns if wanted_ns else next(iter(is_up), None),
+        "availability": availability,
         "downtime_seconds": down_ns / SECOND,
         "outages": sum(bool(row.ready and after.desired and not after.ready) for row, after in pairwise(rows)),
-        "ready_mean": sum(row.ready * span_ns for row, span_ns in wanted) / wanted_ns if wanted_ns else float(rows[-1].ready),
-        "ready_min": min((row.ready for row in rows[started:] if row.desired), default=0),
+        "ready_mean": sum(row.ready * span_ns for row, span_ns in desired_spans) / desired_ns if desired_ns else float(rows[-1].ready),
+        "ready_min": min((row.ready for row in rows[first_all_ready:] if row.desired), default=0),
         "ready_max": max(row.ready for row in rows),
         "replica_hours": sum(row.replicas * span_ns for row, span_ns in spans) / HOUR,
     }
 
 
 def _unserved_share(rows: Sequence[DemandRow]) -> float:
+    """Return the fraction of the total demand, weighted by time, that exceeded the capacity."""
     spans = [(demand, capacity, after[0] - time_ns) for (time_ns, demand, capacity), after in pairwise(rows)]
     total = fsum(demand * span_ns for demand, _, span_ns in spans)
     return fsum(max(demand - capacity, 0) * span_ns for demand, capacity, span_ns in spans) / total if total else 0.0
@@ -111,12 +124,12 @@ def _metrics(table: Table) -> dict[str, Any]:
     """Return the run's overall metrics. Availability is averaged over the Services, or over the workloads if there are no Services."""
     workloads = [row for row in table if row["kind"] != SERVICE]
     measured = [row for row in table if row["availability"] is not None]
-    rated_rows = [row for row in measured if row["kind"] == SERVICE] or measured
+    availability_rows = [row for row in measured if row["kind"] == SERVICE] or measured
     unserved = [row["unserved_demand"] for row in workloads if row["unserved_demand"] is not None]
     return {
-        "availability": fsum(row["availability"] for row in rated_rows) / len(rated_rows) if rated_rows else None,
-        "downtime_seconds": fsum(row["downtime_seconds"] for row in rated_rows),
-        "outages": sum(row["outages"] for row in rated_rows),
+        "availability": fsum(row["availability"] for row in availability_rows) / len(availability_rows) if availability_rows else None,
+        "downtime_seconds": fsum(row["downtime_seconds"] for row in availability_rows),
+        "outages": sum(row["outages"] for row in availability_rows),
         "replica_hours": fsum(row["replica_hours"] for row in workloads),
         "unserved_demand": fsum(unserved) / len(unserved) if unserved else None,
     }

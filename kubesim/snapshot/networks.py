@@ -1,4 +1,7 @@
-"""Reconstruct the Service network of a cluster dump: its CIDR, and the cluster IPs that are already allocated."""
+"""Reconstruct the Service network of a cluster dump: its CIDR, and the cluster IPs that are already allocated.
+
+A ``Snapshot`` contains the dumped objects while they are prepared for loading. Its method ``stand_in`` adds an object if the dump lacks it.
+"""
 
 from ipaddress import IPv4Address, IPv4Network
 
@@ -14,17 +17,19 @@ PREFIX_MAX = 20  # an inferred CIDR is at least as large as a /20
 def add_service_network(snapshot: Snapshot) -> None:
     """Set the Service CIDR, and reserve the addresses of the dumped Services."""
     services = snapshot.all("services")
-    taken = {ip for service in services for ip in service["spec"].get("clusterIPs", ()) if is_plain_ipv4(ip)}
-    ranges = sorted(snapshot.all(SERVICE_CIDRS), key=lambda each: name_of(each) != "kubernetes")
-    dumped = [cidr for each in ranges for cidr in each["spec"]["cidrs"] if ":" not in cidr]
-    if dumped:
-        snapshot.service_cidr = dumped[0]
-    elif taken:
-        snapshot.service_cidr = _covering_cidr([int(IPv4Address(ip)) for ip in taken])
+    allocated_ips = {ip for service in services for ip in service["spec"].get("clusterIPs", ()) if is_plain_ipv4(ip)}
+    # The default ServiceCIDR, "kubernetes", comes first.
+    service_cidrs = sorted(snapshot.all(SERVICE_CIDRS), key=lambda each: name_of(each) != "kubernetes")
+    ipv4_cidrs = [cidr for each in service_cidrs for cidr in each["spec"]["cidrs"] if ":" not in cidr]
+    if ipv4_cidrs:
+        snapshot.service_cidr = ipv4_cidrs[0]
+    elif allocated_ips:
+        snapshot.service_cidr = _covering_cidr([int(IPv4Address(ip)) for ip in allocated_ips])
         snapshot.warn("the Service CIDR is taken to be the range that covers the dumped Services", [snapshot.service_cidr], minor=True)
     ipv6_services = (key_of(service) for service in services if any(":" in ip for ip in service["spec"].get("clusterIPs", ())))
     snapshot.warn("new Pods and Services get IPv4 addresses only, although Services have IPv6 ones", ipv6_services, minor=True)
-    first_free_ip = next((str(ip) for ip in IPv4Network(snapshot.service_cidr).hosts() if str(ip) not in taken), "None")
+    # The API server's own Service, "kubernetes", gets the first free address if the dump lacks it.
+    first_free_ip = next((str(ip) for ip in IPv4Network(snapshot.service_cidr).hosts() if str(ip) not in allocated_ips), "None")
     ports = [{"name": "https", "port": 443, "targetPort": APISERVER_PORT}]
     spec = {
         "clusterIP": first_free_ip,
@@ -41,5 +46,6 @@ def add_service_network(snapshot: Snapshot) -> None:
 
 
 def _covering_cidr(addresses: list[int]) -> str:
+    """Return the smallest CIDR, of at least a /20, that contains all these IPv4 addresses."""
     common_bits = 32 - (min(addresses) ^ max(addresses)).bit_length()
     return str(IPv4Network((min(addresses), min(common_bits, PREFIX_MAX)), strict=False))

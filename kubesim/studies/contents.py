@@ -70,5 +70,7 @@ class ClusterContents:
             cluster.apply(generators.deployments(self.pods, nodes, cluster.kernel.rng("workload")))
         if self.demand is not None:
             self.demand.apply(cluster)
-        for fault in parse_scenario(self.faults[0], cluster.faults.target, self.faults[1]) if self.faults else ():
-            cluster.faults.schedule(fault)
+        if self.faults:
+            scenario_text, file_name = self.faults
+            for fault in parse_scenario(scenario_text, cluster.faults.target, file_name):
+                cluster.faults.schedule(fault)

@@ -1,7 +1,7 @@
-"""Adapt the configuration of a cluster for ``replay`` and ``compare``.
+"""Adapt the configuration of a cluster for the functions ``replay`` and ``compare``.
 
-The functions here select a subset of the nodes, complete the scheduler's configuration, and prepare the nodes for a trace of recorded
-jobs: containers start instantly, GPUs can be shared, and resources can be overcommitted.
+The functions here select a subset of the nodes, complete the scheduler's configuration, and prepare the nodes for replaying a *trace*, a
+recording of a real cluster's jobs. In a replay, containers start instantly, GPUs can be shared, and resources can be overcommitted.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -28,11 +28,12 @@ from kubesim.workload.traces.csv_rows import Warn
 from kubesim.workload.traces.reading import Trace
 from kubesim.workload.traces.rows import IMAGE
 
-ADDRESSES_DEFAULT = 253  # the Pod IP addresses in a node's default podCIDR
-NETWORK_BITS_MAX = 17  # the host bits of the largest podCIDR
+DEFAULT_POD_IP_COUNT = 253  # the Pod IP addresses in a node's default podCIDR
+HOST_BITS_MAX = 17  # the host bits of the largest podCIDR
 OVERCOMMIT_MAX = 100
-LARGE_NETWORKS = 11 << 24  # 11.0.0.0, the address from which larger podCIDRs are allocated
-INSTANT = Latencies(sandbox_ns=(0, 0), start_ns=(0, 0), resolve_ns=(0, 0), stop_ns=(0, 0))  # a recorded duration includes these
+LARGE_CIDRS_START = 11 << 24  # 11.0.0.0, the address from which larger podCIDRs are allocated
+# The kubelet adds no latency, because the durations in a trace already include it.
+INSTANT = Latencies(sandbox_ns=(0, 0), start_ns=(0, 0), resolve_ns=(0, 0), stop_ns=(0, 0))
 
 
 class InstantModel(DefaultModel):
@@ -56,11 +57,11 @@ def node_subset(nodes: Sequence[Object], count: int | None) -> list[Object]:
 
 def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: object = 1) -> ClusterConfig:
     """Return the configuration with containers that start at once, GPUs that can be shared, and overcommitted nodes."""
-    factors = _factors(overcommit)
+    factors = _overcommit_factors(overcommit)
     model = config.model or (config.kubelet.model if config.kubelet else None) or InstantModel()
     is_pod_per_core = trace is not None and trace.is_pod_per_core
 
-    @IdentityMemo  # the nodes of one template share their status
+    @IdentityMemo  # caches by the identity of the argument, since the nodes of one template share one status object
     def prepared_status(status: Object) -> Any:
         node = {"status": _overcommitted(status, factors)}
         changed = with_share_resource(_with_pod_per_core(node) if is_pod_per_core else node)["status"]
@@ -78,10 +79,10 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: obj
     autoscaler = config.autoscaler
     if autoscaler is not None:
         autoscaler = replace(autoscaler, pools=tuple(map(prepared_pool, autoscaler.pools)), replaces_bare_pods=True)
-    return replace(config, nodes=tuple(_with_addresses(map(prepared, config.nodes))), model=model, autoscaler=autoscaler)
+    return replace(config, nodes=tuple(_with_large_pod_cidrs(map(prepared, config.nodes))), model=model, autoscaler=autoscaler)
 
 
-def _factors(overcommit: object) -> dict[str, Fraction]:
+def _overcommit_factors(overcommit: object) -> dict[str, Fraction]:
     """Return the overcommit factor of each resource, omitting factors of 1. Raises ValueError for an invalid factor."""
     given = dict(overcommit) if isinstance(overcommit, Mapping) else dict.fromkeys((CPU, MEMORY), overcommit)
     for name, factor in given.items():
@@ -103,31 +104,34 @@ def _overcommitted(status: Object, factors: Mapping[str, Fraction]) -> Object:
 def _with_pod_per_core(node: Object) -> Object:
     """Raise a node's default limit of 110 Pods to its number of cores, for traces in which each Pod takes one core."""
     amounts = amounts_of(node["status"].get("allocatable"))
-    if amounts.get("pods") != int(CAPACITY["pods"]) or (cores := amounts.get("cpu", 0) // 1000) <= amounts["pods"]:
+    cores = amounts.get("cpu", 0) // 1000
+    if amounts.get("pods") != int(CAPACITY["pods"]) or cores <= amounts["pods"]:
         return node
     raised = {field: {**node["status"].get(field, {}), "pods": str(cores)} for field in ("capacity", "allocatable")}
     return {**node, "status": {**node["status"], **raised}}
 
 
-def _with_addresses(nodes: Iterable[Object]) -> Iterator[Object]:
+def _with_large_pod_cidrs(nodes: Iterable[Object]) -> Iterator[Object]:
     """Give a larger podCIDR to each node that allows more Pods than the default podCIDR has addresses for."""
-    address = LARGE_NETWORKS
+    address = LARGE_CIDRS_START
     for node in nodes:
-        count = node_amounts(node["status"]["allocatable"]).get(PODS, 0)
-        if count <= ADDRESSES_DEFAULT or "podCIDR" in (spec := node.get("spec") or {}):
+        pod_limit = node_amounts(node["status"]["allocatable"]).get(PODS, 0)
+        spec = node.get("spec") or {}
+        if pod_limit <= DEFAULT_POD_IP_COUNT or "podCIDR" in spec:
             yield node
             continue
-        bits = min((count + 2).bit_length(), NETWORK_BITS_MAX)
-        address = -(-address >> bits) << bits  # round up to a multiple of the network's size
-        yield {**node, "spec": {**spec, "podCIDR": str(IPv4Network((address, 32 - bits)))}}
-        address += 1 << bits
+        host_bits = min((pod_limit + 2).bit_length(), HOST_BITS_MAX)
+        address = -(-address >> host_bits) << host_bits  # round up to a multiple of the network's size
+        yield {**node, "spec": {**spec, "podCIDR": str(IPv4Network((address, 32 - host_bits)))}}
+        address += 1 << host_bits
 
 
 def with_share_resource(node: Object) -> Object:
     """Return the node with an extra resource that counts its GPUs in thousandths, so that Pods can request fractions of a GPU."""
     status = dict(node["status"])
     for field in ("capacity", "allocatable"):
-        if GPU in (status.get(field) or ()) and (gpus := amounts_of(status[field])[GPU]):
+        gpus = amounts_of(status[field])[GPU] if GPU in (status.get(field) or ()) else 0
+        if gpus:
             status[field] = {**status[field], SHARE_RESOURCE: str(gpus * WHOLE)}
     return {**node, "status": status}
 
@@ -138,11 +142,11 @@ def scheduler_arguments(options: Mapping[str, Any], trace: Trace | None, warn: W
     The configuration enables the user's plugins and those that the trace needs, and has a profile for Pods that name no scheduler.
     """
     plugins = tuple(options.get("scheduler_plugins", ()))
-    has_shares = trace is not None and any(SHARE_LABEL in template.labels for template in trace.templates)
-    if has_shares and not any(issubclass(plugin, GpuDevices) for plugin in plugins):
+    has_gpu_sharing = trace is not None and any(SHARE_LABEL in template.labels for template in trace.templates)
+    if has_gpu_sharing and not any(issubclass(plugin, GpuDevices) for plugin in plugins):
         plugins = (GpuDevices, *plugins)
     scheduler = with_plugins(options.get("scheduler_config"), plugins)
-    if trace is not None and trace.gang_J.any():
+    if trace is not None and trace.gang_J.any():  # ``gang_J`` has one flag per job: whether its Pods must start together
         scheduler = with_plugin(scheduler, GangScheduling)
     profiles = scheduler.profiles
     names = [profile.scheduler_name for profile in profiles]

@@ -1,6 +1,7 @@
-"""``whatif.capacity``: count how many more Pods or sets of workloads fit.
+"""The what-if analysis ``whatif.capacity``: count how many more Pods fit into a cluster.
 
-It creates Pods one by one on a copy of the cluster, until the scheduler or a ResourceQuota rejects one.
+It creates Pods one by one on a copy of the cluster, until the scheduler or a ResourceQuota rejects one. If several workloads are given, it
+counts *sets*: one set is all replicas of all these workloads.
 """
 
 import re
@@ -27,8 +28,8 @@ from kubesim.whatif.pods import is_active, node_of, why_pending, workload_of
 from kubesim.whatif.shapes import WorkloadTemplate, prepare_templates, read_manifest
 
 PODS_MAX = 100_000
-PATIENCE_NS = 10 * MINUTE  # for volumes, and for preempted Pods to end
-PROGRESS_PODS = 200
+SCHEDULING_TIMEOUT_NS = 10 * MINUTE  # how long a new Pod may wait for its volumes, and for preempted Pods to end
+PODS_PER_PROGRESS_LINE = 200
 
 
 @dataclass(kw_only=True)
@@ -38,7 +39,7 @@ class Capacity(Answer):
     Attributes:
         fits: How many more fit, in ``unit``.
         unit: "Pod" if one Pod or workload was given. "set" if several were given; then complete copies of all of them are counted.
-        required: How many must fit for the result not to be harmful.
+        required: How many must fit. If fewer do, ``harmful`` is true.
         message: What the scheduler, or admission, says about the first Pod that does not fit; empty if the limit was reached.
         runs_out: The reasons in that message, each with its number of nodes.
         stopped_at: The workload of that Pod.
@@ -87,9 +88,9 @@ def capacity(
     """Count how many more of a Pod, a workload or a mix fit into a copy of the cluster.
 
     Args:
-        cluster: It stays unchanged.
+        cluster: The cluster to analyse. It stays unchanged.
         sources: Manifests, as for ``Cluster.apply``. Objects other than Pods and replicated workloads are applied once.
-        at_least: How many must fit for the result not to be harmful; by default what the manifests ask for.
+        at_least: How many must fit, or else the result is marked ``harmful``. By default, the number that the manifests request.
         limit: Stop after this many Pods.
         progress: Called with a line of text from time to time.
 
@@ -101,15 +102,18 @@ def capacity(
     manifest = read_manifest(*sources)
 
     def experiment(show_progress: Progress) -> Capacity:
-        demand = as_simulated(cluster, manifest)
+        demand = as_simulated(cluster, manifest)  # the manifest, rewritten so that all its Pods get created and scheduled
         templates = prepare_templates(cluster, demand.manifest)
-        run_until_idle(cluster, LEAD_IN)
+        run_until_idle(cluster, LEAD_IN)  # let the work in progress finish first
         unit, required = ("set", 1) if len(templates) > 1 else ("Pod", templates[0].replicas)
         answer = Capacity(unit=unit, required=required if at_least is None else at_least)
-        involved_keys, filler = competing_pod_keys(cluster), _Filler(cluster, answer, show_progress)
+        # ``involved_keys`` names the objects that affect the result. The cluster's warnings about them are added to the answer.
+        involved_keys = competing_pod_keys(cluster)
+        filler = _Filler(cluster, answer, show_progress)
         filler.fill(templates, limit)
         answer.warnings = [*demand.warnings, *(autoscaler_caveat(cluster) if answer.harmful else ())]
         requested_workloads = {template.workload for template in templates}
+        # One existing Pod of each requested workload that already runs in the cluster.
         existing_samples = {name: pod for pod in filler.existing if (name := workload_of(cluster, pod)) in requested_workloads}
         involved_keys += [namespace_of(template.pod) for template in templates if template.workload not in existing_samples]
         involved_keys += map(name_of, cluster.objects("nodes"))
@@ -135,10 +139,12 @@ class _Filler:
         self.last_copies: dict[str, Object] = {}  # the last copy of each workload
 
     def fill(self, templates: Sequence[WorkloadTemplate], limit: int) -> None:
+        """Place Pods or sets until one does not fit or ``limit`` Pods are placed, and complete the answer."""
         answer = self._answer
+        pods_per_unit = sum(template.replicas for template in templates) if len(templates) > 1 else 1
         while len(self._placed) < limit:
             placed = list(self._place_set(templates, limit))
-            if len(placed) < (sum(template.replicas for template in templates) if len(templates) > 1 else 1):
+            if len(placed) < pods_per_unit:
                 break
             self._placed += placed
             answer.fits += 1
@@ -154,7 +160,9 @@ class _Filler:
     def _place_set(self, templates: Sequence[WorkloadTemplate], limit: int) -> Iterator[tuple[WorkloadTemplate, Object]]:
         """Create and yield one Pod, or all Pods of one set. Stop at the first Pod that does not fit."""
         placed_in_set: list[tuple[WorkloadTemplate, Object]] = []
-        for template in (each for each in templates for _ in range(min(each.replicas, limit) if len(templates) > 1 else 1)):
+        is_set = len(templates) > 1
+        template_per_pod = (each for each in templates for _ in range(min(each.replicas, limit) if is_set else 1))
+        for template in template_per_pod:
             try:
                 pod, preempts = self._await_scheduling(self._create(template))
                 message = "" if node_of(pod) else why_pending(pod)
@@ -162,7 +170,7 @@ class _Filler:
                 if error.code != 403 or "exceeded quota" not in error.message:
                     raise ValueError(f"{template.workload}: {error.message}") from None
                 message, preempts = error.message, False
-            if preempts and len(templates) > 1 and any(self._is_gone(other) for _, other in (*self._placed, *placed_in_set)):
+            if preempts and is_set and any(self._is_gone(other) for _, other in (*self._placed, *placed_in_set)):
                 message = "the Pod fits only by preempting another Pod of the mix"
             if message:
                 self._answer.message, self._answer.stopped_at = message, template.workload
@@ -172,8 +180,10 @@ class _Filler:
             yield template, pod
 
     def _create(self, template: WorkloadTemplate) -> Object:
-        number, call = next(self._numbers), self._cluster.apiserver.call
-        if number % PROGRESS_PODS == 0:
+        """Create a copy of the template's Pod under a new name, with PersistentVolumeClaims of its own."""
+        number = next(self._numbers)
+        call = self._cluster.apiserver.call
+        if number % PODS_PER_PROGRESS_LINE == 0:
             self._show_progress(f"{number:,} Pods fit so far")
         name, namespace = f"{name_of(template.pod)[:40].rstrip('.-')}-capacity-{number}", namespace_of(template.pod)
         pod = with_metadata(template.pod, name=name)
@@ -189,7 +199,7 @@ class _Filler:
     def _await_scheduling(self, pod: Object) -> tuple[Object, bool]:
         """Run until a Pod is bound or finally unschedulable. Return its latest state, and whether it preempted other Pods."""
         kernel, peek = self._cluster.kernel, self._cluster.apiserver.peek
-        deadline_ns, preempts = kernel.now_ns + PATIENCE_NS, False
+        deadline_ns, preempts = kernel.now_ns + SCHEDULING_TIMEOUT_NS, False
         has_claims = bool(claims_of_pod(pod) or pod["spec"].get("resourceClaims"))
         while not node_of(pod) and not self._cluster.converged and kernel.now_ns < deadline_ns:
             kernel.run_due(kernel.next_time())
@@ -200,5 +210,5 @@ class _Filler:
         return pod, preempts
 
     def _is_gone(self, pod: Object) -> bool:
-        now = self._cluster.apiserver.peek("pods", namespace_of(pod), name_of(pod))
-        return now is None or uid_of(now) != uid_of(pod) or "deletionTimestamp" in now["metadata"]
+        current = self._cluster.apiserver.peek("pods", namespace_of(pod), name_of(pod))
+        return current is None or uid_of(current) != uid_of(pod) or "deletionTimestamp" in current["metadata"]

@@ -32,7 +32,7 @@ class Impact:
         budgets: Each PodDisruptionBudget that had fewer ready Pods than it demands, with the seconds; None if it did not recover.
         pending: The new Pods without a node, by workload.
         degraded: How many fewer ready Pods each workload has at the end, for any reason.
-        refused: The workloads whose replacements admission refuses.
+        refused: The workloads whose replacement Pods are rejected by admission control.
         reasons: The cause for each workload in ``pending`` or ``degraded``.
         moved: The Pods that were replaced on a node: ``workload``, ``pod``, ``from``, ``replacement`` and ``to``.
         lost: Pods without a controller, which nothing creates again.
@@ -57,7 +57,7 @@ class Impact:
         return f" The autoscaler adds {counted(count, 'node')}." if count else ""
 
     def harm_sections(self) -> Sequence[Section]:
-        """The tables of what went wrong."""
+        """Return the report tables that list what went wrong."""
         workloads = [(name, self.pending.get(name, 0), self.degraded.get(name, 0), why) for name, why in self.reasons.items()]
         return [
             Section("Services without a ready endpoint", ("Service", "For"), [(k, downtime(v)) for k, v in self.services.items()]),
@@ -82,7 +82,7 @@ class ImpactTracker:
         self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
         self._initial_pods = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
         self._on_node: defaultdict[str, list[Object]] = defaultdict(list)
-        self._ready: set[str] = set()
+        self._ready: set[str] = set()  # the uids of the Pods that are ready now
         self._changed: dict[str, Object | None] = {}  # the latest state of each changed Pod by uid; None if it was deleted
         self._warnings: dict[tuple[str, str], str] = {}  # the last warning Event by namespace and name
         self._failed_creators: set[str] = set()  # the uids of controllers that failed to create a Pod
@@ -90,7 +90,7 @@ class ImpactTracker:
             self._on_node[node_of(pod)].append(pod)
             self._update_ready(uid, pod)
         self._was_ready = set(self._ready)
-        cluster.apiserver.audit.append(self._on_write)
+        cluster.apiserver.audit.append(self._on_write)  # the API server calls it after each write
 
     def mark_nodes_down(self, nodes: Iterable[str]) -> None:
         """Record that nodes have stopped. Their Pods count as gone at once, before the API reflects the failure."""
@@ -129,15 +129,17 @@ class ImpactTracker:
         changed = self._cluster.autoscaler.history.changes if self._cluster.autoscaler else ()
         impact.node_changes = [as_dict(change, self._start_ns) for change in changed if change.time_ns >= self._start_ns]
         self._read_events()
-        changes: defaultdict[str, tuple[list[Object], list[Object]]] = defaultdict(lambda: ([], []))  # gone, new
+        gone: defaultdict[str, list[Object]] = defaultdict(list)  # by workload: the initial Pods that no longer run
+        new: defaultdict[str, list[Object]] = defaultdict(list)  # by workload: the Pods that were created since
         for uid, pod in self._changed.items():
-            old, is_alive = self._initial_pods.get(uid), pod is not None and self._is_alive(pod)
+            old = self._initial_pods.get(uid)
+            is_alive = pod is not None and self._is_alive(pod)
             if old is not None and not is_alive and not stays_with_node(old):
-                changes[workload_of(self._cluster, old)][0].append(old)
+                gone[workload_of(self._cluster, old)].append(old)
             elif old is None and pod is not None and is_alive and not stays_with_node(pod):
-                changes[workload_of(self._cluster, pod)][1].append(pod)
-        for workload, (gone, new) in sorted(changes.items()):
-            self._add_workload(impact, workload, sorted(gone, key=key_of), sorted(new, key=key_of))
+                new[workload_of(self._cluster, pod)].append(pod)
+        for workload in sorted(gone.keys() | new.keys()):
+            self._add_workload(impact, workload, sorted(gone[workload], key=key_of), sorted(new[workload], key=key_of))
         return impact
 
     def _read_events(self) -> None:
@@ -149,24 +151,31 @@ class ImpactTracker:
                 self._failed_creators.add(involved.get("uid", ""))
 
     def _add_workload(self, impact: Impact, workload: str, gone: list[Object], new: list[Object]) -> None:
+        """Add one workload's effects to ``impact``, given its Pods that no longer run (``gone``) and its ``new`` Pods."""
         impact.lost_data += [key_of(pod) for pod in gone if any("emptyDir" in volume for volume in pod["spec"].get("volumes", ()))]
         if gone and controller_of(gone[0]) is None:
             impact.lost.append(key_of(gone[0]))
             return
-        placed, waiting = [pod for pod in new if node_of(pod)], [pod for pod in new if not node_of(pod)]
-        names = set(map(key_of, placed))
-        for old, pod in zip(sorted(gone, key=lambda old: key_of(old) not in names), placed):  # a StatefulSet's Pod keeps its name
+        placed = [pod for pod in new if node_of(pod)]
+        waiting = [pod for pod in new if not node_of(pod)]
+        placed_keys = set(map(key_of, placed))
+        # Pair each old Pod with a replacement. Those whose name is in use again, as in a StatefulSet, are paired first.
+        for old, pod in zip(sorted(gone, key=lambda old: key_of(old) not in placed_keys), placed):
             move = {"pod": key_of(old), "from": node_of(old), "replacement": key_of(pod), "to": node_of(pod)}
             impact.moved.append({"workload": workload, **move})
         missing = sum(uid_of(pod) in self._was_ready for pod in gone) - sum(uid_of(pod) in self._ready for pod in new)
         if missing > 0 and not self._has_completed(gone[0]):
-            impact.degraded[workload], impact.reasons[workload] = missing, self._why_degraded(gone, placed)
+            impact.degraded[workload] = missing
+            impact.reasons[workload] = self._why_degraded(gone, placed)
             is_refused = len(new) < len(gone) and (controller_of(gone[0]) or {})["uid"] in self._failed_creators
-            impact.refused += [workload] if is_refused else []
+            if is_refused:
+                impact.refused.append(workload)
         if waiting:
-            impact.pending[workload], impact.reasons[workload] = len(waiting), without_preemption(why_pending(waiting[0]))
+            impact.pending[workload] = len(waiting)
+            impact.reasons[workload] = without_preemption(why_pending(waiting[0]))
 
     def _has_completed(self, pod: Object) -> bool:
+        """Whether the Pod belongs to a Job that is complete."""
         owner = controller_of(pod) or {}
         job = self._cluster.apiserver.peek("jobs.batch", namespace_of(pod), owner["name"]) if owner["kind"] == "Job" else None
         return job is not None and is_true(job, "Complete")

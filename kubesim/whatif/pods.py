@@ -1,4 +1,7 @@
-"""Pod helpers for what-if questions: the owning workload, the reason for being pending, and resource totals."""
+"""Pod helpers for the what-if analyses, such as ``drain`` and ``capacity``.
+
+They find a Pod's workload, the reason why it is pending, and the total resources that Pods request or leave free.
+"""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -12,7 +15,7 @@ from kubesim.cluster.draining import stays_with_node
 from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, is_terminal
 from kubesim.types import Object
 
-OWNERS_MAX = 8  # owner references can form a cycle
+OWNERS_MAX = 8  # how many owner references to follow at most, because they can form a cycle
 
 
 def is_active(pod: Object) -> bool:
@@ -31,7 +34,7 @@ def has_scheduler(cluster: Cluster, pod: Object) -> bool:
 
 
 def pods_on(cluster: Cluster, nodes: Iterable[str]) -> list[Object]:
-    """The active Pods of some nodes, without those of DaemonSets and mirror Pods."""
+    """Return the active Pods on the named nodes, except DaemonSet Pods and mirror Pods."""
     names = set(nodes)
     return [pod for pod in cluster.objects("pods") if node_of(pod) in names and is_active(pod) and not stays_with_node(pod)]
 
@@ -42,7 +45,10 @@ def is_replaceable(pod: Object) -> bool:
 
 
 def workload_of(cluster: Cluster, obj: Object) -> str:
-    """Return ``namespace/Kind/name`` of a Pod's workload, following owners through ReplicaSets and Jobs. A bare Pod is its own."""
+    """Return ``namespace/Kind/name`` of a Pod's workload, following owners through ReplicaSets and Jobs.
+
+    A Pod without a controller counts as a workload itself.
+    """
     namespace, kind, name = namespace_of(obj), obj["kind"], name_of(obj)
     for _ in range(OWNERS_MAX):
         owner = controller_of(obj) if kind in ("Pod", "ReplicaSet", "Job") else None

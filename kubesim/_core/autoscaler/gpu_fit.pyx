@@ -1,4 +1,6 @@
-"""Check whether a Pod's GPU request fits on a row (node), counting the Pods that an autoscaler has tentatively moved there.
+"""Check whether a Pod's GPU request fits on a node, counting the Pods that a node autoscaler has tentatively moved there.
+
+An autoscaler makes such moves to find out whether it can remove a node. A row is a node's index in the scheduler's node table.
 
 This gives the result of the ``GpuDevices`` filter without first applying those moves to the node table in full, which would be slow.
 tests/autoscaler/test_search.py compares it with that plugin.
@@ -13,7 +15,10 @@ from kubesim._core.scheduler.gpus cimport largest_need, subtract_best_fit
 
 @cython.final
 cdef class GpuFitChecker:
-    """The GPU check for one node table. Pods that were tentatively removed still count, since their old row is never searched."""
+    """The GPU check for one node table.
+
+    A Pod that was tentatively moved away still counts on its old row. That is harmless, because the autoscaler never searches that row.
+    """
 
     def __init__(self, table):
         self.gpus = table.gpus
@@ -21,13 +26,16 @@ cdef class GpuFitChecker:
         self.gpus.sync()
 
     cdef bint fits(self, Py_ssize_t row, PodBase pod, list tentative_pods) except -1:
-        """Return whether a Pod's GPUs fit on a row. ``tentative_pods``, unless None, also count, each on its ``tentative_row``."""
+        """Return whether a Pod's GPU request fits on a row.
+
+        The moves in the table's undo log are counted. So is each of ``tentative_pods`` (which may be None), on its ``tentative_row``.
+        """
         cdef int64_t need = self.gpus.need(pod.info)
         if not need:
             return True
         cdef dict pods_on_row = self.gpus.pods[row]
-        cdef Py_ssize_t count = self.gpus.compute_free(row, pods_on_row.values(), None)
-        cdef int64_t *free = &self.gpus.scratch_G[0]
+        cdef Py_ssize_t count = self.gpus.compute_free(row, pods_on_row.values(), None)  # the number of GPUs on the row
+        cdef int64_t *free = &self.gpus.scratch_G[0]  # the free part of each GPU, which ``compute_free`` has written there
         cdef PodBase other
         if not count:
             return False
@@ -37,7 +45,7 @@ cdef class GpuFitChecker:
         for other in tentative_pods or ():
             if other.tentative_row == row:
                 subtract_pod(self, free, count, other)
-        return largest_need(free, count) >= need
+        return largest_need(free, count) >= need  # ``largest_need`` is the largest request that still fits
 
 
 cdef inline int subtract_pod(GpuFitChecker checker, int64_t *free, Py_ssize_t count, PodBase pod) except -1:

@@ -1,5 +1,6 @@
-# Declarations for quota.pyx. The cohort is the set of all owners, who may borrow each other's unused quota, as in Kueue.
-# Dimension key: J jobs, O owners, K limited resources.
+# Declarations for quota.pyx, which tracks the resource quota of each job owner in a batch queue.
+# The cohort is the set of all owners, who may borrow each other's unused quota, as in Kueue.
+# The suffix of an array names its dimensions: J jobs, O owners, K limited resources.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -14,8 +15,8 @@ cdef class Quota:
     cdef int64_t[::1] idle_K               # the unused quota of the whole cohort
     cdef int64_t[::1] charged_J            # equals ``generation`` for a job that counts against its quota
     cdef int64_t generation                # incremented to clear ``charged_J`` in O(1)
-    cdef Py_ssize_t width
-    cdef readonly bint borrowing
+    cdef Py_ssize_t width                  # the number of limited resources
+    cdef readonly bint borrowing           # whether owners may borrow
 
     cdef bint covers(self, const int64_t *demand, Py_ssize_t owner, bint may_borrow) noexcept
     cpdef bint admits(self, Py_ssize_t job, bint may_borrow) noexcept

@@ -1,8 +1,8 @@
-"""Track how much of its resource quota each job owner has left, for the batch queue of a replay.
+"""Track how much of its resource quota each job owner has left, for the batch queue that is used when a job trace is replayed.
 
 All owners form one *cohort*, as in Kueue: with ``borrowing``, an owner may exceed its quota by using what the others leave unused.
 
-Dimension key: J jobs, O owners, K limited resources.
+The suffix of an array names its dimensions: J jobs, O owners, K limited resources. quota.pxd describes each field.
 """
 
 cimport cython
@@ -53,7 +53,8 @@ cdef class Quota:
         return self.charged_J[job] == self.generation
 
     cdef void set_charged(self, Py_ssize_t job, bint is_charged) noexcept:
-        cdef int64_t sign = <int> is_charged - <int> self.is_charged(job)
+        """Charge a job to its owner's quota, or remove that charge."""
+        cdef int64_t sign = <int> is_charged - <int> self.is_charged(job)  # 1 to charge, -1 to refund, 0 if nothing changes
         cdef Py_ssize_t column
         self.charged_J[job] = self.generation if is_charged else 0
         for column in range(self.width):
@@ -62,6 +63,6 @@ cdef class Quota:
 
     cdef void reset(self) noexcept:
         """Remove the charges of all jobs."""
-        self.generation += 1
+        self.generation += 1  # a job is charged only while its entry in ``charged_J`` equals the generation
         self.left_OK[:, :] = self.nominal_OK
         self.idle_K[:] = self.total_K

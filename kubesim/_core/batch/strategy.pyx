@@ -1,7 +1,10 @@
 """The interface that decides which jobs of a batch queue start. The ``Dispatcher`` calls it and carries out the results.
 
-A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. A *decision* is one pass over the queue. A *trial* is a
-dry run of the scheduler, for jobs whose fit does not follow from resource amounts alone.
+A *unit* is a group of Pods that start together: a gang, or one Pod of a job of independent Pods. It is identified by the number of its
+first Pod, which is also its largest. A *decision* is one pass over the queue. A *trial* is a dry run of the scheduler, for jobs whose fit
+does not follow from resource amounts alone.
+
+The suffix of an array names its dimensions: J jobs, P Pods, N nodes, C resource columns.
 """
 
 from libc.stdint cimport int64_t
@@ -28,19 +31,23 @@ cdef class Strategy:
         raise NotImplementedError
 
     cdef Py_ssize_t next_start(self) except -3:
-        """Return the next unit to start, FINISHED or SUSPEND. The previous unit must have been placed by now."""
+        """Return the next unit to start. The previous unit must have been placed by now.
+
+        Return FINISHED if the decision is over, or SUSPEND if the caller must first suspend the units in ``victims``.
+        """
         raise NotImplementedError
 
     cdef bint needs_trial(self, Py_ssize_t unit) noexcept:
         """Return whether only a trial can tell if a unit fits, given that it would fit if all its Pods were like its smallest."""
-        cdef UnitRequest most = self.resources.request_like(unit, unit)
+        cdef UnitRequest most = self.resources.request_like(unit, unit)  # as if all its Pods were like its first and largest
         if self.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_IF_TIGHT:
+            # ``resources.count`` returns how many such Pods fit in the free resources, and ``most.count`` is how many the unit has.
             return self.resources.count(self.resources.free_NC, &most) < most.count
         return self.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_ALWAYS
 
     cdef bint fits_now(self, Py_ssize_t unit) except -1:
         """Return whether the scheduler can place a unit now, without preemption."""
-        cdef UnitRequest request = self.resources.lower_request(unit)
+        cdef UnitRequest request = self.resources.lower_request(unit)  # as if all its Pods were like its smallest
         if self.resources.count(self.resources.free_NC, &request) < request.count:
             return False
         return not self.needs_trial(unit) or self.trials.fits(unit, None)

@@ -1,17 +1,17 @@
-# The Raft log. As in etcd's raft library, entries are "unstable" until they are durable in storage.
+# Declarations for log.pyx, the Raft log. The names follow etcd's raft library: entries are "unstable" until they are durable in storage.
 from libc.stdint cimport int64_t, uint64_t
 
 
 cdef enum:                      # what find_term returns in place of a term
-    COMPACTED = -2
-    UNAVAILABLE = -3
+    COMPACTED = -2              # the entry was discarded
+    UNAVAILABLE = -3            # the index is beyond the last entry
 
 
-cdef class MemoryStorage:
+cdef class MemoryStorage:       # the durable part of the log
     cdef list stored            # stored[0] is a placeholder with the index and term of the last discarded entry
     cdef int64_t offset         # the index of stored[0]
-    cdef public object hard_state
-    cdef public object snapshot_state
+    cdef public object hard_state       # the term, vote and commit index
+    cdef public object snapshot_state   # the newest snapshot
 
     cdef int replace(self, list entries) except -1
     cdef int64_t last(self) except? -1
@@ -31,7 +31,7 @@ cdef class RaftLog:             # applied <= applying <= committed <= last index
     cdef readonly int64_t applied
     cdef uint64_t applying_bytes                # the size of the entries that were handed to the application and are not yet applied
     cdef uint64_t applying_bytes_max
-    cdef bint applying_paused                   # that limit is reached, so no more entries are handed out
+    cdef bint applying_paused                   # ``applying_bytes_max`` is reached, so no more entries are handed out
 
     cdef int64_t first(self) except? -1
     cdef int64_t last(self) except? -1

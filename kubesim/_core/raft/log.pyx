@@ -1,5 +1,8 @@
 """The Raft log: a durable part in storage, an unstable part in memory, and how much of it is committed and applied.
 
+Entries are *unstable* until they are durable. Committed entries are *applying* from when they are handed to the application until it
+reports them as applied. The method names follow those of etcd's raft library.
+
 Upstream: raft/log.go, log_unstable.go, storage.go.
 """
 
@@ -22,6 +25,7 @@ cdef list limit_size(list entries, uint64_t size_max):
 
 
 cdef int64_t require_term(int64_t found) except -1:
+    # Return a result of find_term if it is a term, and otherwise raise the error that it stands for.
     if found == COMPACTED:
         raise Compacted
     if found == UNAVAILABLE:
@@ -30,6 +34,7 @@ cdef int64_t require_term(int64_t found) except -1:
 
 
 cdef object placeholder(int64_t term, int64_t index):
+    # Return the empty entry that a storage starts with. It keeps the term and index of the last discarded entry.
     return Entry(term, index, NORMAL, None)
 
 
@@ -253,6 +258,7 @@ cdef class RaftLog:
         return False
 
     cdef int restore(self, object snapshot) except -1:
+        # Replace the log by a snapshot from the leader. The snapshot is unstable until stable_snapshot_to is called.
         self.committed = snapshot.index
         self.unstable_offset = self.unstable_in_progress = self.committed + 1
         self.unstable_entries = []
@@ -296,6 +302,7 @@ cdef class RaftLog:
     # -- applying committed entries
 
     cdef int64_t appliable_max(self, bint allow_unstable) noexcept:
+        # Return the highest index that may be applied. With allow_unstable, a committed entry need not be durable on this member.
         return self.committed if allow_unstable else min(self.committed, self.unstable_offset - 1)
 
     cdef bint has_committed_entries(self, bint allow_unstable) noexcept:
@@ -309,6 +316,7 @@ cdef class RaftLog:
         return tuple(self.slice(self.applying + 1, self.appliable_max(allow_unstable) + 1, self.applying_bytes_max - self.applying_bytes))
 
     cdef void accept_applying(self, int64_t index, uint64_t size_bytes, bint allow_unstable) noexcept:
+        # Record that the entries up to index were handed to the application. Pause if the size limit is reached or has cut them short.
         self.applying = index
         self.applying_bytes += size_bytes
         self.applying_paused = self.applying_bytes >= self.applying_bytes_max or index < self.appliable_max(allow_unstable)

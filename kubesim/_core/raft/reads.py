@@ -16,8 +16,8 @@ class PendingRead:
 
     def __init__(self, request: Message, index: int) -> None:
         self.request = request
-        self.index = index
-        self.acks: set[int] = set()
+        self.index = index  # the leader's commit index when the request arrived
+        self.acks: set[int] = set()  # the IDs of the members that have confirmed the leadership
 
 
 class ReadOnly:

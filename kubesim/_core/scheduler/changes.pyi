@@ -1,3 +1,5 @@
+"""Type stubs for tracking which rows (nodes) of the scheduler's node table have changed. changes.pyx has the documentation."""
+
 from collections.abc import Iterable
 
 import numpy as np

@@ -1,4 +1,7 @@
-"""Track which rows of the node table have changed, so that caches recompute only those. Each row is one node.
+"""Track which rows of the scheduler's node table have changed, so that caches recompute only those. Each row is one node.
+
+A ``ChangeLog`` lists the rows as they change. ``RowChanges`` reads several logs and keeps the changed rows in a linked list, the latest
+change first, so that a cache can find all rows that changed since its last update. An array with the suffix ``_N`` has one entry per row.
 
 The reference implementation is in tests/scheduler/test_backlog_search.py.
 """
@@ -63,6 +66,7 @@ cdef class RowChanges:
     def __init__(self, table, logs, bint tracks_amounts=False):
         self.rows, self.names = table.rows, table.names
         self.logs = [<ChangeLog?> log for log in logs]
+        # All read positions start too far back, so that the first ``read_logs`` marks every row as changed.
         self.positions = [-1] * len(self.logs)
         self.tracks_amounts, self.amounts_position = tracks_amounts, -RING_SIZE - 1
         self.changed_at = self.changed_at_N = np.zeros(0, np.int64)
@@ -87,7 +91,7 @@ cdef class RowChanges:
             self.tick()
             for index in range(position - log.start, len(log.entries)):
                 self.mark_row(log.entries[index])
-        if self.changed_at.shape[0] != self.rows.count_N.shape[0]:
+        if self.changed_at.shape[0] != self.rows.count_N.shape[0]:  # the table has grown
             self.tick()
         return 0
 
@@ -126,7 +130,7 @@ cdef class RowChanges:
         self.changed_at[row] = self.clock
         if row == self.newest:
             return
-        if is_listed:
+        if is_listed:  # unlink the row from its old position
             self.older_N[self.newer_N[row]] = self.older_N[row]
             if self.older_N[row] >= 0:
                 self.newer_N[self.older_N[row]] = self.newer_N[row]

@@ -1,4 +1,4 @@
-"""The MVCC store."""
+"""Declarations for revision_store.pyx, etcd's multi-version (MVCC) key-value store. Each write is stored as one ``KeyValue`` record."""
 
 from libc.stdint cimport int32_t, int64_t
 
@@ -8,13 +8,13 @@ from kubesim._core.store.records cimport KeyValue
 cdef class Listener:                # a one-shot callback for the next write
     cdef RevisionStore store        # None once the listener is closed
     cdef object function
-    cdef readonly bint is_armed
+    cdef readonly bint is_armed     # whether the next write calls ``function``
     cdef public bint skips_lazy_values   # ignore writes of a LazyValue (a value that is built on first read)
 
 cdef class RevisionStore:
-    cdef KeyIndex index
-    cdef list heads                 # by the key's slot (its number in the index): its newest record; None for a free slot
-    cdef list log                   # the records from compact_revision on, in (revision, sub) order
+    cdef KeyIndex index             # the keys in order; it gives each key a small number, its slot
+    cdef list heads                 # each key's newest record, by slot; None for a free slot
+    cdef list log                   # the records from compact_revision on, in (revision, sub-revision) order
     cdef int64_t log_start          # the position of log[0] among all changes ever made
     cdef readonly int64_t revision
     cdef readonly int64_t compact_revision

@@ -1,11 +1,13 @@
-"""The MVCC store: every revision of every key, and the log of changes.
+"""etcd's multi-version (MVCC) key-value store. It keeps every revision of every key, and a log of the changes for watches.
 
-Keys are non-empty bytes. Values are any Python objects, and are not inspected. Each write is one record (``records.pyx``), and a
+Keys are non-empty bytes. Values are any Python objects, and are not inspected. Each write is one record (a ``KeyValue``), and a
 record with version 0 is a delete. A ``LazyValue`` is a value that is built when it is first read.
 
 - ``KeyIndex`` gives each key a small number, its slot, and ``heads[slot]`` is the key's newest record. A key with a lease is sorted into
   the index only when a range read needs it, since most such keys expire first.
-- ``log`` has the records in (revision, sub-revision) order. Watchers read slices of it.
+- The index keeps the sorted keys in blocks called leaves, and a ``Cursor`` is a position in a leaf. A key is *live* if it exists now.
+- ``log`` has the records in (revision, sub-revision) order. Watchers read slices of it. The sub-revision, ``sub``, numbers the changes of
+  one transaction from 0. ``RevisionStore.sub`` is the next such number, so it is nonzero only while a transaction has uncommitted changes.
 - A read at an old revision walks back from the newest record over ``older`` and ``skip`` links. There is one skip link per record, chosen
   so that any record is found in O(log n) steps (Myers, "An applicative random-access stack", 1983).
 - Compaction cuts the ``older`` links and drops the start of the log. Reference counting then frees the records.
@@ -224,7 +226,10 @@ cdef class RevisionStore:
             record = KeyValue.__new__(KeyValue)
             self.write(record, self.index.find(previous.key), previous.key, None, 0, True)
         self.in_transaction = was_in_transaction
-        result.revision = self.revision + (self.sub > 0) if was_in_transaction else self.finish_revision()
+        if was_in_transaction:
+            result.revision = self.revision + (self.sub > 0)  # the revision that the caller's transaction will commit
+        else:
+            result.revision = self.finish_revision()
         return result
 
     def replicate(self, list changes not None):
@@ -265,9 +270,10 @@ cdef class RevisionStore:
     def compact(self, int64_t revision):
         """Discard the history before ``revision``. O(changes discarded).
 
-        Each key keeps its newest record at or below ``revision``, unless that is an earlier delete, and all later ones. The log keeps the
-        changes from ``revision`` on, so that a watch can start there. Raises Compacted, FutureRevision, and ValueError inside a
-        transaction.
+        Each key keeps all its records above ``revision``. It also keeps its newest record at or below ``revision``, unless that record is a
+        delete from before ``revision``. The log keeps the changes from ``revision`` on, so that a watch can start there.
+
+        Raises Compacted, FutureRevision, and ValueError inside a transaction.
         """
         if self.in_transaction:
             raise ValueError("a transaction is open: commit it before compacting")
@@ -330,6 +336,7 @@ cdef class RevisionStore:
     # -- internals
 
     cdef int64_t finish_revision(self) except -1:
+        """Commit the changes of a transaction, if there are any, as one new revision. Return the store's revision."""
         if self.sub:
             self.sub = 0
             self.revision += 1
@@ -426,7 +433,8 @@ cdef class RevisionStore:
     cdef int set_skip_link(self, KeyValue record, KeyValue older) except -1:
         """Set the record's skip link, and untrack the record from the garbage collector if it cannot be in a cycle.
 
-        The link spans the two previous skip links if they are equally long. Otherwise it points to the previous record.
+        ``skip`` is the log position of the link's target, and ``skip_length`` is how many of the key's records it goes back. If the link of
+        the previous record, ``older``, is as long as the link of its target, the new link spans both. Otherwise it points to ``older``.
         """
         cdef KeyValue skip_target
         record.skip = -1
@@ -468,6 +476,7 @@ cdef class RevisionStore:
     # -- ranges
 
     cdef int seek_range(self, object key, object range_end, Cursor* start, Cursor* stop) except -1:
+        """Set the cursors ``start`` and ``stop`` to the bounds of [key, range_end) in the index."""
         if PyBytes_GET_SIZE(key) == 0:
             raise ValueError("the key is empty: a range over everything starts at b'\\0'")
         cdef bint to_end = PyBytes_GET_SIZE(range_end) == 1 and PyBytes_AS_STRING(range_end)[0] == 0
@@ -621,6 +630,7 @@ cdef class RevisionStore:
     def check_log(self):
         """Verify the order of the log and that no revision is missing."""
         cdef KeyValue record
+        # ``before`` and ``here`` are the (revision, sub-revision) of the previous change and of the current one.
         before = (max(self.compact_revision - 1, 1), 0)
         for i, record in enumerate(self.log):
             here = (record.mod_revision, record.sub)

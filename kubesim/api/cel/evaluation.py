@@ -1,7 +1,11 @@
 """Compile a CEL syntax tree into Python closures of the form ``(scope) -> value``.
 
-A scope is a dict of variables. Its entry ``scope[""]`` is a one-item list with the cost so far, to which each closure adds by cel-go's
-rules: an identifier or field access costs 1, constants are folded and free, and a macro costs as much as its expansion.
+A scope is a dict of variables. It also carries the run-time cost, which Kubernetes limits: ``scope[""][0]`` is the cost so far. It is in a
+one-item list so that nested scopes share it. Each closure adds to it by cel-go's rules: an identifier or field access costs 1, constants
+are folded and free, and a macro costs as much as its expansion.
+
+The operands of a syntax tree node are in ``node.parts``; ``parser.Node`` lists them for each kind. Operators are calls, and the conditional
+operator is named ``_?_:_``. ``NONE`` is CEL's empty optional value.
 
 ``&&``, ``||``, ``all`` and ``exists`` ignore an error if another operand determines the result. An unknown variable or function is a
 CompileError; types are checked at run time.
@@ -29,7 +33,7 @@ TYPES = {
         "google.protobuf.Duration", "google.protobuf.Timestamp", "net.IP", "net.CIDR",
     )
 }  # fmt: skip
-NAMESPACED = ("optional", "strings", "math", "base64", "sets", "lists", "format", "ip", "jsonpatch")  # function namespaces
+FUNCTION_NAMESPACES = ("optional", "strings", "math", "base64", "sets", "lists", "format", "ip", "jsonpatch")
 OBJECT, PATCH = "Object", "JSONPatch"  # the types that mutating policies may construct
 CONVERSIONS = frozenset(("bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "uint"))
 
@@ -74,9 +78,9 @@ def type_named(node: Node, variables: Collection[str]) -> str:
 def resolve_callee(node: Node, variables: Collection[str]) -> tuple[str, Node | None]:
     """Return a call's function name and receiver node. A namespaced function such as ``sets.contains`` has no receiver."""
     function, receiver, _ = node.parts
-    word = receiver.parts[0] if receiver is not None and receiver.kind == "name" else ""
-    if word in NAMESPACED and (word not in variables or f"{word}.{function}" in FUNCTIONS):
-        return f"{word}.{function}", None
+    receiver_name = receiver.parts[0] if receiver is not None and receiver.kind == "name" else ""
+    if receiver_name in FUNCTION_NAMESPACES and (receiver_name not in variables or f"{receiver_name}.{function}" in FUNCTIONS):
+        return f"{receiver_name}.{function}", None
     return function, receiver
 
 
@@ -256,11 +260,13 @@ class _Compiler:
         return make
 
     def _bind(self, node: Node, names: frozenset[str]) -> Closure:
+        """Compile ``cel.bind(name, value, body)``, which evaluates ``body`` with one more variable."""
         name, value, body = node.parts
         get, run = self.compile(value, names), self.compile(body, names | {name})
         return lambda scope: run({**scope, name: get(scope)})
 
     def _comprehend(self, node: Node, names: frozenset[str]) -> Closure:
+        """Compile a macro that loops over a list or map, such as ``all``, ``map`` or ``filter``."""
         macro, operand, variables, expressions = node.parts
         inner = [self.compile(expression, names | set(variables)) for expression in expressions]
         return comprehension(macro, self.compile(operand, names), variables, inner)
@@ -270,20 +276,22 @@ class _Compiler:
     def _call(self, node: Node, names: frozenset[str]) -> Closure:
         function, receiver, arguments = node.parts
         if function == "_?_:_":
-            return _conditional(self.compile(arguments[0], names), *(self._attribute(branch, names, 0)[0] for branch in arguments[1:]))
+            condition = self.compile(arguments[0], names)
+            branches = [self._attribute(branch, names, 0)[0] for branch in arguments[1:]]  # the closures, without the attribute cost
+            return _conditional(condition, *branches)
         if function in ("&&", "||"):
             return _logical_operator(function == "||", [self.compile(argument, names) for argument in arguments])
         function, receiver = resolve_callee(node, names)
-        parts = [self.compile(argument, names) for argument in arguments]
+        operands = [self.compile(argument, names) for argument in arguments]
         registry = FUNCTIONS if receiver is None else METHODS
         if function not in registry:
             raise CompileError(self._source, node.position, f"undeclared reference to '{function}' (in container '')")
         if receiver is not None:
-            parts.insert(0, self.compile(receiver, names))
-            if function in ("or", "orValue") and len(parts) == 2:
-                return _optional_fallback(function == "or", *parts)
+            operands.insert(0, self.compile(receiver, names))
+            if function in ("or", "orValue") and len(operands) == 2:
+                return _optional_fallback(function == "or", *operands)
         is_free = function == "in" and len(arguments) == 2 and _is_constant_set(arguments[1])
-        return _function_call(registry[function], parts, (lambda *_: 0) if is_free else CHARGES.get(function))
+        return _function_call(registry[function], operands, (lambda *_: 0) if is_free else CHARGES.get(function))
 
 
 def _optional_contents(value: Any) -> Sequence[Any]:
@@ -294,7 +302,7 @@ def _optional_contents(value: Any) -> Sequence[Any]:
 
 
 def _optional_access(get: Closure, cost: int, get_key: Closure) -> Closure:
-    """``a.?b`` and ``a[?b]``. An absent member costs nothing."""
+    """Build the closure for ``a.?b`` or ``a[?b]``. Accessing an absent member adds nothing to ``cost``."""
 
     def find(scope: Scope) -> Optional:
         found = optional_member(get(scope), get_key(scope))
@@ -310,8 +318,11 @@ def _is_constant_set(node: Node) -> bool:
     return bool(values) and len(values) == len(node.parts) and len(set(map(type, values))) == 1 and values[0] is not None
 
 
-def _function_call(apply: Callable[..., Any], parts: Sequence[Closure], charge: Callable[..., int] | None) -> Closure:
-    """Compile a call. With two arguments, both are evaluated and the call is charged even if one of them fails."""
+def _function_call(apply: Callable[..., Any], operands: Sequence[Closure], charge: Callable[..., int] | None) -> Closure:
+    """Build the closure that calls ``apply``. ``charge`` computes the call's cost from its arguments; without it, the cost is 1.
+
+    With two arguments, both are evaluated and the call is charged even if one of them fails.
+    """
 
     def charge_and_call(scope: Scope, *values: Any) -> Any:
         try:
@@ -326,9 +337,9 @@ def _function_call(apply: Callable[..., Any], parts: Sequence[Closure], charge: 
         except (ValueError, ArithmeticError) as error:
             raise CelError(f"invalid argument: {error}") from error
 
-    if len(parts) != 2:
-        return lambda scope: charge_and_call(scope, *(part(scope) for part in parts))
-    first, second = parts
+    if len(operands) != 2:
+        return lambda scope: charge_and_call(scope, *(operand(scope) for operand in operands))
+    first, second = operands
 
     def call(scope: Scope) -> Any:
         try:

@@ -1,4 +1,7 @@
-"""Evaluate CEL's field, key and index access: ``a.b``, ``a[b]`` and their optional forms ``a.?b`` and ``a[?b]``."""
+"""Evaluate CEL's field, key and index access: ``a.b``, ``a[b]`` and their optional forms ``a.?b`` and ``a[?b]``.
+
+``Optional`` is CEL's optional type, not Python's. Its tuple ``values`` has one item or none, and ``NONE`` is the empty optional.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -9,7 +12,7 @@ from kubesim.api.cel.values import NONE, Optional, equal
 
 
 def member(value: Any, key: Any) -> Any:
-    """A field, a map's value, or a list's item. Raises CelError."""
+    """Return a field, a map's value or a list's item. Raise CelError if it is missing, or if the types do not allow the access."""
     if type(value) is dict and type(key) is str:
         if key in value:
             return value[key]

@@ -1,5 +1,8 @@
 """The Kubernetes CEL libraries for IP addresses, CIDRs and URLs.
 
+Importing this module registers each implementation under its CEL name in the table ``FUNCTIONS`` or ``METHODS``, directly or with the
+decorator ``@function`` or ``@method``. A method gets its receiver as the first argument.
+
 Upstream: apiserver/pkg/cel/library (ip.go, cidr.go, urls.go).
 """
 
@@ -43,8 +46,9 @@ def _address_or_none(text: str) -> Address | None:
         found = ipaddress.ip_address(text)
     except ValueError:
         return None
-    is_mapped = isinstance(found, ipaddress.IPv6Address) and (found.ipv4_mapped is not None or "%" in text)
-    return None if is_mapped else Address(found)
+    # Kubernetes rejects IPv4-mapped IPv6 addresses, and addresses with a zone such as "%eth0".
+    is_forbidden = isinstance(found, ipaddress.IPv6Address) and (found.ipv4_mapped is not None or "%" in text)
+    return None if is_forbidden else Address(found)
 
 
 def _network_or_none(text: str) -> Network | None:

@@ -1,4 +1,6 @@
-"""Render a schema as upstream does in errors: the internal JSONSchemaProps struct as JSON, with all fields under their Go names.
+"""Convert a CRD's OpenAPI schema to the form in which upstream prints it in validation errors.
+
+That form is Go's internal JSONSchemaProps struct as JSON, with all fields present and under their Go names.
 
 Upstream: apiextensions-apiserver/pkg/apis/apiextensions/types_jsonschema.go.
 """

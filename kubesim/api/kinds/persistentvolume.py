@@ -23,7 +23,7 @@ from kubesim.types import Object
 
 RECLAIM_POLICIES = ("Delete", "Recycle", "Retain")
 _SPEC_DEFAULTS = {"persistentVolumeReclaimPolicy": "Retain", "volumeMode": "Filesystem"}
-SOURCES = (  # in upstream's order
+SOURCES = (  # the volume source fields of the spec, in upstream's order
     "hostPath", "gcePersistentDisk", "awsElasticBlockStore", "glusterfs", "flocker", "nfs", "rbd", "quobyte", "cephfs", "iscsi", "cinder",
     "fc", "flexVolume", "azureFile", "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "scaleIO", "local",
     "storageos", "csi",
@@ -45,15 +45,15 @@ def _prepare_create(volume: Object) -> Object:
 
 
 def _capacity_errors(capacity: Object | None) -> list[FieldError]:
-    at = "spec.capacity"
-    errs = [] if capacity else [field.required(at)]
+    path = "spec.capacity"
+    errs = [] if capacity else [field.required(path)]
     if "storage" not in (capacity or {}) or len(capacity or {}) > 1:
-        errs.append(field.not_supported(at, capacity, ("storage",)))
+        errs.append(field.not_supported(path, capacity, ("storage",)))
     for name, amount in (capacity or {}).items():
         if quantity.value(amount) < 0:
-            errs.append(field.invalid(f"{at}[{name}]", quantity.value(amount), "must be a valid resource quantity"))
+            errs.append(field.invalid(f"{path}[{name}]", quantity.value(amount), "must be a valid resource quantity"))
         if quantity.parse(amount).nanos <= 0:
-            errs.append(field.invalid(f"{at}[{name}]", amount, NOT_POSITIVE))
+            errs.append(field.invalid(f"{path}[{name}]", amount, NOT_POSITIVE))
     return errs
 
 
@@ -130,7 +130,8 @@ def _claim_cell(volume: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M) and other fields (S) twice, metadata changes (m), changes to other fields (u).
+    # The order in which an update reports validation errors, one letter per group. Invalid values in the metadata (M) and in other fields
+    # (S) come first, and twice, as in upstream. Forbidden changes to the metadata (m) and to other fields (u) follow.
     update_order="MSMSmu",
     group="",
     version="v1",

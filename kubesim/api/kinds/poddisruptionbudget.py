@@ -32,7 +32,7 @@ def _validate(budget: Object) -> Sequence[FieldError]:
     errs = metadata_errors(budget, check=names.check_path_segment)
     if min_available is not None and max_unavailable is not None:
         policy = spec.get("unhealthyPodEvictionPolicy")
-        error_value = {
+        error_value = {  # the spec under its Go field names, as upstream prints it
             "MinAvailable": min_available,
             "Selector": spec.get("selector"),
             "MaxUnavailable": max_unavailable,
@@ -62,7 +62,7 @@ def _int_or_percent_cell(name: str) -> Any:
 
 
 KIND = Kind(
-    # An update reports errors in this order: other fields (S).
+    # The groups of validation errors that an update reports after the common metadata errors. "S" is invalid values outside the metadata.
     update_order="S",
     group="policy",
     version="v1",

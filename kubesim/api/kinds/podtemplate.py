@@ -26,7 +26,8 @@ def _join_container_field(template: Object, name: str) -> str:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
+    # The order in which an update reports validation errors, one letter per group: forbidden changes to the metadata (m), invalid values
+    # outside the metadata (S), and forbidden changes outside the metadata (u).
     update_order="mSu",
     group="",
     version="v1",

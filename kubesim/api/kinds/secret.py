@@ -49,7 +49,7 @@ def _validate(secret: Object) -> Sequence[FieldError]:
             errs.append(field.required("metadata.annotations[kubernetes.io/service-account.name]"))
     if type_ == "kubernetes.io/basic-auth" and "username" not in data and "password" not in data:
         errs += [field.required("data[username]"), field.required("data[password]")]
-    if type_ == "kubernetes.io/ssh-auth":
+    if type_ == "kubernetes.io/ssh-auth":  # an empty private key counts as missing
         data = {key: value for key, value in data.items() if value}
     errs += [field.required(f"data[{key}]") for key in _REQUIRED_KEYS_BY_TYPE.get(type_, ()) if key not in data]
     if type_ in _DOCKER_CONFIG_TYPES:
@@ -85,7 +85,8 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
+    # The order in which an update reports validation errors, one letter per group: forbidden changes to the metadata (m) and to other
+    # fields (u), then invalid values in the metadata (M) and in other fields (S).
     update_order="muMS",
     group="",
     version="v1",

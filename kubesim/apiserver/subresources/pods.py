@@ -1,5 +1,8 @@
 """The subresources of Pods that change a part of their spec: ephemeralcontainers and resize.
 
+Each public function takes the Pod that the client sent (``new``) and the stored Pod (``old``). It returns the Pod to store, or raises an
+ApiError if the change is invalid.
+
 Upstream: pkg/registry/core/pod/strategy.go (podEphemeralContainersStrategy, podResizeStrategy) and ValidatePodEphemeralContainersUpdate,
 ValidatePodResize.
 """
@@ -17,7 +20,7 @@ from kubesim.apiserver.verbs.update import raise_if_invalid, with_next_generatio
 from kubesim.types import Object
 
 _RESIZABLE = ("cpu", "memory")
-_MIRROR = "kubernetes.io/config.mirror"
+_MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 
 
 def with_ephemeral_containers(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
@@ -29,7 +32,7 @@ def with_ephemeral_containers(api: Pipeline, resource: Resource, request: Reques
         pod = with_next_generation(pod, old)
     field_path = "spec.ephemeralContainers"
     errors: list[FieldError] = [error for error in resource.kind.validate(pod) if error.field.startswith(field_path)]
-    if _MIRROR in (old["metadata"].get("annotations") or ()):
+    if _MIRROR_ANNOTATION in (old["metadata"].get("annotations") or ()):
         raise_if_invalid(resource, pod, [field.forbidden("", "static pods do not support ephemeral containers")])
     by_name = {container.get("name"): container for container in containers}
     for container in before:
@@ -47,24 +50,24 @@ def resize_update(api: Pipeline, resource: Resource, request: Request, new: Obje
     """The stored Pod with the container resources of ``new``."""
     spec = dict(old["spec"])
     errors: list[FieldError] = []
-    for part in ("containers", "initContainers"):
-        requested = {container.get("name"): container for container in new["spec"].get(part) or ()}
-        if spec.get(part):
-            spec[part] = [_resized_container(container, requested.get(container["name"], container)) for container in spec[part]]
+    for list_name in ("containers", "initContainers"):
+        requested = {container.get("name"): container for container in new["spec"].get(list_name) or ()}
+        if spec.get(list_name):
+            spec[list_name] = [_resized_container(container, requested.get(container["name"], container)) for container in spec[list_name]]
     pod = {**old, "metadata": new["metadata"], "spec": spec}
     if spec != old["spec"]:
         pod = with_next_generation(pod, old)
-    if _MIRROR in (old["metadata"].get("annotations") or ()):
+    if _MIRROR_ANNOTATION in (old["metadata"].get("annotations") or ()):
         raise_if_invalid(resource, pod, [field.forbidden("", "static pods cannot be resized")])
     qos = qos_class(old["spec"])
     if qos_class(spec) != qos:
         errors.append(field.invalid("spec", qos, "Pod QOS Class may not change as a result of resizing"))
-    for part in ("containers", "initContainers"):
-        for index, (container, before) in enumerate(zip(spec.get(part) or (), old["spec"].get(part) or ())):
-            errors += _removal_errors(container, before, f"spec.{part}[{index}].resources")
-    for part in ("containers", "initContainers"):
-        pairs = zip(spec.get(part) or (), old["spec"].get(part) or ())
-        errors += [error for container, before in pairs for error in _immutability_errors(container, before, part == "initContainers")]
+    for list_name in ("containers", "initContainers"):
+        for index, (container, before) in enumerate(zip(spec.get(list_name) or (), old["spec"].get(list_name) or ())):
+            errors += _removal_errors(container, before, f"spec.{list_name}[{index}].resources")
+    for list_name in ("containers", "initContainers"):
+        pairs = zip(spec.get(list_name) or (), old["spec"].get(list_name) or ())
+        errors += [error for container, before in pairs for error in _immutability_errors(container, before, list_name == "initContainers")]
     errors += [error for error in resource.kind.validate(pod) if ".resources" in error.field]
     raise_if_invalid(resource, pod, errors)
     api.admission.validate_subresource(Attributes(UPDATE, resource, request, request.name, pod, old))
@@ -90,6 +93,7 @@ def _immutability_errors(container: Object, before: Object, is_init: bool) -> li
 
 
 def _without_resizable(container: Object) -> Object:
+    """Return the container without its cpu and memory requests and limits."""
     resources = container.get("resources") or {}
     kept = {
         part: {name: amount for name, amount in (resources.get(part) or {}).items() if name not in _RESIZABLE}
@@ -101,8 +105,9 @@ def _without_resizable(container: Object) -> Object:
 def _removal_errors(container: Object, before: Object, path: str) -> list[FieldError]:
     """A resize may change a request or a limit, but not remove it."""
     errors = []
-    for part in ("requests", "limits"):
-        had, has = (before.get("resources") or {}).get(part) or {}, (container.get("resources") or {}).get(part) or {}
-        if any(name not in has for name in had):
-            errors.append(field.forbidden(f"{path}.{part}", f"resource {part} cannot be removed"))
+    for section in ("requests", "limits"):
+        old_amounts = (before.get("resources") or {}).get(section) or {}
+        new_amounts = (container.get("resources") or {}).get(section) or {}
+        if any(name not in new_amounts for name in old_amounts):
+            errors.append(field.forbidden(f"{path}.{section}", f"resource {section} cannot be removed"))
     return errors

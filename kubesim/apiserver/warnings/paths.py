@@ -1,4 +1,7 @@
-"""Warnings about overlapping paths in a volume: the same path twice, or one inside another. Upstream: pkg/api/pod/warnings.go."""
+"""The API server's warnings about overlapping file paths in a Pod's volume: the same path twice, or one inside another.
+
+Upstream: pkg/api/pod/warnings.go.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
@@ -22,19 +25,20 @@ class _File(NamedTuple):
 def overlapping_paths(volumes: Sequence[Object]) -> Iterator[str]:
     """The warnings about the volumes of a Pod."""
     for volume in volumes:
-        head = f"volume {quote(volume['name'])}"
-        for what, source in _single_sources(volume):
+        prefix = f"volume {quote(volume['name'])}"
+        for source_label, source in _single_sources(volume):
             for text in _overlaps(_File(item.get("path", "")) for item in source.get("items") or ()):
-                yield f"{head} ({what}): overlapping paths: {text}"
+                yield f"{prefix} ({source_label}): overlapping paths: {text}"
         sources = (volume.get("projected") or {}).get("sources") or ()
         for source in sources:
             if not source:
-                yield f"{head} (Projected) has no sources provided"
+                yield f"{prefix} (Projected) has no sources provided"
         for text in _overlaps(file for source in sources for file in _projected_files(source)):
-            yield f"{head} (Projected): overlapping paths: {text}"
+            yield f"{prefix} (Projected): overlapping paths: {text}"
 
 
 def _single_sources(volume: Object) -> Iterator[tuple[str, Object]]:
+    """Yield (label for messages, source) if the volume is a ConfigMap, Secret or downward API volume."""
     if volume.get("configMap"):
         yield f"ConfigMap {quote(volume['configMap'].get('name', ''))}", volume["configMap"]
     if volume.get("secret"):
@@ -44,20 +48,24 @@ def _single_sources(volume: Object) -> Iterator[tuple[str, Object]]:
 
 
 def _projected_files(source: Object) -> Iterator[_File]:
-    for field, what in (("configMap", "ConfigMap"), ("secret", "Secret"), ("downwardAPI", "DownwardAPI")):
-        part = source.get(field) or {}
-        name = what if field == "downwardAPI" else f"{what} {quote(part.get('name', ''))}"
-        yield from (_File(item.get("path", ""), name) for item in part.get("items") or ())
+    """Yield the files that one source of a projected volume provides."""
+    for field, source_type in (("configMap", "ConfigMap"), ("secret", "Secret"), ("downwardAPI", "DownwardAPI")):
+        projection = source.get(field) or {}
+        source_label = source_type if field == "downwardAPI" else f"{source_type} {quote(projection.get('name', ''))}"
+        yield from (_File(item.get("path", ""), source_label) for item in projection.get("items") or ())
     if source.get("serviceAccountToken"):
         yield _File(source["serviceAccountToken"].get("path", ""), "ServiceAccountToken")
     if source.get("clusterTrustBundle"):
         bundle = source["clusterTrustBundle"]
         yield _File(bundle.get("path", ""), f"ClusterTrustBundle {quote(bundle.get('name') or bundle.get('signerName', ''))}")
     certificate = source.get("podCertificate") or {}
-    yield from (_File(certificate[field], f"PodCertificate {what}") for field, what in _CERTIFICATE_FILES.items() if certificate.get(field))
+    for field, content in _CERTIFICATE_FILES.items():
+        if certificate.get(field):
+            yield _File(certificate[field], f"PodCertificate {content}")
 
 
 def _overlaps(files: Iterable[_File]) -> Iterator[str]:
+    """Yield "A with B" for each pair of files whose paths are equal, or of which one lies inside the other."""
     seen: list[_File] = []
     for given in files:
         file = _File(given.path.rstrip("/"), given.source)

@@ -19,7 +19,7 @@ from kubesim.snapshot.model import some
 CPU_PRICE, GIB_PRICE, GPU_PRICE = 0.033174, 0.004446, 0.7  # hourly prices with which the price expander values a Pod's requests
 # Pairs of (largest cluster size, preferred CPUs per node). Larger clusters prefer 32 CPUs.
 PREFERRED_CPUS = ((2, 1), (6, 2), (20, 4), (60, 8), (200, 16))
-GPU_UNFITNESS = 1000
+GPU_UNFITNESS = 1000  # the price expander's penalty factor for nodes with GPUs
 
 
 class Option(NamedTuple):
@@ -38,7 +38,15 @@ class Option(NamedTuple):
 def choose(
     options: list[Option], expanders: Sequence[str], node_count: int, priorities: Mapping[int, list[str]], stream: Stream
 ) -> tuple[Option, list[str]]:
-    """Return the winning option, and a phrase for each expander that eliminated others. ``node_count`` is the size of the cluster."""
+    """Return the winning option, and phrases that explain how the other options were eliminated.
+
+    Args:
+        options: The possible scale-ups.
+        expanders: The names of the expanders, in the order in which they run.
+        node_count: The size of the cluster.
+        priorities: For the priority expander, the regular expressions for the names of the node groups that have each priority.
+        stream: The source of random numbers for breaking a tie.
+    """
     scores: dict[str, Callable[[Option], float]] = {
         "least-waste": _waste,
         "least-nodes": lambda option: option.node_count,
@@ -47,16 +55,19 @@ def choose(
         "priority": lambda option: -_priority(option, priorities),
         "random": lambda option: 0,
     }
-    steps = []
+    explanations = []
     for name in expanders:
         scored = sorted(((scores[name](option), option) for option in options), key=itemgetter(0))
-        options = [option for score, option in scored if score == scored[0][0]]
-        if losers := [f"{option.group.name} ({_format_score(name, score)})" for score, option in scored[len(options) :]]:
-            steps.append(f"{name} prefers it ({_format_score(name, scored[0][0])}) to {some(losers)}")
+        best_score, _ = scored[0]
+        options = [option for score, option in scored if score == best_score]
+        losers = [f"{option.group.name} ({_format_score(name, score)})" for score, option in scored[len(options) :]]
+        if losers:  # ``some`` lists the first few names and counts the rest
+            explanations.append(f"{name} prefers it ({_format_score(name, best_score)}) to {some(losers)}")
     best = stream.choice(options)
-    if others := [option.group.name for option in options if option is not best]:
-        steps.append(f"it was drawn from a tie with {some(others)}")
-    return best, steps
+    tied = [option.group.name for option in options if option is not best]
+    if tied:
+        explanations.append(f"it was drawn from a tie with {some(tied)}")
+    return best, explanations
 
 
 def _format_score(expander: str, score: float) -> str:
@@ -90,6 +101,7 @@ def _price(option: Option, cluster_size: int) -> float:
 
 
 def _priority(option: Option, priorities: Mapping[int, list[str]]) -> float:
+    """Return the highest priority with a pattern that matches the node group's name, or minus infinity if none matches."""
     import re2  # type: ignore[import-untyped]
 
     matching = (priority for priority, patterns in priorities.items() if any(re2.search(each, option.group.name) for each in patterns))

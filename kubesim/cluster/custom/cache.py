@@ -26,7 +26,7 @@ class Cache:
         self._kernel = kernel
         self._faults = faults
         self._on_release = on_release
-        self._backlog: deque[WatchEvent | tuple[Sequence[Object], int]] = deque()
+        self._backlog: deque[WatchEvent | tuple[Sequence[Object], int]] = deque()  # events, and list results as (items, revision)
         self._timer: int | None = None  # set while delivery is delayed
 
     def on_list(self, items: Sequence[Object], revision: int) -> None:
@@ -42,6 +42,7 @@ class Cache:
             if fault is not None:
                 if fault.kind == DROP_EVENT:
                     continue
+                # DELAY_EVENT and COALESCE have a duration. Any other fault ends the watch, so events are late by the time to reconnect.
                 delay_ns = fault.delay_ns if fault.kind in (DELAY_EVENT, COALESCE) else RECONNECT_NS
                 self.hold(delay_ns, MILLISECOND if fault.kind == DELAY_EVENT else 0)
             if self._timer is None:
@@ -49,12 +50,12 @@ class Cache:
             else:
                 self._backlog.append(event)
 
-    def hold(self, delay_ns: int, pace_ns: int = 0) -> None:
-        """Deliver nothing for ``delay_ns``, then one event every ``pace_ns`` until the cache has caught up."""
-        self._timer = self._kernel.after(delay_ns, self._release, pace_ns)
+    def hold(self, delay_ns: int, interval_ns: int = 0) -> None:
+        """Deliver nothing for ``delay_ns``, then one event every ``interval_ns`` until the cache has caught up."""
+        self._timer = self._kernel.after(delay_ns, self._release, interval_ns)
 
-    def _release(self, pace_ns: int) -> None:
-        """End the delay and deliver the backlog: all at once, or one item every ``pace_ns``."""
+    def _release(self, interval_ns: int) -> None:
+        """End the delay and deliver the backlog: all at once, or one item every ``interval_ns``."""
         self._timer = None
         self._on_release(self._kernel.now_ns)
         while self._backlog and self._timer is None:
@@ -63,8 +64,8 @@ class Cache:
                 self.informer.on_list(*item)
             else:
                 self.informer.on_event(item)
-            if pace_ns and self._backlog:
-                self.hold(pace_ns, pace_ns)
+            if interval_ns and self._backlog:
+                self.hold(interval_ns, interval_ns)
 
     def close(self) -> None:
         """Cancel the delivery of the backlog."""

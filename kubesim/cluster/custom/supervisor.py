@@ -1,4 +1,8 @@
-"""Start, crash and restart the user's controllers in a ``Cluster``, and decide when they are idle so that the cluster can converge."""
+"""Run the controllers that a user adds to a ``Cluster``: start them, crash and restart them for faults, and decide when they are idle.
+
+A cluster has *converged* when nothing is left to do, so it cannot converge until these controllers are idle. The supervisor also carries
+out the side effects of injected API faults, in ``restart`` and ``touch``. ``kernel`` is the simulation's event loop and clock.
+"""
 
 from collections import Counter, deque
 from collections.abc import Callable
@@ -13,7 +17,7 @@ from kubesim.faults.contract import CONTROL_PLANE, Undo
 from kubesim.faults.interceptor import Faults, RequestInfo
 
 CONCURRENT_WRITE_LABEL = "kubesim.dev/concurrent-write"
-COLLECTED_MAX = 20  # controllers are throttled once the garbage collector deletes more objects than this while a watch lags
+GC_DELETIONS_MAX = 20  # controllers are throttled once the garbage collector deletes more objects than this while a watch lags
 
 
 class Supervisor:
@@ -28,17 +32,17 @@ class Supervisor:
     def __init__(self, plane: ControlPlane, faults: Faults | None = None) -> None:
         self.plane = plane
         kernel = self.kernel = plane.kernel
-        self.faults = faults or Faults(kernel.rng, _Revisions(plane), lambda: kernel.now_ns)
+        self.faults = faults or Faults(kernel.rng, _CurrentStoreProxy(plane), lambda: kernel.now_ns)
         self.faults.effects = self
         self.controllers: dict[str, Controller] = {}
         self.progress = Progress(self.controllers, kernel.now_ns)
         self.blocking: deque[Callable[[], object]] = deque()
         self.response_observers: list[Callable[[RequestInfo, ApiError | None], object]] = []
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
-        self.restarts_functions = False  # a spawned function that raises after a fault is started again, as an operator is
+        self.restarts_functions = False  # restart a function of ``Cluster.spawn`` that raises after a fault, like a crashed operator
         self._crash_counts: Counter[Controller] = Counter()  # the number of active crash faults of each controller
-        self._timers_ignored_at_count = -1  # pending timers do not delay convergence while ``progress.count`` has this value
-        self._collected_before_lag = 0  # ``progress.collected_count`` when no watch was lagging
+        self._timers_ignored_at_count = -1  # pending timers do not delay convergence while the count of changes has this value
+        self._collected_before_lag = 0  # how many objects the garbage collector had deleted when no watch was last found lagging
 
     def free_name(self, wanted: str | None, default: str) -> str:
         """Return an unused name for a new controller. Raises ValueError if ``wanted`` is taken or invalid."""
@@ -52,7 +56,7 @@ class Supervisor:
         """Start a controller."""
         if self._on_attempt not in self.faults.observers:
             self.faults.observers.append(self._on_attempt)
-            self.plane.apiserver.audit.insert(0, self.progress)  # later observers may read it
+            self.plane.apiserver.audit.insert(0, self.progress)  # first, because the other write observers may read it
         self.controllers[controller.name] = controller
         try:
             self._start(controller)
@@ -77,6 +81,7 @@ class Supervisor:
         controller.start()
 
     def _on_attempt(self, attempt: RequestInfo, fault: str) -> None:
+        """Count a fault that was injected into a request as activity in the cluster."""
         if fault:
             self.progress.note(self.kernel.now_ns)
 
@@ -120,10 +125,10 @@ class Supervisor:
         While its lagging cache still shows a deleted owner, a correct controller keeps recreating the objects that the garbage collector
         deletes. Without a limit, this would be reported as a hot loop.
         """
-        lag_ns = self.faults.held_until_ns - self.kernel.now_ns
+        lag_ns = self.faults.held_until_ns - self.kernel.now_ns  # how much longer a fault delays watch events
         if lag_ns <= 0:
             self._collected_before_lag = self.progress.collected_count
-        return lag_ns if self.progress.collected_count - self._collected_before_lag > COLLECTED_MAX else 0
+        return lag_ns if self.progress.collected_count - self._collected_before_lag > GC_DELETIONS_MAX else 0
 
     def errors(self) -> str:
         """The last error of each controller that had one, as lines to append to a message."""
@@ -151,12 +156,15 @@ class Supervisor:
         if self.progress.time_ns <= middle_ns and not self.is_idle:
             self._timers_ignored_at_count = self.progress.count
 
-    def drive(self, run: Callable[..., str], until_ns: int, predicate: Callable[[], bool] | None = None, **how: bool) -> str:
-        """Call ``run(until_ns, predicate)`` repeatedly, with the ``blocking`` work in between. Return why the last call stopped."""
+    def drive(self, run: Callable[..., str], until_ns: int, predicate: Callable[[], bool] | None = None, **run_options: bool) -> str:
+        """Advance the simulation with ``run(until_ns, predicate)``, and interrupt it whenever there is ``blocking`` work to do.
+
+        Return the reason why the last call of ``run`` stopped, or "" if ``until_ns`` passed with such work left.
+        """
         for controller in self.controllers.values():
             controller.before_run(until_ns)
-        if self.plane.hosts is None or not self.controllers:
-            return run(until_ns, predicate, **how)
+        if self.plane.hosts is None or not self.controllers:  # only controllers on a simulated network have blocking work
+            return run(until_ns, predicate, **run_options)
         while True:
             reason = run(max(until_ns, self.kernel.now_ns), lambda: bool(self.blocking) or (predicate is not None and predicate()))
             if not self.blocking:
@@ -166,7 +174,7 @@ class Supervisor:
             self.blocking.popleft()()
 
 
-class _Revisions:
+class _CurrentStoreProxy:
     """Forwards attribute reads, such as ``revision``, to the store of whichever etcd member is currently most up to date."""
 
     def __init__(self, plane: ControlPlane) -> None:

@@ -9,8 +9,19 @@ Each reconcile performs only the first of these steps that has work to do:
 5. write the status;
 6. trim the revision history.
 
-Failed Pods are deleted with a per-node back-off of one second to fifteen minutes. ``state.py`` caches the DaemonSet's state on each node
-and defines the rolling update states (FORCED, CANDIDATE and so on).
+A reconcile reads the informer caches through ``view``, and returns actions (API requests and Events) for the controller manager to carry
+out. Failed Pods are deleted with a per-node back-off of one second to fifteen minutes.
+
+``state.py`` caches the DaemonSet's state on each node, and marks a node *dirty* when that state must be recomputed. In a rolling update, an
+"old" Pod has an outdated template and a "new" Pod has the current one. Each node is then in one of these states:
+
+- NONE: there is nothing to update.
+- UNAVAILABLE: the node counts against maxUnavailable.
+- FORCED: the old Pod is unavailable, so it is replaced regardless of maxUnavailable and maxSurge.
+- CANDIDATE: the old Pod is available, so it is replaced when maxUnavailable or maxSurge allows.
+- SURGED: a new Pod runs beside the old one, and is not available yet.
+- REPLACED: the old Pod of a surge can be deleted now.
+- MISPLACED: the node should run no Pod, but during a surge its old Pod is kept until enough others are available.
 
 Upstream: pkg/controller/daemon (daemon_controller.go, update.go).
 """
@@ -81,6 +92,7 @@ def selector_of(daemon_set: Object) -> Selector:
     return from_object(daemon_set["spec"]["selector"])
 
 
+# The decorators skip this function while there are no DaemonSets, and for Node events that ``state.py`` has not flagged as relevant.
 @only_while_any(RESOURCE)
 @told_by(DAEMON_NODES)
 def node_to_sets(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -107,7 +119,7 @@ class DaemonSetController(ControllerBase):
     def __init__(self) -> None:
         self._revision_cache = CurrentRevisionCache()
         self._templates: dict[str, tuple[Object, Template]] = {}  # DaemonSet uid -> (spec.template, its parsed form)
-        self.backoff: dict[tuple[str, str], tuple[int, int]] = {}  # (uid, node) -> (ns to wait, since when)
+        self.backoff: dict[tuple[str, str], tuple[int, int]] = {}  # (DaemonSet uid, node) -> (back-off in ns, time of its start)
         self._uids: dict[str, str] = {}  # DaemonSet key -> uid, to drop its state after it is deleted
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -195,7 +207,7 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
     uid, namespace = metadata["uid"], metadata["namespace"]
     selector = selector_of(daemon_set)
     owned = view.derived(OwnedPods)
-    group = owned.group(uid)
+    group = owned.group(uid)  # the Pods that the DaemonSet owns: ``labels_all`` has their label sets, and ``states`` their keys
     candidates = owned.orphans_matching(namespace, selector.matches)
     if group is not None and any(not selector.matches(dict(labels)) for labels in group.labels_all):
         candidates += [pod for key in group.states if (pod := view.get("pods", key)) is not None]
@@ -280,7 +292,7 @@ class _Sync:
             return NodeState(desired=True, create=True, rolling=NONE if self.has_surge else UNAVAILABLE)
         if len(pods) == 1 and should_run and self.is_decided_by_readiness(pods[0]):
             return READY if is_ready(pods[0]) else STARTING
-        pods.sort(key=_keep_order)
+        pods.sort(key=_oldest_bound_first)
         keys_to_delete, recheck_ns = self.pods_to_delete(name, pods, should_keep_running)
         rolling, old_pod, next_check_ns = self.rolling_update_state(pods, should_run)
         if not should_run:
@@ -288,7 +300,7 @@ class _Sync:
             return NodeState(misscheduled=True, delete=keys_to_delete, rolling=rolling, old_pod=old_pod, recheck_ns=next_check_ns)
         first = pods[0]
         ready, available_ns = is_ready(first), self.available_ns(first)
-        waits = [wait for wait in (recheck_ns, next_check_ns, available_ns if available_ns > self.now_ns else 0) if wait]
+        check_times = [time_ns for time_ns in (recheck_ns, next_check_ns, available_ns if available_ns > self.now_ns else 0) if time_ns]
         return NodeState(
             desired=True,
             scheduled=True,
@@ -299,7 +311,7 @@ class _Sync:
             delete=keys_to_delete,
             rolling=rolling,
             old_pod=old_pod,
-            recheck_ns=min(waits, default=0),
+            recheck_ns=min(check_times, default=0),
         )
 
     def is_decided_by_readiness(self, pod: Object) -> bool:
@@ -308,7 +320,7 @@ class _Sync:
         return is_simple_case and self.is_updated(pod) and _phase(pod) not in ("Succeeded", "Failed")
 
     def pods_to_delete(self, node: str, pods: Sequence[Object], should_keep_running: bool) -> tuple[tuple[str, ...], int]:
-        """Return the keys of the node's Pods to delete, and when to recheck the node."""
+        """Return the keys of the node's Pods to delete, and when to recheck the node (0 for never)."""
         alive = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
         if not should_keep_running:
             return tuple(key_of(pod) for pod in alive), 0
@@ -430,13 +442,13 @@ class _Sync:
             )
         return actions
 
-    def success_event(self, verb: str, done: str) -> RecordEvent:
+    def success_event(self, verb: str, past_tense: str) -> RecordEvent:
         """Return the Event for a successful request. The Pod's name is appended later."""
-        return RecordEvent(self.daemon_set, "Normal", f"Successful{verb}", f"{done} pod: ")
+        return RecordEvent(self.daemon_set, "Normal", f"Successful{verb}", f"{past_tense} pod: ")
 
-    def failure_callback(self, verb: str, doing: str) -> Callable[[ApiError], Sequence[Action]]:
+    def failure_callback(self, verb: str, gerund: str) -> Callable[[ApiError], Sequence[Action]]:
         """Return the callback that records the Event for a failed request."""
-        return lambda error: [RecordEvent(self.daemon_set, "Warning", f"Failed{verb}", f"Error {doing}: {error.message}")]
+        return lambda error: [RecordEvent(self.daemon_set, "Warning", f"Failed{verb}", f"Error {gerund}: {error.message}")]
 
     def status_update(self) -> list[Action]:
         """Return the status update, if the status changed. Field order and omitted zeros are as upstream."""
@@ -473,7 +485,7 @@ def _is_active(pod: Object) -> bool:
     return not pod["metadata"].get("deletionTimestamp") and _phase(pod) not in ("Succeeded", "Failed")
 
 
-def _keep_order(pod: Object) -> tuple[bool, int, str]:
+def _oldest_bound_first(pod: Object) -> tuple[bool, int, str]:
     """Sort key: bound Pods first, then the oldest."""
     created = pod["metadata"].get("creationTimestamp")
     return not pod["spec"].get("nodeName"), parse_time(created) if created else 0, pod["metadata"]["name"]

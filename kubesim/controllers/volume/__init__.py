@@ -1,5 +1,6 @@
-"""Helpers that the storage controllers share: annotation names, storage classes, and the matching of PersistentVolumes (PVs) to claims
-(PVCs).
+"""Helpers that the storage controllers share: annotation names, storage classes, and the matching of volumes to claims.
+
+A volume is a PersistentVolume (PV), and a claim is a PersistentVolumeClaim (PVC).
 
 Upstream: component-helpers/storage/volume (helpers.go, pv_helpers.go).
 """
@@ -78,9 +79,12 @@ def _mode_mismatch(volume: Object, claim: Object) -> str:
 
 
 def best_match(claim: Object, volumes: Iterable[Object], delayed: bool) -> Object | None:
-    """Return the best PV for a claim: the fewest access modes, then one pre-bound to it (of any class), then the smallest.
+    """Return the best PV for a claim, or None if none satisfies it. O(volumes).
 
-    With ``delayed`` binding only pre-bound volumes match; the scheduler chooses among the others. O(volumes).
+    The PV with the fewest access modes wins. Among those, a pre-bound PV wins, and then the smallest. A PV is pre-bound if its ``claimRef``
+    already names the claim; it may then be of any storage class.
+
+    With ``delayed`` binding (WaitForFirstConsumer), only pre-bound PVs match, because the scheduler chooses among the others.
     """
     selector = claim["spec"].get("selector")
     matches = from_object(selector).matches if selector else None
@@ -104,10 +108,11 @@ def _is_free(volume: Object) -> bool:
     return volume["spec"].get("claimRef") is None and (volume.get("status") or {}).get("phase") == "Available"
 
 
+# The decorators let the informer skip Pods without volumes, and updates that leave ``spec.volumes`` unchanged.
 @only_for("volumes")
 @looks_at("spec.volumes")
 def claims_of_pod(pod: Object) -> tuple[str, ...]:
-    """Index function: the keys of a Pod's PVCs, including those of its ephemeral volumes."""
+    """Return the ``namespace/name`` keys of a Pod's PVCs, including those of its ephemeral volumes. Informers index Pods by these."""
     volumes = pod["spec"].get("volumes")
     if not volumes:
         return ()

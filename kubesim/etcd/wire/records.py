@@ -1,6 +1,7 @@
-"""Converts the KV service's messages, which are dicts (``Fields``), to the named tuples that ``kv.py`` and ``txn.py`` execute, and back.
+"""Convert between the protobuf messages of etcd's KV service and the named tuples ("records") that ``kv.py`` and ``txn.py`` work with.
 
-The ``*_record`` functions convert a request message. The ``*_message`` functions build the response message from a result.
+A decoded message is a dict (``Fields``). The ``*_record`` functions convert a request message to a record. The ``*_message`` functions
+build the response message from a result.
 """
 
 from typing import Any
@@ -10,6 +11,7 @@ from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutRequest, PutRespon
 from kubesim.etcd.txn import Compare, Operation, TxnRequest, TxnResponse
 from kubesim.etcd.wire.codec import DEPTH_MAX, DecodeError, Fields
 
+# For each target of a Compare message other than VALUE, the field that has the value to compare with.
 OPERANDS = {"VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "LEASE": "lease"}
 
 

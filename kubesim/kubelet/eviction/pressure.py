@@ -1,4 +1,4 @@
-"""The conditions MemoryPressure and DiskPressure, and the admission of Pods while they are True.
+"""The Node conditions MemoryPressure and DiskPressure, and the kubelet's rejection of new Pods while they are True.
 
 Upstream: pkg/kubelet/nodestatus/setters.go, eviction/eviction_manager.go (Admit).
 """
@@ -29,7 +29,10 @@ def condition_of(name: str, is_true: bool, now_ns: int) -> Object:
 
 
 def admit_under_pressure(conditions: tuple[str, ...], qos: str, priority: int, is_static: bool, tolerates_memory: bool) -> str:
-    """The message that rejects a Pod under these conditions, or "". Memory pressure alone rejects only BestEffort Pods."""
+    """Return the message with which the kubelet rejects a Pod while these ``conditions`` are True, or "" if it admits the Pod.
+
+    Static and critical Pods are always admitted. Memory pressure alone rejects only the BestEffort Pods that do not tolerate its taint.
+    """
     if not conditions or is_static or priority >= CRITICAL_PRIORITY:
         return ""
     if conditions == ("MemoryPressure",) and (qos != "BestEffort" or tolerates_memory):

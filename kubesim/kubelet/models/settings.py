@@ -1,4 +1,6 @@
-"""The settings that script a simulated container, and their parsers. Annotations, Behavior objects and the Python API share them.
+"""The settings that describe how a simulated container behaves, and their parsers.
+
+Users give these settings in annotations, in ``Behavior`` objects (a kind that kubesim defines) or through the Python API.
 
 ======================  ==============================================================================================
 setting                 meaning (a duration is Go's notation: 90s, 5m, 1h30m; a plain number is seconds)
@@ -36,7 +38,7 @@ from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution,
 
 COUNT_MAX = 1_000_000  # the largest COUNT of a crash loop, which also stands for "always"
 STDOUT = "/dev/stdout"
-parse_span = read_duration
+parse_span = read_duration  # parses a duration into nanoseconds
 
 
 def parse_code(text: str) -> int:
@@ -51,7 +53,7 @@ def parse_codes(text: str) -> tuple[int, ...]:
     return tuple(parse_code(part) for part in text.split(","))
 
 
-def _exit_codes(text: str) -> tuple[int, ...] | Distribution:
+def _parse_exit_codes(text: str) -> tuple[int, ...] | Distribution:
     if "(" not in text:
         return parse_codes(text)
     distribution = parse_distribution(text, parse_code)
@@ -61,16 +63,16 @@ def _exit_codes(text: str) -> tuple[int, ...] | Distribution:
     return distribution
 
 
-def _duration(text: str) -> IntOrDistribution:
+def _parse_duration(text: str) -> IntOrDistribution:
     return parse_distribution(text, parse_span)
 
 
 def _duration_or_never(never_value: Any) -> Callable[[str], Any]:
     """Return a parser for a duration that maps the word "never" to ``never_value``."""
-    return lambda text: never_value if text == "never" else _duration(text)
+    return lambda text: never_value if text == "never" else _parse_duration(text)
 
 
-def _crashes(text: str) -> Crashes:
+def _parse_crash_loop(text: str) -> Crashes:
     words = text.split()
     if not 2 <= len(words) <= 3:
         raise ValueError('expected "COUNT AFTER [CODE]"')
@@ -81,7 +83,7 @@ def _crashes(text: str) -> Crashes:
     return Crashes(count, parse_span(words[1]), code)
 
 
-def _writes(text: str) -> tuple[Writes, ...]:
+def _parse_writes(text: str) -> tuple[Writes, ...]:
     path, period, line = text.split(" ", 2)
     period_ns = parse_span(period)
     if not path.startswith("/") or not period_ns:
@@ -89,37 +91,40 @@ def _writes(text: str) -> tuple[Writes, ...]:
     return (Writes(path, period_ns, line),)
 
 
-def _volume(text: str) -> dict[str, Any]:
+def _parse_volume_usage(text: str) -> dict[str, Any]:
     name, _, curve = text.strip().partition(" ")
     return {name: parse_curve(curve.strip())}
 
 
-def _usage(resource: str) -> Callable[[str], dict[str, Any]]:
+def _usage_parser(resource: str) -> Callable[[str], dict[str, Any]]:
     return lambda text: {resource: parse_curve(text.strip(), resource)}
 
 
 # For each setting: the attribute of ``ContainerBehaviour`` that it sets, and the parser of its value.
 SETTINGS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "run-for": ("run_for_ns", _duration_or_never(NEVER_NS)),
-    "exit-code": ("exit_codes", _exit_codes),
-    "crash-loop": ("crashes", _crashes),
+    "exit-code": ("exit_codes", _parse_exit_codes),
+    "crash-loop": ("crashes", _parse_crash_loop),
     "ready-after": ("ready_after_ns", _duration_or_never(None)),
-    "live-for": ("live_for_ns", _duration),
-    "start-delay": ("start_delay_ns", _duration),
+    "live-for": ("live_for_ns", _parse_duration),
+    "start-delay": ("start_delay_ns", _parse_duration),
     "stop-delay": ("stop_delay_ns", _duration_or_never(NEVER_NS)),
     "stop-exit-code": ("stop_exit_code", parse_code),
-    "usage-memory": ("usage", _usage("memory")),
-    "usage-cpu": ("usage", _usage("cpu")),
-    "usage-ephemeral-storage": ("usage", _usage("ephemeral-storage")),
-    "usage-volume": ("volumes", _volume),
-    "writes": ("writes", _writes),
-    "log": ("writes", lambda text: _writes(f"{STDOUT} {text}")),
+    "usage-memory": ("usage", _usage_parser("memory")),
+    "usage-cpu": ("usage", _usage_parser("cpu")),
+    "usage-ephemeral-storage": ("usage", _usage_parser("ephemeral-storage")),
+    "usage-volume": ("volumes", _parse_volume_usage),
+    "writes": ("writes", _parse_writes),
+    "log": ("writes", lambda text: _parse_writes(f"{STDOUT} {text}")),
     "tails": ("tails", lambda text: (text,)),
 }
 
 
 def apply_setting(behaviour: ContainerBehaviour, setting: str, text: str) -> None:
-    """Set one setting in place. Raises ValueError for an invalid value, and KeyError for an unknown setting."""
+    """Parse one setting and store it in ``behaviour``. Usage curves and writes are added to the earlier ones.
+
+    Raises ValueError for an invalid value, and KeyError for an unknown setting.
+    """
     field, parse = SETTINGS[setting]
     value = parse(text)
     previous = getattr(behaviour, field)

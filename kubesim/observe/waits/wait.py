@@ -10,12 +10,12 @@ Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all na
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """An object that does not run, with the cause.
+    """A Pod or other object that is not running or ready, and the reason.
 
     Attributes:
         object: Its kind and name.
-        waits_for: The cause.
-        count: How many of its Pods share this cause.
+        waits_for: What it waits for, as a phrase.
+        count: For a workload, how many of its Pods wait for the same thing.
     """
 
     object: str  # 'Pod default/web' or 'Deployment default/web'

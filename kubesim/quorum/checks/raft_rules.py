@@ -1,22 +1,22 @@
-"""Checks Raft's safety rules after every step of every member. The first violation raises ``Broken``.
+"""Checks Raft's safety rules in a simulated etcd cluster, after every step of every member. The first violation raises ``Broken``.
 
 S1 to S8 are the invariants of etcd's TLA+ specification (raft ``tla/etcdraft.tla``). The others cover persistence and the leader's duties:
 
 - S1 LogInv: what two members have committed never conflicts
 - S2 MoreThanOneLeaderInv: at most one leader in a term, ever
-- S3 ElectionSafetyInv: a leader has the greatest index of its term
+- S3 ElectionSafetyInv: no member has a later entry of a leader's term than the leader itself
 - S4 LogMatchingInv: index and term of an entry determine everything before it
 - S5 QuorumLogInv: every quorum has a member that holds what is committed
 - S6 MoreUpToDateCorrectInv: a log that is as up to date as another has all that the other has committed
 - S7 LeaderCompletenessInv: a leader has what was committed in earlier terms
-- S8 CommittedIsDurableInv: what a leader commits is durable on a quorum (the specification says: on the leader, which is stronger
-  than etcd, whose leader sends while it writes and may count a quorum without itself)
+- S8 CommittedIsDurableInv: what a leader commits is durable on a quorum. The specification requires it to be durable on the leader.
+  etcd does not guarantee that, because its leader sends entries while it is still writing them, and may count a quorum without itself.
 - S9: a term, vote or acknowledged entry is durable before a message reports it, and survives a restart; a member votes once per term
-- S12: a leader commits by counting the replicas of entries of its own term only
+- S12: a leader advances its commit index only to an entry of its own term
 - S13: the appends in flight to a follower stay within their limit, and a learner never campaigns or leads
 
-The checks are incremental: log matching, for example, needs only that no (index, term) is ever seen with another predecessor or
-content, which is one look-up per new entry. ``check_logs`` checks the definitions directly, over whole logs.
+The checks of ``RaftRules`` are incremental. For log matching, for example, it is enough that each (index, term) is always seen with the
+same predecessor and content, which takes one look-up per new entry. ``check_logs`` checks the definitions directly, over whole logs.
 """
 
 from itertools import permutations
@@ -78,7 +78,8 @@ class RaftRules:
     def __init__(self) -> None:
         self.members: dict[int, Member] = {}
         self.entries: dict[tuple[int, int], tuple[int, Any]] = {}  # (index, term) -> (the previous entry's term, (type, data))
-        self.committed: list[tuple[int, int]] = []  # [index - 1]: (term of the entry, term in which it was seen to be committed)
+        # For the committed entry ``index``, item ``index - 1`` is (the entry's term, the term in which it was seen to be committed).
+        self.committed: list[tuple[int, int]] = []
         self.leaders: dict[int, int] = {}  # term -> leader
         self.votes: dict[tuple[int, int], int] = {}  # (voter, term) -> candidate
         self.last_index_of_term: dict[int, int] = {}
@@ -87,7 +88,7 @@ class RaftRules:
         self.step_count = 0
         self._last_steps: dict[int, _LastStep] = {}
 
-    # -- observer hooks
+    # -- hooks that a member calls when it starts, sends a message, applies an entry or finishes a step
 
     def started(self, member: Member) -> None:
         """Check a member that has just started: its term, its vote and the committed entries must have survived."""
@@ -119,14 +120,14 @@ class RaftRules:
             self._check_acknowledged(member, message)
         if message.type == messages.VOTE or (message.type == messages.VOTE_RESPONSE and not message.reject):
             candidate = member.member_id if message.type == messages.VOTE else message.to
-            self._note_vote(member, message.term, candidate)
+            self._record_vote(member, message.term, candidate)
             is_durable = durable.term > message.term or durable.vote == candidate
             require(is_durable, "S9", f"{name} votes for {candidate:x} in term {message.term}, durable is {durable}")
 
     def applied(self, member: Member, entry: Entry) -> None:
         """Check that an applied entry is committed and equal on all members (S1). The same step may compact it, so check now."""
         require(entry.index <= member.node.raft.log.committed, "S1", f"{member.name} applies {entry.index} before it is committed")
-        self._note_committed(member, entry.index, entry.term)
+        self._record_committed(member, entry.index, entry.term)
 
     def stepped(self, member: Member) -> None:
         """Check everything that this step can have broken."""
@@ -197,14 +198,14 @@ class RaftRules:
         except Compacted:
             previous_term = -1  # unknown
         for entry in unstable:
-            known = entries.get((entry.index, entry.term))
-            if known is None:
+            first_seen = entries.get((entry.index, entry.term))
+            if first_seen is None:
                 entries[entry.index, entry.term] = (previous_term, (entry.type, entry.data))
                 if entry.index > self.last_index_of_term.get(entry.term, 0):
                     self.last_index_of_term[entry.term] = entry.index
             elif previous_term != -1:
                 text = f"{member.name} has entry {entry.index} of term {entry.term} after term {previous_term}"
-                require(known == (previous_term, (entry.type, entry.data)), "S4", f"{text}, which was seen elsewhere as {known}")
+                require(first_seen == (previous_term, (entry.type, entry.data)), "S4", f"{text}, which was seen elsewhere as {first_seen}")
             previous_term = entry.term
 
     def _check_role(self, member: Member) -> None:
@@ -214,7 +215,7 @@ class RaftRules:
             require(not raft.learner, "S13", f"{member.name} is a learner and a {raft.role}")
         if raft.role != LEADER:
             return
-        self._note_vote(member, raft.term, raft.vote)  # ``sending`` records a candidate's vote for itself only once it is sent
+        self._record_vote(member, raft.term, raft.vote)  # ``sending`` records a candidate's vote for itself only once it is sent
         leader = self.leaders.setdefault(raft.term, member.member_id)
         require(leader == member.member_id, "S2", f"{leader:x} and {member.name} lead term {raft.term}")
         own_last = raft.log.last_index if raft.log.last_term == raft.term else 0
@@ -227,7 +228,8 @@ class RaftRules:
             is_in_log = has_entry(raft.log, earlier, term)
             require(is_in_log, "S7", f"{member.name} leads term {raft.term} without the committed {earlier} ({term})")
 
-    def _note_vote(self, member: Member, term: int, candidate: int) -> None:
+    def _record_vote(self, member: Member, term: int, candidate: int) -> None:
+        """Record a vote, and check that the member has not voted for another candidate in this term (S9)."""
         vote = self.votes.setdefault((member.member_id, term), candidate)
         require(vote == candidate, "S9", f"{member.name} votes for {vote:x} and for {candidate:x} in term {term}")
 
@@ -242,7 +244,7 @@ class RaftRules:
                 term = log.term(index)
             except Compacted:
                 continue
-            self._note_committed(member, index, term)
+            self._record_committed(member, index, term)
         if raft.role == LEADER:
             last_term = log.term(log.committed)
             require(last_term == raft.term, "S12", f"{member.name} commits {log.committed} of term {last_term} as leader of {raft.term}")
@@ -254,12 +256,13 @@ class RaftRules:
                 text = f"{other.name} leads term {other.node.raft.term} without {log.committed}, committed in {raft.term}"
                 require(has_entry(other.node.raft.log, log.committed, term), "S7", text)
 
-    def _note_committed(self, member: Member, index: int, term: int) -> None:
+    def _record_committed(self, member: Member, index: int, term: int) -> None:
         """Record that an entry is committed, or check that it agrees with the entry committed at that index (S1)."""
         committed = self.committed
         if index <= len(committed):
-            known = committed[index - 1][0]
-            require(known == term, "S1", f"{member.name} commits entry {index} of term {term}, which was committed with term {known}")
+            committed_term = committed[index - 1][0]
+            text = f"{member.name} commits entry {index} of term {term}, which was committed with term {committed_term}"
+            require(committed_term == term, "S1", text)
         else:
             require(index == len(committed) + 1, "S1", f"{member.name} commits {index}, and no member has committed {len(committed) + 1}")
             committed.append((term, member.node.raft.term))
@@ -290,7 +293,8 @@ class RaftRules:
         if not 0 < index <= len(self.committed) or not raft.tracker.config.incoming or _has_stale_config(raft):
             return  # the member has not yet applied the configuration under which this entry was committed
         term = self.committed[index - 1][0]
-        missing = {other: True for other, known in self.members.items() if not has_entry(self._log_of(known), index, term)}
+        # Count this like an election in which the members that lack the entry vote yes.
+        missing = {other: True for other, peer in self.members.items() if not has_entry(self._log_of(peer), index, term)}
         if not missing:
             return
         having = {other: False for other in self.members if other not in missing}

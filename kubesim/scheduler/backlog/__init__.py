@@ -1,4 +1,8 @@
-"""The backlog screen: proves cheaply that retrying an unschedulable Pod would fail, so that the queue can skip the attempt."""
+"""Skip scheduling retries that are certain to fail.
+
+The backlog is the set of unschedulable Pods that wait in the scheduler's queue. ``BacklogScreen`` proves cheaply that retrying such a Pod
+would fail, so that the queue can skip the attempt.
+"""
 
 from kubesim.scheduler.backlog.screen import BacklogScreen
 

@@ -1,11 +1,15 @@
 """Translate a Pod into a plan: the filter and score steps that the compiled cycle (``_core/scheduler``) runs over all nodes.
 
+The scheduling cycle has two implementations: the fast *compiled cycle*, and the general *numpy cycle*, which calls each plugin's numpy
+methods. A *step* is one operation of the compiled cycle, such as rejecting the nodes in a mask or adding an array of scores. Arrays with
+the suffix ``_N`` have one entry per node, and ``pod.facts`` is a Pod's parsed spec, which all Pods of a template share.
+
 Steps are cached, so a Pod that resembles an earlier one needs no O(nodes) work here. A plugin takes part in one of four ways:
 
 1. NodeResourcesFit and NodeResourcesBalancedAllocation are fused into one loop over the nodes, the resource pass.
 2. The plugins that read only node rules (tolerations, ``nodeSelector``, node affinity) give steps that are cached per set of rules.
-3. A plugin with ``group_filters`` or ``group_scores`` builds its own steps. The steps of topology spread, Pod affinity and image locality
-are cached per Pod template.
+3. A plugin with the method ``group_filters`` or ``group_scores`` builds its own steps. The steps of topology spread, Pod affinity and
+   image locality are cached per Pod template.
 4. Any other plugin is called through its numpy methods, and its cached results become a mask of rejected nodes or an array of scores.
 """
 
@@ -55,25 +59,26 @@ class Plan:
 
 
 class Stage(NamedTuple):
-    """A group of plugins whose steps are cached alike. Each is paired with whether it builds its own compiled steps."""
+    """The plugins whose steps are cached in the same way. Each entry is (plugin, whether it builds its own compiled steps)."""
 
     filters: list[tuple[Plugin, bool]]
     scores: list[tuple[Plugin, bool]]
 
 
 class Planner:
-    """Makes the plans of one profile. ``fit`` is the filter that the resource pass applies, if it is enabled."""
+    """Makes the plans for one scheduler profile. ``fit`` is the profile's NodeResourcesFit filter, or None if that is disabled."""
 
     def __init__(self, framework: Framework) -> None:
         self._framework = framework
         self._table = framework.table
-        self._domains = DomainCache(framework.table)
-        self._stages: dict[int, list[Stage | None]] = {}  # by the Pod's feature bits; see ``_find_stages``
+        self._domains = DomainCache(framework.table)  # caches topology domains and plans until a node changes
+        # The results of ``_find_stages``, keyed by a bit mask of the scheduling features that apply to a Pod.
+        self._stages: dict[int, list[Stage | None]] = {}
         self._empty_plan = Plan((), (), None)
         self.fit = _find(framework.filter, NodeResourcesFit)
 
     def resource_scores(self, is_portable: bool) -> ResourceScores:
-        """The resource pass, for the table's current capacity."""
+        """Build the resource pass for the node table's current capacity. ``is_portable`` selects code that runs on any processor."""
         framework, column = self._framework, self._table.column
         fit, balance = _find(framework.score, NodeResourcesFit), _find(framework.score, NodeResourcesBalancedAllocation)
         return ResourceScores(
@@ -96,7 +101,10 @@ class Planner:
         return plan if by_pod is None else self._extended(plan, pod, by_pod)
 
     def fixed_plan(self, pod: PodInfo) -> Plan | None:
-        """Return the plan of all Pods with this one's node rules, without GpuDevices; None if any other plugin adds to it."""
+        """Return the plan that all Pods with this Pod's node rules share, or None if the plan depends on more than these rules.
+
+        The plugin GpuDevices is ignored: it adds no step here, and does not prevent a result.
+        """
         self._domains.refresh()
         features = self._framework.features(pod)
         by_rules, by_template, by_pod = self._stages.get(features) or self._stages.setdefault(features, self._find_stages(pod))
@@ -133,7 +141,7 @@ class Planner:
 
     def _template_plan(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
         plans = self._domains.plans
-        self._table.index_of_pods.sweep()
+        self._table.index_of_pods.sweep()  # drops unused entries of the Pod index, which may change the version below
         plan: Plan | None = plans.get(pod.facts)
         if plan is None or plan.version != self._template_version(pod):
             plan = self._extended(self._rules_plan(pod, by_rules), pod, stage)
@@ -196,7 +204,7 @@ class Planner:
         if isinstance(state, Skip):
             return
         raw_N, weight = self._framework.row_results.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
-        if plugin.checks is not None and plugin.checks.saw_out_of_range:
+        if plugin.checks is not None and plugin.checks.saw_out_of_range:  # allowed only on infeasible nodes, so check after filtering
             plan.python_scores += (plugin,)
         elif type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(raw_N):
             plan.scores += (Score(raw_N, -weight if kind is Normalization.REVERSED else weight, kind is not Normalization.NONE),)

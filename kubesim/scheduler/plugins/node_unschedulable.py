@@ -1,6 +1,9 @@
-"""NodeUnschedulable: a cordoned node accepts only Pods that tolerate the taint ``node.kubernetes.io/unschedulable``.
+"""The scheduler plugin NodeUnschedulable: a cordoned node accepts only Pods that tolerate the taint ``node.kubernetes.io/unschedulable``.
 
-A row is a node's index in the scheduler's node table. Upstream: plugins/nodeunschedulable/node_unschedulable.go.
+A row is a node's index in the scheduler's node table. ``filter`` checks many rows at once and ``filter_row`` checks one; both give 1 for a
+rejected node and 0 otherwise. ``pod.facts`` is the Pod's parsed spec.
+
+Upstream: plugins/nodeunschedulable/node_unschedulable.go.
 """
 
 from collections.abc import Hashable, Mapping
@@ -33,10 +36,10 @@ REJECTION = Rejection(UNRESOLVABLE, ("node(s) were unschedulable",))
 _tolerates_cache: dict[Hashable, bool] = {}  # keyed by a Pod's tolerations
 
 
-def _tolerates(pod: PodInfo) -> bool:
+def _tolerates_cordon(pod: PodInfo) -> bool:
     key = pod.facts.node_rules.tolerations
     if key not in _tolerates_cache:
-        make_room(_tolerates_cache, FACTS_MAX)
+        make_room(_tolerates_cache, FACTS_MAX)  # evict the oldest entries if the cache is full
         _tolerates_cache[key] = tolerated(UNSCHEDULABLE_TAINT, pod.facts.spec.get("tolerations") or ())
     return _tolerates_cache[key]
 
@@ -48,10 +51,10 @@ class NodeUnschedulable(Plugin):
     extends = frozenset({"preFilter", "filter"})
 
     def signature(self, pod: PodInfo) -> Hashable:
-        return _tolerates(pod)
+        return _tolerates_cordon(pod)
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        return SKIP if _tolerates(pod) else Prepared(None)
+        return SKIP if _tolerates_cordon(pod) else Prepared(None)
 
     def filter(self, state: Any, rows: RowsOrAll) -> Ints:
         return self.table.take(self.table.unschedulable_N, rows).astype(np.int64)
@@ -64,13 +67,13 @@ class NodeUnschedulable(Plugin):
         return REJECTION
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
-        return {NODE_ADD: _hint_for_node, NODE_TAINT: _hint_for_node, POD_TOLERATION: lambda pod, old, new: _tolerates(pod)}
+        return {NODE_ADD: _hint_for_node, NODE_TAINT: _hint_for_node, POD_TOLERATION: lambda pod, old, new: _tolerates_cordon(pod)}
 
 
 def _hint_for_node(pod: PodInfo, old: Object | None, new: Object) -> bool:
     """Queueing hint: the node accepts the Pod now and did not before."""
     was_unavailable = old is None or bool((old.get("spec") or {}).get("unschedulable"))
-    return was_unavailable and (not (new.get("spec") or {}).get("unschedulable") or _tolerates(pod))
+    return was_unavailable and (not (new.get("spec") or {}).get("unschedulable") or _tolerates_cordon(pod))
 
 
 PLUGIN = NodeUnschedulable

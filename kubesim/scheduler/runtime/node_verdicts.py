@@ -1,11 +1,11 @@
-"""Cached results of the filters and scores that read only Node objects, for one set of node rules (a Pod's tolerations, ``nodeSelector``
-and node affinity).
+"""Cache the results of the scheduler's filter and score plugins that read only Node objects.
 
-Only changed nodes are evaluated again, so adding or removing a node costs no pass over all of them. ``Placer.check`` compares the result
-with the plugins' numpy methods.
+These results depend only on a Pod's *node rules*: its tolerations, ``nodeSelector`` and node affinity. So they are cached per set of rules.
+Only changed nodes are evaluated again, and adding or removing a node costs no pass over all of them. ``Placer.check`` verifies the cached
+results against the plugins.
 
-A row is a node's index in the node table; arrays with the suffix ``_N`` have one entry per row, up to the table's capacity. A node is open
-if it passes these filters, and closed otherwise.
+A row is a node's index in the node table. Arrays with the suffix ``_N`` have one entry per row, up to the table's capacity. A node is
+*open* if it passes these filters, and *closed* otherwise. Its *verdict* is an integer that encodes this, and the reason.
 """
 
 from collections import Counter
@@ -27,9 +27,9 @@ from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 NODE_RULE_PLUGINS = (NodeUnschedulable, TaintToleration, NodeAffinity)  # exact types: a subclass may override any method
-RULES_MAX = 256
+CACHED_RULE_SETS_MAX = 256
 CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than evaluating row by row
-# A row's verdict is OPEN, NO_NODE, or CODES * (the index of the first filter that rejects the row) + that filter's reason code.
+# A row's verdict is OPEN, NO_NODE, or CODES_PER_FILTER * (the index of the first filter that rejects it) + that filter's reason code.
 OPEN = 0
 NO_NODE = -1  # the row has no Node, or PreFilter rejected the Pod
 CODES_PER_FILTER = 256
@@ -43,6 +43,7 @@ class _RawScores:
         self._raw_N = np.zeros(table.capacity)
         self._raw_N[: table.row_count] = plugin.score(state, None)
         self.nonzero_count = int(np.count_nonzero(self._raw_N))
+        # The step of the compiled scheduling cycle that normalizes these scores by their maximum and adds them to the totals.
         self.step = Score(self._raw_N, -weight if plugin.normalization is Normalization.REVERSED else weight, True)
 
     def update(self, row: int) -> None:
@@ -57,13 +58,14 @@ class NodeVerdicts(Mask):
 
     Attributes:
         open_N: The nodes that all of the filters allow.
-        closed_count: The number of the other nodes.
+        closed_count: The number of nodes that a filter rejects.
+        position: How far the table's log of changed nodes has been read.
     """
 
     def __init__(self, table: NodeTable, filters: Iterable[Plugin], weights: Mapping[Plugin, int], pod: PodInfo) -> None:
         self._table = table
         states = [(plugin, plugin.pre_score(pod, table.index(None)), weight) for plugin, weight in weights.items()]
-        self._scoring = [each for each in states if not isinstance(each[1], Skip)]
+        self._scoring = [(plugin, state, weight) for plugin, state, weight in states if not isinstance(state, Skip)]
         prepared = [(plugin, plugin.pre_filter(pod)) for plugin in filters]
         self._filters = [(plugin, outcome.state) for plugin, outcome in prepared if isinstance(outcome, Prepared)]
         self._failed_pre_filter = any(isinstance(outcome, Rejection) for _, outcome in prepared)
@@ -103,16 +105,18 @@ class NodeVerdicts(Mask):
         verdict_N = np.where(table.alive_N & (not self._failed_pre_filter), OPEN, NO_NODE)
         in_use = verdict_N[: table.row_count]
         for index, (plugin, state) in enumerate(self._filters):
-            if (code_N := plugin.filter(state, None)).any():
+            code_N = plugin.filter(state, None)  # a reason code per row; 0 for the rows that pass
+            if code_N.any():
                 np.copyto(in_use, CODES_PER_FILTER * index + code_N, where=(in_use == OPEN) & (code_N != 0))
         self._verdicts: list[int] = verdict_N.tolist()
         self.open_N: Bools = verdict_N == OPEN
         self._closed_N = ~self.open_N
         closed = verdict_N[verdict_N > OPEN].tolist()
-        self._counts, self.closed_count = Counter(closed), len(closed)
+        self._counts = Counter(closed)  # verdict -> the number of rows
+        self.closed_count = len(closed)
         self._reject = Reject(self._closed_N)
         self._scores = [_RawScores(*each, table) for each in self._scoring]
-        self.bind(self.open_N)
+        self.bind(self.open_N)  # compiled code reads this array through the base class ``Mask``
 
     def steps(self) -> tuple[tuple[Step, ...], tuple[Step, ...]]:
         """Return (filter steps, score steps) for the compiled cycle, without the steps that would have no effect."""
@@ -128,7 +132,7 @@ class NodeVerdicts(Mask):
 
 
 class NodeVerdictCache:
-    """One profile's cache of ``NodeVerdicts``. It holds at most ``RULES_MAX`` entries, and evicts the oldest first."""
+    """One scheduler profile's cache of ``NodeVerdicts``, by node rules. When it is full, it evicts the oldest entries."""
 
     def __init__(self, table: NodeTable, filters: Iterable[Plugin], weights: Mapping[Plugin, int]) -> None:
         self._table = table
@@ -140,7 +144,7 @@ class NodeVerdictCache:
         """The current verdicts for a Pod's node rules."""
         table, found = self._table, self._by_rules.get(pod.facts.node_rules)
         if found is None:
-            make_room(self._by_rules, RULES_MAX)
+            make_room(self._by_rules, CACHED_RULE_SETS_MAX)
             found = self._by_rules[pod.facts.node_rules] = NodeVerdicts(table, self._filters, self._weights, pod)
         elif found.position != table.node_log.end or len(found.open_N) != table.capacity:
             found.refresh()

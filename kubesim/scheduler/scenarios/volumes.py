@@ -1,6 +1,7 @@
-"""Bind and provision the volumes of a ``kubesim schedule`` scenario immediately.
+"""Bind and provision the volumes of a Pod immediately, in a scenario of ``kubesim schedule``.
 
-A scenario has no controllers, so this module does the work of the PersistentVolume controller and of a CSI provisioner.
+A scenario runs only the scheduler, without controllers, so this module does the work of the PersistentVolume controller and of a CSI
+provisioner. A ``row`` is a node's index in the scheduler's node table.
 """
 
 
@@ -11,15 +12,15 @@ from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
-FIRST_VERSION = 1000
+INITIAL_RESOURCE_VERSION = 1000
 
 
 class ScenarioVolumes:
-    """Writes volume bindings into ``objects``. Like etcd, it increments the resource version once per write."""
+    """Writes volume bindings into ``objects``, the scheduler's cache. Like etcd, it increments the resource version per write."""
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
-        self._version = FIRST_VERSION
+        self._version = INITIAL_RESOURCE_VERSION
 
     def bind(self, engine: SchedulingEngine, pod: PodInfo, node_name: str) -> Object:
         """Bind the Pod's unbound claims. Return the result fields ``volumeBindings`` and ``provisionedPVs``, each only if not empty."""
@@ -28,25 +29,25 @@ class ScenarioVolumes:
         plugin = next((plugin for plugin in framework.reserve if isinstance(plugin, VolumeBinding)), None)
         if plugin is None:
             return {}
-        found = plugin.bindings_for(pod, row)
+        bindings = plugin.bindings_for(pod, row)
         bound: list[Object] = []
         provisioned: list[Object] = []
-        for claim, volume in found.matched:
+        for claim, volume in bindings.matched:
             self._write("persistentvolumes", _bound_to(volume, claim))
             self._mark_claim_bound(claim, volume["metadata"]["name"])
-            bound.append({"pvc": _key(claim), "pv": volume["metadata"]["name"]})
-        for claim in found.provisioned:
+            bound.append({"pvc": _claim_key(claim), "pv": volume["metadata"]["name"]})
+        for claim in bindings.provisioned:
             self._version += 1  # the claim's selected-node annotation
             volume = self._provision(claim, engine, row)
             provisioned.append(volume)
             self._mark_claim_bound(claim, volume["metadata"]["name"])
-            bound.append({"pvc": _key(claim), "pv": volume["metadata"]["name"], "provisioned": True})
-        record: Object = {}
+            bound.append({"pvc": _claim_key(claim), "pv": volume["metadata"]["name"], "provisioned": True})
+        result_fields: Object = {}
         if bound:
-            record["volumeBindings"] = sorted(bound, key=lambda binding: binding["pvc"])
+            result_fields["volumeBindings"] = sorted(bound, key=lambda binding: binding["pvc"])
         if provisioned:
-            record["provisionedPVs"] = provisioned
-        return record
+            result_fields["provisionedPVs"] = provisioned
+        return result_fields
 
     def _write(self, resource: str, obj: Object) -> None:
         self._version += 1
@@ -62,7 +63,7 @@ class ScenarioVolumes:
         )
 
     def _provision(self, claim: Object, engine: SchedulingEngine, row: int) -> Object:
-        """The volume that the class's driver makes for a claim, reachable from nodes of the same topology."""
+        """Create and return the PV that the storage class's driver would provision, accessible from the node's topology."""
         storage_class = class_of(self._objects, claim)
         assert storage_class is not None
         uid, driver, spec = claim["metadata"]["uid"], storage_class["provisioner"], claim["spec"]
@@ -70,7 +71,7 @@ class ScenarioVolumes:
             "capacity": {"storage": spec["resources"]["requests"]["storage"]},
             "csi": {"driver": driver, "volumeHandle": f"vol-{uid}"},
             "accessModes": spec.get("accessModes") or [],
-            "claimRef": {**_reference(claim), "apiVersion": "v1"},
+            "claimRef": {**_claim_reference(claim), "apiVersion": "v1"},
             "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy") or "Delete",
             "storageClassName": class_name_of(claim),
             "volumeMode": spec.get("volumeMode") or "Filesystem",
@@ -89,23 +90,24 @@ class ScenarioVolumes:
         return volume
 
     def _topology_requirements(self, driver: str, engine: SchedulingEngine, row: int) -> list[Object]:
+        """Return node selector requirements for the node's values of the CSI driver's topology keys."""
         labels = engine.table.labels[row]
-        node = self._objects.get("csinodes", engine.table.names[row] or "") or {}
-        drivers = (node.get("spec") or {}).get("drivers") or ()
-        keys = next((found.get("topologyKeys") or () for found in drivers if found["name"] == driver), ())
+        csi_node = self._objects.get("csinodes", engine.table.names[row] or "") or {}
+        drivers = (csi_node.get("spec") or {}).get("drivers") or ()
+        keys = next((entry.get("topologyKeys") or () for entry in drivers if entry["name"] == driver), ())
         return [{"key": key, "operator": "In", "values": [labels[key]]} for key in keys if key in labels]
 
 
-def _key(claim: Object) -> str:
+def _claim_key(claim: Object) -> str:
     return f"{claim['metadata'].get('namespace') or 'default'}/{claim['metadata']['name']}"
 
 
-def _reference(claim: Object) -> Object:
+def _claim_reference(claim: Object) -> Object:
     metadata = claim["metadata"]
     namespace = metadata.get("namespace") or "default"
     return {"kind": "PersistentVolumeClaim", "namespace": namespace, "name": metadata["name"], "uid": metadata["uid"]}
 
 
 def _bound_to(volume: Object, claim: Object) -> Object:
-    spec = {**volume["spec"], "claimRef": {**_reference(claim), "apiVersion": "v1"}}
+    spec = {**volume["spec"], "claimRef": {**_claim_reference(claim), "apiVersion": "v1"}}
     return {**volume, "spec": spec, "status": {**(volume.get("status") or {}), "phase": "Bound"}}

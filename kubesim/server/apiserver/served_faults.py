@@ -1,7 +1,9 @@
-"""Add and remove the injected faults of a served cluster, for ``/kubesim/faults``, the pytest fixture and ``--api-faults``.
+"""Add and remove the injected faults of a cluster that is served over HTTP.
 
-Every fault gets a number from the ``Injector``, which starts and ends it. An API fault, such as a conflict or a dropped watch event, also
-installs a rule that requests are matched against. A rule has its own id.
+The endpoint ``/kubesim/faults``, the pytest fixture and the flag ``--api-faults`` use this module.
+
+There are two kinds of identifier. Every fault gets a *number* from the ``Injector``, which starts and ends it. An API fault, such as a
+conflict or a dropped watch event, also installs a *rule* that requests are matched against, and that rule has an *id*.
 """
 
 from collections.abc import Callable, Iterable
@@ -21,8 +23,8 @@ from kubesim.kernel.loop import Kernel
 class ServedFaults:
     """The faults of one server.
 
-    ``rules`` is the set of active API fault rules. ``injector`` returns the injector of the served ``Cluster``. It is None if the server
-    lacks some components; then only API faults are supported.
+    ``rules`` is the set of active API fault rules, and is stored as the attribute ``api``. ``injector()`` returns the injector of the
+    served ``Cluster``. If the server does not simulate a whole cluster, ``injector`` is None and only API faults are supported.
     """
 
     def __init__(self, kernel: Kernel, rules: Faults, injector: Callable[[], Injector] | None, warn: Callable[[Iterable[str]], None]):
@@ -41,8 +43,8 @@ class ServedFaults:
     def add(self, document: Any) -> list[Any]:
         """Inject the faults of a parsed document. Raises ValueError.
 
-        The result has one item per fault: the rule of an API fault that is written as ``{kind: ...}`` without times, and otherwise the
-        fault's number.
+        The result has one item per fault, which is usually the fault's number. For an API fault that is written as ``{kind: ...}`` without
+        ``at`` or ``duration``, the item is its rule.
         """
         return self._inject(from_value(document, self._injector().target, self._allowed_kinds, self.warn))
 
@@ -52,13 +54,14 @@ class ServedFaults:
             self._inject(read_scenario(path, self._injector().target, self._allowed_kinds, self.warn))
 
     def _inject(self, faults: list[Fault]) -> list[Any]:
+        """Schedule the faults that have a start time, and begin the others now."""
         self.api.check_limit(sum(fault.kind.name in api.KINDS and not fault.at_ns for fault in faults))
         return [self._injector().schedule(fault) if fault.at_ns else self._begin(fault) for fault in faults]
 
     def _begin(self, fault: Fault) -> Any:
         number = self._injector().begin(fault)
         if fault.kind.name in api.KINDS:
-            self._fault_numbers[self.api.faults[-1].id] = number
+            self._fault_numbers[self.api.faults[-1].id] = number  # the last rule is the one that this fault has just installed
         return self.api.faults[-1] if fault.is_rule else number
 
     def remove(self, rule_id: int) -> int:

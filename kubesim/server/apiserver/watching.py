@@ -36,7 +36,7 @@ INITIAL_END = "k8s.io/initial-events-end"
 NOT_OLDER_THAN = "NotOlderThan"
 BOOKMARK_SECONDS = 60.0
 LEASES = "leases.coordination.k8s.io"
-LEASE_POLL_NS = 5 * SECOND
+LEASE_POLL_NS = 5 * SECOND  # see ``WatchStream._poll_leases``
 TIMEOUT_SECONDS_MIN = 1800  # default timeout; upstream picks randomly between this and twice this
 
 
@@ -75,8 +75,8 @@ def parse_version(text: str) -> int:
 class EventEncoder:
     """Encodes the events of one watch. Plain JSON comes from the ``Encoder``'s cache, which all watches share.
 
-    ``include`` is the ``includeObject`` parameter of a Table. ``view``, unless it is None, converts stored objects to the requested
-    version.
+    ``fmt`` is the negotiated format: a media type, and a ``transform`` to a Table or to metadata only, if one was requested. ``include`` is
+    the ``includeObject`` parameter of a Table. If ``view`` is not None, ``view.shown`` converts stored objects to the requested version.
     """
 
     def __init__(self, encoder: Encoder, kind: Kind, fmt: ResponseFormat, include: str, view: Any, now_ns: Callable[[], int]) -> None:
@@ -138,7 +138,7 @@ class WatchStream:
     ) -> None:
         self._server = server
         self._resource = resource
-        self._encode = encode
+        self._event_encoder = encode
         self._ready = asyncio.Event()  # set when ``take`` should be called
         self._allows_bookmarks = is_true(options.get("allowWatchBookmarks"))
         self._queued_events: list[tuple[str, Object]] = []  # (type, object) to send before the next events from the store
@@ -146,11 +146,11 @@ class WatchStream:
         self._conversions: ConversionQueue | None = None
         self._end_timer = 0
         self._is_timed_out = False
-        self._is_frozen = False
+        self._is_frozen = False  # between ``freeze`` and ``thaw``
         self._has_missed_events = False  # events arrived while the stream was frozen
-        self._is_in_gap = False  # a DELETED event is being delayed by ``gap_seconds``
+        self._is_delaying_deletion = False  # a DELETED event is being delayed by ``gap_seconds``
         self.gap_seconds = 0.0  # real time by which a DELETED event is delayed if it directly follows the object's MODIFIED
-        self.is_over = False
+        self.is_over = False  # the stream has ended, apart from the queued events
         check_options(options)
         if encode.is_unsupported:
             self.is_over = True
@@ -169,7 +169,7 @@ class WatchStream:
                     revision=version or None, on_ready=self._ready.set,
                 )  # fmt: skip
             except ApiError as error:
-                if error.code not in (410,):
+                if error.code != 410:  # 410: the resourceVersion has been compacted
                     raise
                 self.expire(error)
         if resource.name == LEASES:
@@ -224,7 +224,7 @@ class WatchStream:
         if self._conversions is not None:
             events = self._conversions.process(events)
         self.is_over = self.is_over or any(event[0] == "ERROR" for event in events)
-        data = b"".join([self._encode.encode(*event) for event in events])
+        data = b"".join([self._event_encoder.encode(*event) for event in events])
         if self._is_timed_out:
             data += self.bookmark()  # the client resumes from here
             self.is_over = True
@@ -243,13 +243,13 @@ class WatchStream:
 
         The delay lets client caches briefly show the object as terminating. The batch that follows a delay is not split again.
         """
-        if self._is_in_gap:
-            self._is_in_gap = False
+        if self._is_delaying_deletion:
+            self._is_delaying_deletion = False
             return events
         for index, ((first_type, first), (second_type, second)) in enumerate(pairwise(events), 1):
             if (first_type, second_type) == ("MODIFIED", "DELETED") and first["metadata"]["uid"] == second["metadata"]["uid"]:
                 self._queued_events = [*events[index:]]
-                self._is_in_gap = True
+                self._is_delaying_deletion = True
                 return events[:index]
         return events
 
@@ -285,7 +285,7 @@ class WatchStream:
 
     async def wait(self, seconds: float) -> bool:
         """Wait until ``take`` should be called. Return False if ``seconds`` pass first."""
-        if self._is_in_gap:
+        if self._is_delaying_deletion:
             await asyncio.sleep(self.gap_seconds)
             return True
         if self._ready.is_set():
@@ -307,7 +307,7 @@ class WatchStream:
         is_converting = self._conversions is not None and self._conversions.is_busy
         if not self._allows_bookmarks or self.is_over or is_delaying or is_converting or self._is_frozen:
             return b""
-        return self._encode.encode("BOOKMARK", self._bookmark_object(self._server.store.revision))
+        return self._event_encoder.encode("BOOKMARK", self._bookmark_object(self._server.store.revision))
 
     def close(self) -> None:
         """Stop the watch."""

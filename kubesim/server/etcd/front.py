@@ -15,7 +15,7 @@ from kubesim.server.etcd.errors import code_and_message
 from kubesim.server.etcd.http1 import Http1
 from kubesim.server.http import http2
 
-WRITE_BYTES_HIGH = 1 << 20
+WRITE_BYTES_HIGH = 1 << 20  # the high-water mark of a connection's send buffer
 
 
 class Clock(Protocol):
@@ -40,7 +40,7 @@ class Front:
         self.wake = clock.wake
         self.connections: dict[ClientConnection, None] = {}
         self._soon = clock.soon
-        self._dirty: list[ClientConnection] = []
+        self._dirty: list[ClientConnection] = []  # the connections with output to flush
         clock.flush.append(self.flush)
 
     def connection(self) -> "ClientConnection":
@@ -77,7 +77,7 @@ class ClientConnection(asyncio.Protocol):
         self._http2: http2.Connection | None = None
         self._http1: Http1 | None = None
 
-    # -- asyncio's side
+    # -- callbacks from asyncio
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Configure the socket, read the client certificate's common name, and register the connection."""
@@ -116,7 +116,7 @@ class ClientConnection(asyncio.Protocol):
         except AssertionError:
             raise
         except Exception as error:
-            code_and_message(error)  # prints it
+            code_and_message(error)  # called only for its side effect of printing an unexpected exception
             self._transport.abort()
 
     def pause_writing(self) -> None:
@@ -135,7 +135,7 @@ class ClientConnection(asyncio.Protocol):
     def _choose_protocol(self, data: bytes) -> None:
         buffer = self._buffer = self._buffer + data
         preface = http2.PREFACE
-        if buffer[: len(preface)] == preface[: len(buffer)]:
+        if buffer[: len(preface)] == preface[: len(buffer)]:  # the bytes so far agree with the HTTP/2 connection preface
             if len(buffer) < len(preface):
                 return
             self._http2 = http2.Connection(self._open_stream, self.write, self.is_full)

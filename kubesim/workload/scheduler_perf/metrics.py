@@ -1,6 +1,7 @@
-"""Measure a run of the scheduler benchmark scheduler_perf: the time in scheduling cycles, the total time, and each Pod's placement.
+"""Measure a run of Kubernetes' benchmark scheduler_perf: the time in scheduling cycles, the total time, and each Pod's placement.
 
-Only the *measured* Pods count: those that the workload selects while it collects metrics.
+Only the *measured* Pods count: those that the benchmark's workload selects while it collects metrics. The ``Testbed`` contains the
+scheduler under test.
 """
 
 import hashlib
@@ -21,7 +22,7 @@ class Outcome:
 
     name: str
     node_count: int = 0
-    pod_count: int = 0  # measured
+    pod_count: int = 0  # the number of measured Pods
     scheduled_count: int = 0
     unschedulable_count: int = 0
     victim_count: int = 0  # Pods that were preempted
@@ -55,10 +56,11 @@ class Collector:
         self._is_selected: PodPredicate | None = None
         self._is_in_cycle = False
         engine = testbed.scheduler.engine
-        # Each lambda maps a call's argument and result to the Pods that the call has decided.
+        # Time the three methods that run scheduling cycles. ``decide`` takes one Pod, and the others take a batch of similar Pods.
+        # Each lambda maps a call's argument and result to the Pods that the call has handled.
         self._wrap_with_timer(engine, "decide", lambda pod, _: [pod])
-        self._wrap_with_timer(engine, "decide_first", lambda run, decisions: run[: len(decisions)])
-        self._wrap_with_timer(engine, "place_run", lambda run, count: run[:count])
+        self._wrap_with_timer(engine, "decide_first", lambda batch, decisions: batch[: len(decisions)])
+        self._wrap_with_timer(engine, "place_run", lambda batch, count: batch[:count])
 
     def _wrap_with_timer(self, engine: object, method: str, pods_of: Callable[[Any, Any], Any]) -> None:
         """Wrap a method of this engine instance with a timer, so that unmeasured schedulers have no overhead."""
@@ -100,7 +102,7 @@ class Collector:
         self._add_readings(1)
 
     def _add_readings(self, sign: int) -> None:
-        """Add the clock and the victim count to the totals, with ``sign`` -1 at the start and 1 at the end."""
+        """Subtract (``sign`` -1, at the start) or add (1, at the end) the clock and the victim count, which leaves their increase."""
         self._outcome.total_ns += sign * self._clock_ns()
         self._outcome.victim_count += sign * self._testbed.victim_count
 

@@ -22,9 +22,10 @@ def metadata_errors(
 ) -> list[FieldError]:
     """Validate an object's ``metadata``. ``check`` is the syntax check for names of this kind.
 
-    Typical valid metadata is recognized by one call of a compiled function, which skips the detailed checks.
+    ``is_custom`` is true for custom resources, whose finalizers need no domain.
     """
     metadata = obj["metadata"]
+    # Fast path: one compiled call recognizes typical valid metadata. It checks names as DNS subdomains, so other syntax is checked here.
     if texts.is_plain_metadata(metadata, namespaced) and (
         check is names.check_dns_subdomain or not (metadata.get("generateName") or check(metadata["name"]))
     ):
@@ -105,11 +106,11 @@ def finalizer_errors(finalizers: Sequence[str], is_custom: bool = False) -> list
     """Validate that finalizers are qualified names, and that orphan and foregroundDeletion are not both set."""
     errs: list[FieldError] = []
     for index, finalizer in enumerate(finalizers):
-        at = "metadata.finalizers"
-        errs += [field.invalid(at, finalizer, message) for message in names.check_qualified_name(finalizer)]
+        path = "metadata.finalizers"
+        errs += [field.invalid(path, finalizer, message) for message in names.check_qualified_name(finalizer)]
         if not is_custom and is_unqualified(finalizer):
             detail = "name is neither a standard finalizer name nor is it fully qualified"
-            errs.append(field.invalid(f"{at}[{index}]", finalizer, detail))
+            errs.append(field.invalid(f"{path}[{index}]", finalizer, detail))
     if "orphan" in finalizers and "foregroundDeletion" in finalizers:
         detail = "finalizer foregroundDeletion and orphan cannot be both set"
         errs.append(field.invalid("metadata.finalizers", list(finalizers), detail))

@@ -23,9 +23,15 @@ def create_errors(kind: Kind, obj: Object) -> Sequence[FieldError]:
 def update_errors(kind: Kind, new: Object, old: Object) -> Sequence[FieldError]:
     """Validate an update of the main resource.
 
-    ``kind.update_order`` has one letter per group of errors. M and S are the metadata errors and the other errors of ``validate``;
-    m and u are those of ``validate_update``. A letter may repeat or be absent. A kind omits S if the errors in its fields depend on
-    the old object; its ``validate_update`` then reports them.
+    The common metadata errors come first. The string ``kind.update_order`` gives the order of the others, with one letter per group:
+
+    - M: the errors that ``kind.validate`` finds in the new object's metadata.
+    - S: the errors that ``kind.validate`` finds in the other fields.
+    - m: the errors that ``kind.validate_update``, which compares the old and the new object, finds in the metadata.
+    - u: the errors that ``kind.validate_update`` finds in the other fields.
+
+    A letter may repeat or be absent. A kind omits S if the errors in its fields depend on the old object; its ``validate_update`` then
+    reports them.
     """
     object_errors = kind.validate(new)
     change_errors = kind.validate_update(new, old)

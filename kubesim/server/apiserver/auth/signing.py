@@ -27,7 +27,7 @@ EXTENDED_KEY_USAGES = {
     "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
 }
 BACKDATE_NS = 5 * MINUTE  # validity starts this much in the past, to allow for clock skew
-SHORT_NS = 8 * HOUR  # certificates with a shorter lifetime are not backdated
+BACKDATED_LIFETIME_NS_MIN = 8 * HOUR  # certificates with a shorter lifetime are not backdated
 
 
 class CertificateAuthority:
@@ -55,7 +55,7 @@ class CertificateAuthority:
     def sign(self, request: str, usages: Sequence[str], duration_ns: int, now_ns: int) -> str:
         """Issue a base64-encoded certificate that expires no later than the CA."""
         csr = x509.load_pem_x509_csr(b64decode(request))
-        start_ns = now_ns - (BACKDATE_NS if duration_ns >= SHORT_NS else 0)
+        start_ns = now_ns - (BACKDATE_NS if duration_ns >= BACKDATED_LIFETIME_NS_MIN else 0)
         end = min(_to_datetime(start_ns + duration_ns), self._certificate.not_valid_after_utc)
         builder = x509.CertificateBuilder().subject_name(csr.subject).issuer_name(self._certificate.subject).public_key(csr.public_key())
         builder = builder.serial_number(x509.random_serial_number()).not_valid_before(_to_datetime(start_ns)).not_valid_after(end)

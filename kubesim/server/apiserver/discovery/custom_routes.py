@@ -1,7 +1,10 @@
 """Add a route to the API server's routing table for each served version of each CRD. Discovery and OpenAPI are built from the routes.
 
-Objects are stored in one version. A route for another version has a ``View``, which converts objects to the requested version (``shown``)
-and back (``stored``). With conversion strategy None, only ``apiVersion`` changes; otherwise the CRD's webhook converts them.
+A route's ``row`` is its discovery entry: a dict with the resource's group, version, names, verbs and schema.
+
+Objects are stored in one version. A route for another version has a ``View``, whose function ``shown`` converts a stored object to the
+requested version, and whose function ``stored`` converts it back. With conversion strategy None, only ``apiVersion`` changes; otherwise the
+CRD's webhook converts the objects.
 """
 
 from base64 import b64encode
@@ -50,7 +53,7 @@ class CustomRoutes:
 
 
 def discovery_entry(definition: Object, version: Object) -> Object:
-    """Build the ``Route.row`` for one version of a CRD."""
+    """Build the discovery entry for one version of a CRD."""
     spec = definition["spec"]
     names = (definition.get("status") or {}).get("acceptedNames") or spec["names"]
     declared = version.get("subresources") or {}
@@ -112,7 +115,10 @@ class WebhookView(View):
     _convert_many: Callable[[Sequence[Object], str], list[Object]] | None = None
 
     def for_request(self, server: ApiServer, call: Call) -> "WebhookView":
-        """Return a copy that calls the webhook on behalf of ``call``. Its conversions raise Suspended while they wait."""
+        """Return a copy that calls the webhook on behalf of the HTTP request ``call``.
+
+        A conversion raises Suspended to wait for the webhook. The request's handler then restarts, and ``run_once`` gives it the response.
+        """
 
         def convert_many(objects: Sequence[Object], api_version: str) -> list[Object]:
             if not objects:
@@ -120,12 +126,12 @@ class WebhookView(View):
             converted: list[Object] = call.run_once(server.run_handler, self.resources.convert(self.definition, objects, api_version), None)
             return converted
 
-        stored = kind_of(self.definition).api_version
+        storage_api_version = kind_of(self.definition).api_version
         return replace(
             self,
             _convert_many=convert_many,
             shown=lambda obj: convert_many([obj], self.kind.api_version)[0],
-            stored=lambda obj: convert_many([obj], stored)[0],
+            stored=lambda obj: convert_many([obj], storage_api_version)[0],
         )
 
     def list_to_served(self, stored_list: Object) -> Object:

@@ -39,9 +39,9 @@ class WrittenFiles:
         """Store a file, after dropping those of deleted Pods. Return False if it would exceed ``WRITTEN_BYTES_MAX``."""
         for uid in {uid for uid, _, _ in self.files}:
             if not self._pod_exists(uid):
-                self.files = {each: value for each, value in self.files.items() if each[0] != uid}
-        size = sum(len(value or b"") for each, value in self.files.items() if each != key)
-        if size + len(data or b"") > WRITTEN_BYTES_MAX:
+                self.files = {file_key: content for file_key, content in self.files.items() if file_key[0] != uid}
+        other_bytes = sum(len(content or b"") for file_key, content in self.files.items() if file_key != key)
+        if other_bytes + len(data or b"") > WRITTEN_BYTES_MAX:
             return False
         self.files[key] = data
         return True

@@ -30,7 +30,7 @@ from kubesim.server.apiserver.outbound.connections import READ_BYTES, Headers, H
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 HANDSHAKE_HEADER_PREFIX = "sec-websocket-"
-# WebSocket close codes. The first may not be sent in a frame, so the client gets the second in its place.
+# WebSocket close codes. The protocol forbids sending ABNORMAL_CLOSURE, so the client gets INTERNAL_ERROR in its place.
 ABNORMAL_CLOSURE, INTERNAL_ERROR = 1006, 1011
 
 
@@ -81,11 +81,11 @@ class Tunnel:
     async def _relay_rejection(self, handshake: RejectConnection, send: Send) -> None:
         headers = [(name, value) for name, value in handshake.headers if name.lower() in (b"content-type", b"content-length")]
         await send({"type": "websocket.http.response.start", "status": handshake.status_code, "headers": headers})
-        body, is_over = b"", not handshake.has_body
-        while not is_over:
+        body, is_body_complete = b"", not handshake.has_body
+        while not is_body_complete:
             event = await self._next_event()
             if isinstance(event, RejectData):
-                body, is_over = body + event.data, event.body_finished
+                body, is_body_complete = body + event.data, event.body_finished
         await send({"type": "websocket.http.response.body", "body": body})
 
     async def _relay_to_backend(self, receive: Receive) -> None:
@@ -96,15 +96,15 @@ class Tunnel:
         self._send_to_backend(CloseConnection(code=message.get("code") or 1000))
 
     async def _relay_to_client(self, send: Send) -> None:
-        parts: list[Any] = []
+        fragments: list[Any] = []
         while True:
             event = await self._next_event()
             if isinstance(event, Message):
-                parts.append(event.data)
+                fragments.append(event.data)
                 if event.message_finished:
-                    payload = parts[0][:0].join(parts)  # the empty slice is "" or b"", to match the parts
+                    payload = fragments[0][:0].join(fragments)  # the empty slice is "" or b"", to match the fragments
                     await send({"type": "websocket.send", "text" if isinstance(payload, str) else "bytes": payload})
-                    parts = []
+                    fragments = []
             elif isinstance(event, Ping):
                 self._send_to_backend(event.response())
             elif isinstance(event, CloseConnection):

@@ -14,6 +14,7 @@ from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frame
 
 FILES = ("disaggregated_dlrm_trace",)  # the usual file names, without suffixes
+# Maps each CSV header to a field. ``headers_for(field, header)`` adds one such mapping to those of a standard table of Pods.
 COLUMNS = {
     **PODS.columns,
     **headers_for("name", "instance_sn"),
