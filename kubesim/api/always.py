@@ -4,7 +4,8 @@ Go always writes fields without ``omitempty``, and structs and times that are no
 encoders call ``complete`` to add them as ``""``, 0, false, null or ``{}``. It also sorts map keys, as Go does.
 
 The fields are those that the OpenAPI schema requires, plus those in the tables below, which come from k8s.io/api/*/types.go. A *definition*
-is a named type in that schema. One-letter type codes such as "s" (string) and "a" (list) are listed in ``schema.py``.
+is a named type in that schema. Each field has a one-letter type code from ``schema.py``. The code here tests for "s" (string), "y" (bytes),
+"a" (list), "m" (map) and "@" (a struct, whose definition is named by ``ref``).
 """
 
 from functools import cache
@@ -122,8 +123,13 @@ class FieldRule(NamedTuple):
     field: str
     adds_zero: bool  # whether to add ``zero`` if the field is missing
     zero: Any
-    # What to do with a value that is present. "@", "a", "m": complete the struct, the list's items or the map's values as ``ref``.
-    # "k": only sort the map's keys. "y": drop the field if it is an empty byte string. "": nothing.
+    # What to do with a value that is present:
+    #   "@"  complete the struct, whose definition is ``ref``
+    #   "a"  complete each item of the list
+    #   "m"  complete each value of the map, and sort its keys
+    #   "k"  only sort the map's keys
+    #   "y"  drop the field if it is an empty byte string
+    #   ""   nothing
     code: str
     ref: str  # the name of the nested definition
 
@@ -208,6 +214,7 @@ def _field_rules(name: str) -> tuple[FieldRule, ...]:
 
 
 def _zero_value(field_type: Field) -> Any:
+    """Return the JSON that Go writes for the zero value of a field's type."""
     if field_type.code != "@":
         return _ZEROS.get(field_type.code)
     struct = definition(field_type.ref)
@@ -224,21 +231,21 @@ def complete(obj: Object, name: str) -> Object:
     """
     copy: Object | None = None
     for field, adds_zero, zero, code, ref in _field_rules(name):
-        item = obj.get(field)
-        if item is None:
+        value = obj.get(field)
+        if value is None:
             if adds_zero and (zero is not None or field not in obj):
                 copy = dict(obj) if copy is None else copy
                 copy[field] = zero
             continue
-        if code == "y" and item == "":
+        if code == "y" and value == "":
             copy = dict(obj) if copy is None else copy
             del copy[field]
         if code in ("", "y"):
             continue
-        new = _complete_nested(item, code, ref)
-        if new is not item:
+        completed = _complete_nested(value, code, ref)
+        if completed is not value:
             copy = dict(obj) if copy is None else copy
-            copy[field] = new
+            copy[field] = completed
     return obj if copy is None else copy
 
 

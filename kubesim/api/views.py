@@ -19,8 +19,11 @@ from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.types import Object
 
-PREFIX = "autoscaling.alpha.kubernetes.io/"
-METRICS, BEHAVIOR, CONDITIONS, CURRENT = f"{PREFIX}metrics", f"{PREFIX}behavior", f"{PREFIX}conditions", f"{PREFIX}current-metrics"
+_ANNOTATION_PREFIX = "autoscaling.alpha.kubernetes.io/"
+_METRICS_ANNOTATION = f"{_ANNOTATION_PREFIX}metrics"
+_BEHAVIOR_ANNOTATION = f"{_ANNOTATION_PREFIX}behavior"
+_CONDITIONS_ANNOTATION = f"{_ANNOTATION_PREFIX}conditions"
+_CURRENT_METRICS_ANNOTATION = f"{_ANNOTATION_PREFIX}current-metrics"
 EVENT_FIELDS = {  # events.k8s.io -> core
     "regarding": "involvedObject",
     "note": "message",
@@ -46,7 +49,7 @@ class View:
 
     @property
     def options(self) -> Object:
-        """The write options that request handlers need for this version."""
+        """The request options that tell the apiserver's handlers which API version the client wrote. May be empty."""
         return {"apiVersion": self.kind.api_version} if self.is_renamed or not self.kind.is_custom else {}
 
     def accepts_patch(self, patch_type: str) -> bool:
@@ -106,10 +109,11 @@ def _hpa_to_v1(hpa: Object) -> Object:
         else:
             other_metrics.append(_metric_to_v1(metric))
     if other_metrics:
-        annotations[METRICS] = orjson.dumps(other_metrics).decode()
+        annotations[_METRICS_ANNOTATION] = orjson.dumps(other_metrics).decode()
     behavior = spec.pop("behavior", None)
     if behavior:
-        annotations[BEHAVIOR] = orjson.dumps({_go_name(key): _rules_to_go(value) for key, value in _scaling_rules(behavior)}).decode()
+        go_behavior = {_go_name(key): _rules_to_go(value) for key, value in _scaling_rules(behavior)}
+        annotations[_BEHAVIOR_ANNOTATION] = orjson.dumps(go_behavior).decode()
     current = []
     for metric in status.pop("currentMetrics", None) or ():
         utilization = _cpu_utilization(metric, "current")
@@ -118,10 +122,10 @@ def _hpa_to_v1(hpa: Object) -> Object:
         else:
             current.append(metric)
     if current:
-        annotations[CURRENT] = orjson.dumps(current).decode()
+        annotations[_CURRENT_METRICS_ANNOTATION] = orjson.dumps(current).decode()
     conditions = status.pop("conditions", None)
     if conditions:
-        annotations[CONDITIONS] = orjson.dumps(conditions).decode()
+        annotations[_CONDITIONS_ANNOTATION] = orjson.dumps(conditions).decode()
     return _rebuild_hpa(hpa, "autoscaling/v1", annotations, spec, status)
 
 
@@ -131,24 +135,24 @@ def _hpa_to_v2(hpa: Object) -> Object:
     annotations = dict((hpa.get("metadata") or {}).get("annotations") or {})
     metrics = []
     target = spec.pop("targetCPUUtilizationPercentage", None)
-    other_metrics = [_metric_to_v2(metric) for metric in _parse_annotation(annotations.pop(METRICS, ""), [])]
+    other_metrics = [_metric_to_v2(metric) for metric in _parse_annotation(annotations.pop(_METRICS_ANNOTATION, ""), [])]
     if target is not None:
         cpu = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": target}}
         metrics.append({"type": "Resource", "resource": cpu})
     metrics = other_metrics + metrics
     if metrics:
         spec["metrics"] = metrics
-    behavior = _parse_annotation(annotations.pop(BEHAVIOR, ""), {})
+    behavior = _parse_annotation(annotations.pop(_BEHAVIOR_ANNOTATION, ""), {})
     if behavior:
         spec["behavior"] = {_json_name(key): _rules_from_go(value) for key, value in behavior.items() if value is not None}
-    current = _parse_annotation(annotations.pop(CURRENT, ""), [])
+    current = _parse_annotation(annotations.pop(_CURRENT_METRICS_ANNOTATION, ""), [])
     utilization = status.pop("currentCPUUtilizationPercentage", None)
     if utilization is not None:
         cpu = {"name": "cpu", "current": {"averageUtilization": utilization}}
         current.append({"type": "Resource", "resource": cpu})
     if current:
         status["currentMetrics"] = current
-    conditions = _parse_annotation(annotations.pop(CONDITIONS, ""), [])
+    conditions = _parse_annotation(annotations.pop(_CONDITIONS_ANNOTATION, ""), [])
     if conditions:
         status["conditions"] = conditions
     return _rebuild_hpa(hpa, "autoscaling/v2", annotations, spec, status)
@@ -176,70 +180,72 @@ def _cpu_utilization(metric: Object, section: str) -> int | None:
 
 
 def _metric_to_v1(metric: Object) -> Object:
-    kind = metric["type"]
-    key = kind[0].lower() + kind[1:]
+    """Convert a MetricSpec from autoscaling/v2 to the flat form in the metrics annotation of autoscaling/v1."""
+    metric_type = metric["type"]
+    key = metric_type[0].lower() + metric_type[1:]
     source = metric.get(key) or {}
     target = source.get("target") or {}
     converted: Object = {}
-    if kind in ("Resource", "ContainerResource"):
+    if metric_type in ("Resource", "ContainerResource"):
         converted["name"] = source.get("name")
         if "averageUtilization" in target:
             converted["targetAverageUtilization"] = target["averageUtilization"]
         if "averageValue" in target:
             converted["targetAverageValue"] = target["averageValue"]
-        if kind == "ContainerResource":
+        if metric_type == "ContainerResource":
             converted["container"] = source.get("container")
-        return {"type": kind, key: converted}
-    name = source.get("metric") or {}
-    if kind == "Object":
+        return {"type": metric_type, key: converted}
+    identifier = source.get("metric") or {}
+    if metric_type == "Object":
         converted["target"] = source.get("describedObject")
-    converted["metricName"] = name.get("name")
-    if kind == "External":
-        if name.get("selector"):
-            converted["metricSelector"] = name["selector"]
+    converted["metricName"] = identifier.get("name")
+    if metric_type == "External":
+        if identifier.get("selector"):
+            converted["metricSelector"] = identifier["selector"]
         if "value" in target:
             converted["targetValue"] = target["value"]
         if "averageValue" in target:
             converted["targetAverageValue"] = target["averageValue"]
-    elif kind == "Object":
+    elif metric_type == "Object":
         converted["targetValue"] = target.get("value", "0")
-        if name.get("selector"):
-            converted["selector"] = name["selector"]
+        if identifier.get("selector"):
+            converted["selector"] = identifier["selector"]
         if "averageValue" in target:
             converted["averageValue"] = target["averageValue"]
     else:
         converted["targetAverageValue"] = target.get("averageValue")
-        if name.get("selector"):
-            converted["selector"] = name["selector"]
-    return {"type": kind, key: converted}
+        if identifier.get("selector"):
+            converted["selector"] = identifier["selector"]
+    return {"type": metric_type, key: converted}
 
 
 def _metric_to_v2(metric: Object) -> Object:
-    kind = metric.get("type", "")
-    key = kind[:1].lower() + kind[1:]
+    """Convert an entry of the metrics annotation of autoscaling/v1 to a MetricSpec of autoscaling/v2."""
+    metric_type = metric.get("type", "")
+    key = metric_type[:1].lower() + metric_type[1:]
     source = metric.get(key) or {}
     target: Object = {}
-    for old, new, type_ in (
+    for v1_field, v2_field, target_type in (
         ("targetAverageUtilization", "averageUtilization", "Utilization"),
         ("targetAverageValue", "averageValue", "AverageValue"),
         ("averageValue", "averageValue", "AverageValue"),
         ("targetValue", "value", "Value"),
     ):
-        if source.get(old) is not None and not (old == "targetValue" and target):
-            target = {"type": type_, new: source[old]}
-    if kind in ("Resource", "ContainerResource"):
+        if source.get(v1_field) is not None and not (v1_field == "targetValue" and target):
+            target = {"type": target_type, v2_field: source[v1_field]}
+    if metric_type in ("Resource", "ContainerResource"):
         stored: Object = {"name": source.get("name"), "target": target}
-        if kind == "ContainerResource":
+        if metric_type == "ContainerResource":
             stored["container"] = source.get("container")
-        return {"type": kind, key: stored}
-    name: Object = {"name": source.get("metricName")}
+        return {"type": metric_type, key: stored}
+    identifier: Object = {"name": source.get("metricName")}
     selector = source.get("metricSelector") or source.get("selector")
     if selector:
-        name["selector"] = selector
-    stored = {"metric": name, "target": target}
-    if kind == "Object":
+        identifier["selector"] = selector
+    stored = {"metric": identifier, "target": target}
+    if metric_type == "Object":
         stored["describedObject"] = source.get("target")
-    return {"type": kind, key: stored}
+    return {"type": metric_type, key: stored}
 
 
 def _scaling_rules(behavior: Object) -> list[tuple[str, Object]]:
@@ -286,12 +292,12 @@ def _views() -> dict[tuple[str, str, str], View]:
     event, hpa = KINDS.by_resource("events"), KINDS.by_resource("horizontalpodautoscalers.autoscaling")
     event_kind = replace(event, group="events.k8s.io", version="v1", schema="io.k8s.api.events.v1.Event")
     hpa_kind = replace(hpa, version="v1", schema="io.k8s.api.autoscaling.v1.HorizontalPodAutoscaler")
-    names = {"metadata.name": "metadata.name", "metadata.namespace": "metadata.namespace", "reason": "reason", "type": "type"}
-    names["reportingController"] = "reportingComponent"
+    event_selectors = {"metadata.name": "metadata.name", "metadata.namespace": "metadata.namespace", "reason": "reason", "type": "type"}
+    event_selectors["reportingController"] = "reportingComponent"
     for part in ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath"):
-        names[f"regarding.{part}"] = f"involvedObject.{part}"
+        event_selectors[f"regarding.{part}"] = f"involvedObject.{part}"
     return {
-        ("events.k8s.io", "v1", "events"): View(event_kind, "events", _event_from_core, _event_to_core, names),
+        ("events.k8s.io", "v1", "events"): View(event_kind, "events", _event_from_core, _event_to_core, event_selectors),
         ("autoscaling", "v1", "horizontalpodautoscalers"): View(
             hpa_kind, "horizontalpodautoscalers.autoscaling", _hpa_to_v1, _hpa_to_v2, {}
         ),

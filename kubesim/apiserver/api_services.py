@@ -32,7 +32,7 @@ OWN_GROUP = "apiregistration.k8s.io"
 SERVICES, SLICES = "services", "endpointslices.discovery.k8s.io"
 USER = "system:apiserver"
 CHECK_USER = {"username": "system:kube-aggregator", "groups": ["system:masters"]}
-CHECK_NS_MAX = 5 * SECOND
+CHECK_NS_MAX = 5 * SECOND  # the timeout of an availability check
 RETRY_NS_MIN, RETRY_NS_MAX = 5 * MILLISECOND, 30 * SECOND  # the back-off between failing checks, which doubles
 RESYNC_NS = 30 * SECOND
 
@@ -69,7 +69,7 @@ class Backend:
 
 
 class ApiServices:
-    """The APIServices of one apiserver.
+    """The APIServices of one apiserver. ``server`` is that apiserver's loopback interface, through which this class reads and writes.
 
     Attributes:
         known: All APIService objects, by name.
@@ -100,26 +100,26 @@ class ApiServices:
 
     # -- registration --
 
-    def _on_api_service(self, service: Object) -> None:
-        spec = service["spec"]
+    def _on_api_service(self, api_service: Object) -> None:
+        spec = api_service["spec"]
         key = spec.get("group") or "", spec["version"]
         if key[0] == OWN_GROUP:
             return  # delegating this group would make it impossible to delete the APIService again
         if spec.get("service") is None:
             self.backends.pop(key, None)
-            self._set_condition(service, LOCAL_AVAILABLE_CONDITION)
+            self._set_condition(api_service, LOCAL_AVAILABLE_CONDITION)
         else:
             old = self.backends.get(key)
             if old is not None and old.service["spec"] == spec:
-                old.service = service
+                old.service = api_service
             else:
-                self.backends[key] = Backend(service)
+                self.backends[key] = Backend(api_service)
                 self._watch_services()
                 self._server.kernel.soon(self._check, key)
         self._publish()
 
-    def _on_api_service_deleted(self, service: Object) -> None:
-        spec = service["spec"]
+    def _on_api_service_deleted(self, api_service: Object) -> None:
+        spec = api_service["spec"]
         self.backends.pop((spec.get("group") or "", spec["version"]), None)
         self._publish()
 
@@ -183,6 +183,7 @@ class ApiServices:
         url = f"https://{address}/apis/{key[0]}/{key[1]}"
         backend.is_checking = True
         discovery = backend.build_request(url, CHECK_USER, "GET", timeout_ns=CHECK_NS_MAX)
+        # ``outside`` is the apiserver's HTTP client. It calls back with the reply.
         self._server.outside.ask_later(discovery, partial(self._on_checked, key, backend, discovery))
 
     def _on_checked(self, key: tuple[str, str], backend: Backend, discovery: OutboundRequest, reply: Reply) -> None:
@@ -212,14 +213,14 @@ class ApiServices:
             backend.failure_count += 1
             self._server.kernel.after(wait_ns, self._check, key, priority=PRIORITY_BACKGROUND)
 
-    def _set_condition(self, service: Object, condition: Object) -> None:
+    def _set_condition(self, api_service: Object, condition: Object) -> None:
         """Write the condition if it has changed. A 404 or 409 is ignored, because the watch will deliver the newer state."""
-        status = service.get("status") or {}
-        old = status.get("conditions") or []
-        found = conditions.set_condition(old, condition, self._server.storage.now_text())
-        if found is not old:
-            updated = {**service, "status": {**status, "conditions": found}}
-            request = Request("update", RESOURCE, "", service["metadata"]["name"], obj=updated, subresource="status", user=USER)
+        status = api_service.get("status") or {}
+        old_conditions = status.get("conditions") or []
+        new_conditions = conditions.set_condition(old_conditions, condition, self._server.storage.now_text())
+        if new_conditions is not old_conditions:
+            updated = {**api_service, "status": {**status, "conditions": new_conditions}}
+            request = Request("update", RESOURCE, "", api_service["metadata"]["name"], obj=updated, subresource="status", user=USER)
             self._server.submit(request, lambda outcome: None)
 
     def backend_at(self, path: str) -> Backend | None:
@@ -236,5 +237,5 @@ class ApiServices:
         ]
         if not candidates:
             return None
-        version = min(candidates)[2]
+        _, _, version = min(candidates)
         return version, self.backends[group, version]

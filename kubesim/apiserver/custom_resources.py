@@ -32,7 +32,7 @@ _NAMES = (("plural", "Plural"), ("singular", "Singular"), ("shortNames", "ShortN
 
 
 class CustomResources:
-    """The CRDs of one apiserver.
+    """The CRDs of one apiserver. ``server`` is that apiserver's loopback interface, through which the controllers read and write.
 
     Attributes:
         known: All CRDs, by name.
@@ -66,6 +66,7 @@ class CustomResources:
     # -- serving --
 
     def _on_definition(self, definition: Object) -> None:
+        """Handle an added or updated CRD: update its status, serve it once it is Established, and finalize it if it is deleted."""
         name = definition["metadata"]["name"]
         status = self._status_with_names(definition)
         if status != definition.get("status"):
@@ -104,6 +105,7 @@ class CustomResources:
         kind = f"{objects[0]['apiVersion']}, Kind={definition['spec']['names']['kind']}" if objects else ""
         review = conversion.review_of(definition, objects, api_version, self._uids.uuid())
         call = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
+        # If only simulated Pods back the webhook's Service, nothing can respond, so only the apiVersion is replaced.
         if is_skipped(self._server.outside, self._server.storage, call):
             return [{**obj, "apiVersion": api_version} for obj in objects]
         reply = yield ("ask", call)
@@ -124,12 +126,12 @@ class CustomResources:
         requested, accepted = definition["spec"]["names"], dict(status.get("acceptedNames") or {})
         problem: tuple[str, str] | None = None  # the reason and message of the last conflict
         resource_names, kinds = self._names_in_use(definition)
-        for field, word in _NAMES:
-            used = kinds if word.endswith("Kind") else resource_names
+        for field, reason_prefix in _NAMES:
+            names_in_use = kinds if reason_prefix.endswith("Kind") else resource_names
             values = requested.get(field) or ([] if field == "shortNames" else "")
-            conflicting = [each for each in (values if isinstance(values, list) else [values]) if each and each in used]
+            conflicting = [each for each in (values if isinstance(values, list) else [values]) if each and each in names_in_use]
             if conflicting:
-                problem = (f"{word}Conflict", ", ".join(f'"{each}" is already in use' for each in conflicting))
+                problem = (f"{reason_prefix}Conflict", ", ".join(f'"{each}" is already in use' for each in conflicting))
             elif values:
                 accepted[field] = values
             elif field in accepted and field not in ("plural", "kind"):
@@ -137,10 +139,10 @@ class CustomResources:
         if requested.get("categories"):
             accepted["categories"] = requested["categories"]
         if problem is None:
-            names = {"type": "NamesAccepted", "status": "True", "reason": "NoConflicts", "message": "no conflicts found"}
+            names_accepted = {"type": "NamesAccepted", "status": "True", "reason": "NoConflicts", "message": "no conflicts found"}
         else:
-            names = {"type": "NamesAccepted", "status": "False", "reason": problem[0], "message": problem[1]}
-        new_conditions = conditions.set_condition(status.get("conditions"), names, now)
+            names_accepted = {"type": "NamesAccepted", "status": "False", "reason": problem[0], "message": problem[1]}
+        new_conditions = conditions.set_condition(status.get("conditions"), names_accepted, now)
         established = {"type": "Established", "status": "False", "reason": "NotAccepted", "message": "not all names are accepted"}
         if problem is None:
             message = "the initial names have been accepted"
@@ -188,8 +190,8 @@ class CustomResources:
 
     def _set_terminating_condition(self, definition: Object, status: Object, value: str, reason: str, message: str) -> None:
         condition = {"type": "Terminating", "status": value, "reason": reason, "message": message}
-        found = conditions.set_condition(status.get("conditions"), condition, self._server.storage.now_text())
-        self._write(definition, {**definition, "status": {**status, "conditions": found}}, "status")
+        new_conditions = conditions.set_condition(status.get("conditions"), condition, self._server.storage.now_text())
+        self._write(definition, {**definition, "status": {**status, "conditions": new_conditions}}, "status")
 
     def _write(self, old: Object, new: Object, subresource: str) -> None:
         self._send(Request("update", RESOURCE, "", old["metadata"]["name"], obj=new, subresource=subresource, user=USER))

@@ -1,14 +1,15 @@
 """One apiserver of a multi-host control plane. It serves clients on the simulated network, and is itself a client of the etcd quorum.
 
-It reads from a replica of etcd, which it lists once and then updates from a watch. The replica can lag, but that only costs time:
+It reads from its *replica*, a local copy of etcd's contents that it lists once and then updates from a watch. The replica can lag behind
+etcd. That delays requests, but does not make their results stale:
 
 - A write is prepared against the replica and committed by compare-and-put. If it is rejected before anything was written, it runs once more
   after the replica has caught up.
 - A get or list first waits until the replica has reached etcd's current revision, like upstream's consistent reads from the cache.
 - A watch from a revision that the replica has not reached waits for it.
 
-A client message is ``("c", connection, ("open" | "more", parts))`` and a server message is ``("s", connection, parts)``. Each part is one
-request, response, watch or ping; ``client/network_link.py`` lists them.
+A client sends ``("c", connection, ("open" | "more", frames))``, and the server sends ``("s", connection, frames)``. A *frame* is a tuple
+for one request, response, watch or ping. Its first item is its type, and the ``number`` in it identifies the client's request or watch.
 
 Upstream: apiserver/pkg/storage/etcd3/store.go (GuaranteedUpdate), cacher.go (ConsistentListFromCache, waitUntilFreshAndBlock).
 """
@@ -59,17 +60,17 @@ class ApiProcess:
         self.server: ApiServer | None = None  # None: not ready
         self.is_running = False
         self.request_count = 0
-        self.read_leases: Callable[[Any], Any] = lambda outcome: outcome  # adjusts the response to a get or a list of Leases
+        self.read_leases: Callable[[Any], Any] = lambda outcome: outcome  # post-processes gets and lists of lazily renewed Leases
         self._network = network
         self._make_server = make_server
-        self._on_serve = on_serve  # gets the network path of a request before each of its steps
+        self._on_serve = on_serve  # called with the hosts that a request has passed through (its hops), each time its handler resumes
         self.epoch = 0  # incremented by each stop; callbacks from an earlier epoch are dropped
         self._replica: Replica
         self._feed: EtcdWatch | None = None  # the etcd watch that updates the replica
         self._watches: dict[ConnectionKey, dict[int, _WatchStream]] = {}  # every open connection -> its watches by number
         self._waiters: list[tuple[int, Callable[[], object]]] = []  # callbacks, each with the replica revision that it waits for
         self._message_counts: dict[ConnectionKey, tuple[int, int]] = {}  # messages received and sent
-        self._outbox: dict[ConnectionKey, list[tuple[Any, ...]]] = {}  # the parts of the next message on each connection
+        self._outbox: dict[ConnectionKey, list[tuple[Any, ...]]] = {}  # the frames of the next message on each connection
         self._flush = Wakeup(kernel, self._flush_outbox)
         # None unless paused. Then it queues (source host, message), or ("", (function, *arguments)) for a callback.
         self._paused: list[tuple[str, tuple[Any, ...]]] | None = None
@@ -149,11 +150,11 @@ class ApiProcess:
             self._replica.fill(response.kvs, response.revision)
         # The name seeds the random streams, so a restarted process needs a new one to generate new object names and uids.
         server = self._make_server(self._replica, self.host if epoch == 0 else f"{self.host}#{epoch}")
-        server.quorum = self
+        server.quorum = self  # the server reaches etcd through this process
         server.custom_resources.start()
         server.api_services.start()
         next_revision = self._replica.store.revision + 1
-        self._feed = self.etcd.watch(*ALL_KEYS, next_revision, self._change_handler(epoch), self._feed_end_handler(epoch))
+        self._feed = self.etcd.watch(*ALL_KEYS, next_revision, self._change_handler(epoch), self._watch_end_handler(epoch))
         self._bootstrap(epoch, server, list(bootstrap_requests()))
 
     def _retry_load(self, epoch: int) -> None:
@@ -191,7 +192,7 @@ class ApiProcess:
             self.server.on_replica_change()
         self._run_waiters()
 
-    def _feed_end_handler(self, epoch: int) -> Callable[[Exception], object]:
+    def _watch_end_handler(self, epoch: int) -> Callable[[Exception], object]:
         def on_end(error: Exception) -> None:
             if epoch == self.epoch:  # the watch's revision was compacted, so the replica must be listed again
                 self.enter(self._restart)
@@ -233,13 +234,13 @@ class ApiProcess:
             self._paused.append((source, message))
             return
         kind = message[0]
-        if kind == "health":
+        if kind == "health":  # ("health", number of the check)
             self._check_health(source, message[1])
-        elif kind == "close":
+        elif kind == "close":  # ("close", connection)
             self._close_connection((source, message[1]))
-        elif kind == "c":
+        elif kind == "c":  # ("c", connection, ("open" | "more", frames))
             key = (source, message[1])
-            phase, parts = message[2]
+            phase, frames = message[2]
             if self.server is None:
                 self._network.send(self.host, source, ("refused" if phase == "open" else "closed", message[1]))
             elif phase != "open" and key not in self._watches:
@@ -251,21 +252,21 @@ class ApiProcess:
                 connection = message[1]  # the load balancer passes it on as (client host, number)
                 client = connection[0] if isinstance(connection, tuple) else source
                 hops = (client, source, self.host) if client != source else (client, self.host)
-                for part in parts:
-                    self._handle(key, part, hops)
+                for frame in frames:
+                    self._handle(key, frame, hops)
 
-    def _handle(self, key: ConnectionKey, part: tuple[Any, ...], hops: Hops) -> None:
+    def _handle(self, key: ConnectionKey, frame: tuple[Any, ...], hops: Hops) -> None:
         if self.server is None:
-            return  # an earlier part of this message has stopped the process
-        if part[0] == "request":
-            number = part[1]
+            return  # an earlier frame of this message has stopped the process
+        if frame[0] == "request":  # ("request", number, Request)
+            number = frame[1]
             self.request_count += 1
-            self._submit(part[2], lambda outcome: self.respond(key, ("answer", number, outcome)), hops)
-        elif part[0] == "watch":
-            self._open_watch(key, *part[1:])
-        else:  # a ping, with the number of messages that the client has sent
+            self._submit(frame[2], lambda outcome: self.respond(key, ("answer", number, outcome)), hops)
+        elif frame[0] == "watch":  # ("watch", number, resource, selection, revision)
+            self._open_watch(key, *frame[1:])
+        else:  # ("ping", the number of messages that the client has sent); the counts let both sides detect a lost message
             received, sent = self._message_counts[key]
-            self.respond(key, ("pong", received == part[1], sent + 1))
+            self.respond(key, ("pong", received == frame[1], sent + 1))
 
     def _submit(self, request: Request, done: Callable[[Any], object], hops: Hops = ()) -> None:
         assert self.server is not None
@@ -274,24 +275,24 @@ class ApiProcess:
         else:
             self.server.submit(request, done, hops)
 
-    def respond(self, key: ConnectionKey, part: tuple[Any, ...]) -> None:
-        """Add a part to the next message to a client. Parts that would arrive in the same instant travel together."""
+    def respond(self, key: ConnectionKey, frame: tuple[Any, ...]) -> None:
+        """Add a frame to the next message to a client. Frames that would arrive at the same virtual time share one message."""
         if key in self._watches:
-            parts, flush = self._outbox.get(key), self._flush
-            if parts is None:
-                self._outbox[key] = [part]
+            frames, flush = self._outbox.get(key), self._flush
+            if frames is None:
+                self._outbox[key] = [frame]
             else:
-                parts.append(part)
+                frames.append(frame)
             if not flush.is_set:
                 flush.delay_ns = self._network.linger_ns(self.host, key[0])
                 flush.set()
 
     def _flush_outbox(self) -> None:
         outbox, self._outbox = self._outbox, {}
-        for (source, connection), parts in outbox.items():
+        for (source, connection), frames in outbox.items():
             received, sent = self._message_counts[source, connection]
             self._message_counts[source, connection] = (received, sent + 1)
-            self._network.send(self.host, source, ("s", connection, parts))
+            self._network.send(self.host, source, ("s", connection, frames))
 
     def _check_health(self, source: str, number: int) -> None:
         if self.server is None:
@@ -334,7 +335,7 @@ class ApiProcess:
             else:
                 self.when_at(response.revision, lambda: function(None))
 
-        self.etcd.submit(("range", b"\0", None, 0, 1), done)
+        self.etcd.submit(("range", b"\0", None, 0, 1), done)  # a minimal read, made only to learn etcd's current revision
 
     # -- watches
 
@@ -403,12 +404,12 @@ class ApiProcess:
         return self._replica.store.revision
 
     def report_hops(self, hops: Hops) -> None:
-        """Report the network path of the request whose next step is about to run."""
+        """Pass a request's hops to ``on_serve``. This is called just before the request's handler resumes."""
         self._on_serve(hops)
 
 
 class _WatchStream:
-    """An open watch of a client. The events of one instant are sent as one part."""
+    """An open watch of a client. All events of one virtual instant are sent as one frame."""
 
     __slots__ = ("count", "key", "number", "process", "wakeup", "watch")
 
@@ -416,7 +417,7 @@ class _WatchStream:
         self.process = process
         self.key = key
         self.number = number
-        self.count = 0
+        self.count = 0  # the event frames sent so far
         self.watch: Watch
         self.wakeup = Wakeup(process.kernel, self.send)
 

@@ -52,13 +52,13 @@ class ServiceExtension:
         """Release the cluster IP and all node ports."""
         yield from self._release(service, None)
 
-    def _release(self, service: Object, survivor: Object | None) -> Generator[Any, Any, None]:
-        """Release the cluster IPs and node ports that ``service`` uses and ``survivor`` does not."""
-        kept_addresses = _addresses_of(survivor) if survivor else ()
+    def _release(self, service: Object, remaining_service: Object | None) -> Generator[Any, Any, None]:
+        """Release the cluster IPs and node ports that ``service`` uses and ``remaining_service`` does not."""
+        kept_addresses = _addresses_of(remaining_service) if remaining_service else ()
         for address in _addresses_of(service):
             if address not in kept_addresses:
                 yield from self._addresses.release(address)
-        kept_ports = _allocated_ports_of(survivor) if survivor else []
+        kept_ports = _allocated_ports_of(remaining_service) if remaining_service else []
         yield from self._ports.release(port for port in _allocated_ports_of(service) if port not in kept_ports)
 
     def _allocate(self, storage: Storage, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, Object]:
@@ -76,12 +76,13 @@ class ServiceExtension:
         except AllocationError as reason:
             if not dry_run:
                 yield from self._release_address(allocated, old)
-            port, _, why = str(reason).partition(":")
+            port, _, why = str(reason).partition(":")  # the error's text is "port:reason"
             index = next((i for i, entry in enumerate(spec["ports"]) if entry.get("nodePort") == int(port)), 0)
             raise _invalid_error(service, [field.invalid(f"spec.ports[{index}].nodePort", int(port), why)]) from None
         return allocated
 
     def _release_address(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
+        """Release the cluster IPs that ``service`` uses and ``old`` does not."""
         kept = _addresses_of(old) if old else ()
         for address in _addresses_of(service):
             if address not in kept:
@@ -90,6 +91,7 @@ class ServiceExtension:
     def _with_address(
         self, storage: Storage, service: Object, spec: Object, old: Object | None, dry_run: bool
     ) -> Generator[Any, Any, Object]:
+        """Set the IP families and the cluster IP in ``spec``, and return it. The IP is allocated unless ``old`` has it."""
         _set_families(service, spec)
         requested = spec.get("clusterIP") or (spec.get("clusterIPs") or [""])[0]
         previous = _addresses_of(old) if old else ()
@@ -109,22 +111,22 @@ class ServiceExtension:
         return address
 
     def _with_node_ports(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, list[Object]]:
+        """Return the Service's ports, each with a node port. Node ports that ``old`` does not have are allocated."""
         ports: list[Object] = service["spec"]["ports"]
         previous = _node_ports_of(old) if old else []
         requested = list(dict.fromkeys(entry["nodePort"] for entry in ports if entry.get("nodePort") and entry["nodePort"] not in previous))
-        missing = sum(not entry.get("nodePort") for entry in ports)
+        missing_count = sum(not entry.get("nodePort") for entry in ports)
         metadata = service["metadata"]
         owner = f"{metadata['namespace']}/{metadata['name']}"
-        new_ports = iter((yield from self._ports.allocate(requested, missing, owner, dry_run)))
+        new_ports = iter((yield from self._ports.allocate(requested, missing_count, owner, dry_run)))
         return [entry if entry.get("nodePort") else {**entry, "nodePort": next(new_ports)} for entry in ports]
-
 
     def _health_check_port(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, int]:
         """The healthCheckNodePort: the previous one, the requested one, or a newly allocated one."""
         requested: int = service["spec"].get("healthCheckNodePort") or 0
-        before: int = old["spec"].get("healthCheckNodePort", 0) if old and _needs_health_check_port(old["spec"]) else 0
-        if before and requested in (0, before):
-            return before
+        previous_port: int = old["spec"].get("healthCheckNodePort", 0) if old and _needs_health_check_port(old["spec"]) else 0
+        if previous_port and requested in (0, previous_port):
+            return previous_port
         metadata = service["metadata"]
         name = f"{metadata['namespace']}/{metadata['name']}"
         new_ports = yield from self._ports.allocate([requested] if requested else [], int(not requested), name, dry_run)
@@ -146,28 +148,28 @@ def without_stale_fields(service: Object, old: Object) -> Object:
 
     Upstream: dropTypeDependentFields in pkg/registry/core/service/strategy.go.
     """
-    spec, before = service["spec"], old["spec"]
-    type_, type_before = spec.get("type"), before.get("type")
-    if type_ == type_before:
+    spec, old_spec = service["spec"], old["spec"]
+    new_type, old_type = spec.get("type"), old_spec.get("type")
+    if new_type == old_type:
         return service
     spec = {**spec}
-    if type_ == "ExternalName":
+    if new_type == "ExternalName":
         for key in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"):
-            _drop_if_same(spec, before, key)
-    if type_ not in WITH_NODE_PORTS and _node_ports_of(service) == _node_ports_of(old):
+            _drop_if_same(spec, old_spec, key)
+    if new_type not in WITH_NODE_PORTS and _node_ports_of(service) == _node_ports_of(old):
         spec["ports"] = [{key: value for key, value in entry.items() if key != "nodePort"} for entry in spec.get("ports") or ()]
-    if type_ not in WITH_NODE_PORTS:
-        _drop_if_same(spec, before, "externalTrafficPolicy")
-    if type_ != "LoadBalancer":
+    if new_type not in WITH_NODE_PORTS:
+        _drop_if_same(spec, old_spec, "externalTrafficPolicy")
+    if new_type != "LoadBalancer":
         for key in ("healthCheckNodePort", "allocateLoadBalancerNodePorts", "loadBalancerClass"):
-            _drop_if_same(spec, before, key)
-    if type_ != "ExternalName":
-        _drop_if_same(spec, before, "externalName")
+            _drop_if_same(spec, old_spec, key)
+    if new_type != "ExternalName":
+        _drop_if_same(spec, old_spec, "externalName")
     return {**service, "spec": spec}
 
 
-def _drop_if_same(spec: Object, before: Object, key: str) -> None:
-    if key in spec and spec[key] == before.get(key):
+def _drop_if_same(spec: Object, old_spec: Object, key: str) -> None:
+    if key in spec and spec[key] == old_spec.get(key):
         del spec[key]
 
 
@@ -230,6 +232,7 @@ def _invalid_error(service: Object, errors: list[FieldError]) -> Exception:
 
 
 def _address_object(storage: Storage, service: Object, address: str) -> Object:
+    """Build the IPAddress object that records that ``address`` is allocated to the Service."""
     metadata = service["metadata"]
     return {
         "kind": "IPAddress",

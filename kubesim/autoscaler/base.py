@@ -24,6 +24,7 @@ from kubesim.kernel.time import format_duration
 from kubesim.types import Object
 
 INTERRUPTED = "spot interruption"
+# The reasons for keeping a node that mean that the autoscaler only waits before it may remove the node.
 REMOVAL_PENDING_REASONS: set[Reason] = {
     "NotUnneededYet",
     "NotUnneededLongEnough",
@@ -35,7 +36,7 @@ REMOVAL_PENDING_REASONS: set[Reason] = {
 
 
 class Autoscaler(AutoscalerBase, ABC):
-    """A node autoscaler. The cluster or the replay reports changes by calling the ``*_changed`` and ``*_removed`` methods.
+    """A node autoscaler. The simulated cluster or a trace replay reports changes by calling the ``*_changed`` and ``*_removed`` methods.
 
     Attributes:
         history: The record of launches and removals.
@@ -60,8 +61,9 @@ class Autoscaler(AutoscalerBase, ABC):
         self.fleet = Fleet(view, cloud, environment)
         super().__init__(view, self.fleet)
         self.cloud, self.environment, self.warnings = cloud, environment, warnings
-        self.stream, self.start_ns = self.kernel.rng(self.name), self.kernel.now_ns
-        self._checked_daemons_version = -1
+        self.stream = self.kernel.rng(self.name)  # its random number generator
+        self.start_ns = self.kernel.now_ns
+        self._checked_daemons_version = -1  # the version of the DaemonSets that ``check_pools`` last checked the pools against
         self._has_warned_too_large = self._has_warned_flapping = False
         self.on_expiry: list[Callable[[str, int], object]] = []
         cloud.on_change.append(self._cloud_changed)
@@ -101,7 +103,7 @@ class Autoscaler(AutoscalerBase, ABC):
 
     def _reclaim(self, node: Node) -> None:
         if self.view.nodes.get(node.name) is node and node.name not in self.fleet.deleted:
-            self.fleet.terminate(node, INTERRUPTED, is_chosen=False)
+            self.fleet.terminate(node, INTERRUPTED, is_chosen=False)  # not the autoscaler's own decision
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
 
@@ -115,7 +117,7 @@ class Autoscaler(AutoscalerBase, ABC):
         if is_new:
             self.fleet.adopt(node, self.cloud.offering_of(obj))
             self.view.columns.group_N[node.row] = self.group_of(node)
-            self.history.restart()
+            self.history.restart()  # the cluster was changed from outside, so restart the detection of endless scaling loops
         self.changed()
 
     def node_removed(self, name: str) -> None:
@@ -159,7 +161,9 @@ class Autoscaler(AutoscalerBase, ABC):
             self._checked_daemons_version = self.view.daemons.version
             for message in unusable_pool_warnings(self.view, self.cloud):
                 self.warn(message, "pools")
-        for pod in () if self._has_warned_too_large else pending_pods:
+        if self._has_warned_too_large:
+            return
+        for pod in pending_pods:
             is_new = not pod.is_checked
             pod.is_checked = True
             if is_new and is_too_large(self.view, self.cloud, pod):
@@ -169,6 +173,7 @@ class Autoscaler(AutoscalerBase, ABC):
 
     def may_act(self) -> bool:
         """Return False while the autoscaler is paused because it was launching and removing nodes in an endless loop."""
+        # ``history.diagnosis`` describes the endless loop, and is empty if there is none.
         if self.history.diagnosis and not self._has_warned_flapping:
             self._has_warned_flapping = True
             self.warn(f"{self.history.diagnosis}. It is paused until the workload changes")
@@ -177,18 +182,19 @@ class Autoscaler(AutoscalerBase, ABC):
     def why_stays(self, name: str) -> KeepReason:
         """Return why a node has not been removed, or when it will be. Raise ValueError for an unknown node."""
         node = self.view.nodes.get(name)
-        if node is None and (removals := [each for each in self.history.changes if each.node == name and each.action == REMOVED]):
-            after = format_duration(round(removals[-1].time_ns - self.start_ns, -9))
-            return KeepReason("Removed", f"it was removed after {after}: {removals[-1].reason}")
-        if node is None or self.view.phase(node) == PROBE:
+        if node is None:
+            removals = [each for each in self.history.changes if each.node == name and each.action == REMOVED]
+            if removals:
+                after = format_duration(round(removals[-1].time_ns - self.start_ns, -9))  # rounded to seconds
+                return KeepReason("Removed", f"it was removed after {after}: {removals[-1].reason}")
+        if node is None or self.view.phase(node) == PROBE:  # a PROBE is only a stand-in for a node that could be launched
             raise ValueError(f"node {name!r} does not exist")
         if self.view.phase(node) == UPCOMING:
             return KeepReason("Starting", "it was launched and is not ready yet")
         if self.view.phase(node) == DELETING:
             remaining_pods = ", ".join(sorted(pod.info.key for pod in node.movable.values())[:5])
-            return KeepReason(
-                "CurrentlyBeingDeleted", "it is being removed" + (remaining_pods and f", and waits for the eviction of {remaining_pods}")
-            )
+            eviction_note = f", and waits for the eviction of {remaining_pods}" if remaining_pods else ""
+            return KeepReason("CurrentlyBeingDeleted", "it is being removed" + eviction_note)
         if is_control_plane(node.obj):
             return KeepReason("NotAutoscaled", "it is a node of the control plane")
         if self.view.columns.group_N[node.row] < 0:
@@ -228,5 +234,5 @@ class Autoscaler(AutoscalerBase, ABC):
 
 def describe_pods(pods: Sequence[Pod]) -> str:
     """Name the oldest of the Pods and count the rest, as in "Pod default/a and 2 more"."""
-    first = min(pods, key=lambda pod: pod.order[2:]).info.key
+    first = min(pods, key=lambda pod: pod.order[2:]).info.key  # ``order[2:]`` is (creation time, sequence number)
     return f"Pod {first}" if len(pods) == 1 else f"Pod {first} and {len(pods) - 1} more"

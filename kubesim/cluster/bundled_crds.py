@@ -41,11 +41,12 @@ def _check_node_pool(obj: Object) -> Iterable[tuple[str, str]]:
 BUNDLED_CRDS = {
     crd.definition["metadata"]["name"]: crd
     for crd in (
-        BundledCrd(behaviors.DEFINITION, behaviors.check),
-        BundledCrd(STAGES, lambda stage: read_stage(stage, FUNCTIONS)[1]),
+        BundledCrd(behaviors.DEFINITION, behaviors.check),  # kubesim's Behavior, which configures how simulated containers act
+        BundledCrd(STAGES, lambda stage: read_stage(stage, FUNCTIONS)[1]),  # kwok's Stage; the second result is the list of errors
         *(BundledCrd(definition, lambda obj: ()) for definition in snapshots.DEFINITIONS),
     )
 }
+# The extra validation functions, by resource name.
 CHECKS = {**{name: crd.check for name, crd in BUNDLED_CRDS.items()}, storage_driver.DRIVERS: storage_driver.check}
 CHECKS[NODE_POOLS] = _check_node_pool
 
@@ -56,11 +57,11 @@ def _version_of(definition: Object) -> str:
 
 
 def install_bundled_crds(apiserver: ApiClient, objects: Sequence[Object]) -> None:
-    """Install the bundled definitions of these objects' API groups, unless the objects or the cluster have them."""
-    wanted = {obj["apiVersion"] for obj in objects}
-    given = {obj["metadata"].get("name") for obj in objects if obj["kind"] == "CustomResourceDefinition"}
+    """Install the bundled CRDs of the API versions that ``objects`` use. Skip a CRD that is among ``objects`` or is already served."""
+    used_versions = {obj["apiVersion"] for obj in objects}
+    given_crd_names = {obj["metadata"].get("name") for obj in objects if obj["kind"] == "CustomResourceDefinition"}
     for name, crd in BUNDLED_CRDS.items():
-        if _version_of(crd.definition) in wanted and name not in given and name not in apiserver.registry.by_name:
+        if _version_of(crd.definition) in used_versions and name not in given_crd_names and name not in apiserver.registry.by_name:
             if apiserver.peek(DEFINITIONS, "", name) is None:
                 apiserver.call(create(DEFINITIONS, "", crd.definition))
             await_served(apiserver, name, None)
@@ -78,7 +79,7 @@ def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> No
         conditions = value_at(apiserver.peek(DEFINITIONS, "", name), "status.conditions") or ()
         if any(each["type"] == "NamesAccepted" and each["status"] == "False" for each in conditions):
             return
-        if in_process(kernel):
+        if in_process(kernel):  # the caller is a simulated process, so it must sleep instead of running the event loop
             sleep(kernel, MILLISECOND)
         else:
             kernel.run_due(kernel.next_time())

@@ -1,7 +1,8 @@
 """The resource usage of Pods, as the HorizontalPodAutoscaler (HPA) controller and the metrics API read it.
 
 A container's usage is its usage curve (the amount over time that the kubelet simulates) plus its share of the demand, the load set with
-``Cluster.set_demand``. Memory shares are also passed to the kubelet, so that eviction and OOM kills see the same amounts.
+``Cluster.set_demand``. A demand belongs to a workload, such as a Deployment, and is split among the Pods that currently serve it.
+Memory shares are also passed to the kubelet, so that eviction and OOM kills see the same amounts. Samples are in milli-units.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -40,8 +41,9 @@ class KubeletUsage(Usage):
                 worker.controller.set_metrics_source(self, worker.enqueue_batched)
 
     def _on_reachability(self, node: str) -> None:
-        agent = self._kubelets.nodes.get(node)
-        for worker in agent.workers.values() if agent is not None else ():
+        """Report a usage change for every Pod of a node that has become reachable or unreachable."""
+        kubelet = self._kubelets.nodes.get(node)
+        for worker in kubelet.workers.values() if kubelet is not None else ():
             self.changed(worker.pod)
 
     def demand(self, group: Group, metric: str) -> Demand:
@@ -49,7 +51,9 @@ class KubeletUsage(Usage):
         if (group.key, metric) not in self.demands:
             demand = self.demands[group.key, metric] = Demand(self._kubelets.kernel, group, metric)
             if metric == MEMORY:
-                demand.on_change.append(Wakeup(self._kubelets.kernel, partial(self._distribute_memory, demand, {})).set)
+                # The Wakeup merges all changes of one instant into one call.
+                redistribute = Wakeup(self._kubelets.kernel, partial(self._distribute_memory, demand, {}))
+                demand.on_change.append(redistribute.set)
         return self.demands[group.key, metric]
 
     def _distribute_memory(self, demand: Demand, previous_pods: dict[str, Object]) -> None:
@@ -62,8 +66,12 @@ class KubeletUsage(Usage):
         previous_pods.update(demand.pods)
 
     def _pod_worker(self, pod: Object) -> PodWorker | None:
-        agent, uid = self._kubelets.nodes.get(pod["spec"].get("nodeName", "")), pod["metadata"]["uid"]
-        return None if agent is None else agent.workers.get(uid) or agent.mirrors.get(uid)
+        """Return the kubelet's worker for a Pod or a mirror Pod, or None if no kubelet runs it."""
+        kubelet = self._kubelets.nodes.get(pod["spec"].get("nodeName", ""))
+        uid = pod["metadata"]["uid"]
+        if kubelet is None:
+            return None
+        return kubelet.workers.get(uid) or kubelet.mirrors.get(uid)
 
     def _demand_on(self, pod: Object, metric: str) -> Demand | None:
         workload = workload_of(pod) if self.demands else None
@@ -78,19 +86,21 @@ class KubeletUsage(Usage):
         """Return a Pod's usage of a metric, by container. A Pod that is not serving gets no share of the demand."""
         worker, demand = self._pod_worker(pod), self._demand_on(pod, metric)
         if worker is None:
-            found = dict(super().samples(pod, metric, now_ns))
+            by_container = dict(super().samples(pod, metric, now_ns))
             is_measured = pod["status"].get("phase") == "Running"
         else:
             running = list(self._measurable_containers(worker))
             curves = ((each, usage_curves(worker, each.parsed.name).get(metric)) for each in running)
-            found = {each.parsed.name: Sample(in_thousandths(metric, line.at(now_ns - each.started_ns))) for each, line in curves if line}
+            by_container = {
+                each.parsed.name: Sample(in_thousandths(metric, curve.at(now_ns - each.started_ns))) for each, curve in curves if curve
+            }
             is_measured = bool(running)
         if demand is not None and is_measured:
             container = container_of(pod, demand.container)
-            base_sample = found.setdefault(container["name"], Sample(0))
+            base_sample = by_container.setdefault(container["name"], Sample(0))
             if pod["metadata"]["uid"] in demand.pods:
-                found[container["name"]] = _with_share(base_sample, demand, container, worker)
-        return found
+                by_container[container["name"]] = _with_share(base_sample, demand, container, worker)
+        return by_container
 
     def changes_later(self, pod: Object, now_ns: int) -> bool:
         """Return whether one of a Pod's usage curves changes after ``now_ns``."""
@@ -102,7 +112,11 @@ class KubeletUsage(Usage):
         return any(curve.changes_after(now_ns - container.started_ns) for container, curve in curves)
 
     def total(self, namespace: str, reference: Object, metric: str) -> Callable[[], int] | None:
-        """Return a function that reads a metric's total demand on the workload ``reference``, or else on another in the namespace."""
+        """Return a function that reads the total demand for a metric, or None if the namespace has no demand for it.
+
+        The demand on the workload that ``reference`` names by kind and name is preferred to others in the namespace.
+        """
+        # A workload's key is (namespace, kind, name).
         target_demand = self.demands.get(((namespace, reference["kind"], reference["name"]), metric))
         others = (demand for (workload, name), demand in self.demands.items() if (workload[0], name) == (namespace, metric))
         demand = target_demand or next(others, None)
@@ -119,6 +133,7 @@ def _with_share(sample: Sample, demand: Demand, container: Object, worker: PodWo
     The kubelet's memory curve already includes an earlier share, which is subtracted here.
     """
     if demand.metric == MEMORY:
-        return Sample(sample.base - (0 if worker is None else 1000 * worker.added_bytes(container["name"])), demand.share)
+        earlier_share = 0 if worker is None else 1000 * worker.added_bytes(container["name"])
+        return Sample(sample.base - earlier_share, demand.share)
     limit = limit_of(container, demand.metric)
     return Sample(sample.base, demand.share, quantity.milli_value(limit) if limit else UNLIMITED)

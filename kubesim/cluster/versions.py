@@ -1,4 +1,7 @@
-"""Resolve the apiVersion and kind of a manifest's objects, including kinds that the same manifest defines."""
+"""Look up the kind that an ``apiVersion`` and ``kind`` in a manifest refer to, and how to convert its objects to the stored API version.
+
+This also works for custom resources whose CustomResourceDefinition is in the same manifest and has not been applied yet.
+"""
 
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -43,47 +46,52 @@ class Versions:
         self.warnings: list[Problem] = []
 
     def of(self, api_version: str, kind: str) -> Version | None:
-        """Return a served version of a kind, or None."""
+        """Return the ``Version`` for an apiVersion and kind, or None if the cluster will not serve it."""
         if (api_version, kind) not in self._cache:
             self._cache[api_version, kind] = self._resolve(api_version, kind)
         return self._cache[api_version, kind]
 
     def find(self, api_version: str, kind: str, namespace: str, name: str) -> Object | None:
-        """Return a live object, or None."""
+        """Return the object of this kind and name that the cluster currently stores, or None."""
         version = self.of(api_version, kind)
         if version is None or not name:
             return None
         return self._apiserver.peek(version.stored.resource, namespace if version.stored.namespaced else "", name)
 
     def _resolve(self, api_version: str, kind: str) -> Version | None:
-        group, _, name = api_version.rpartition("/")
+        group, _, version_name = api_version.rpartition("/")
         registry = self._apiserver.registry
         if (group, kind) in self._pending:
-            return self._custom_version(self._pending[group, kind], name, is_pending=True)
+            return self._custom_version(self._pending[group, kind], version_name, is_pending=True)
         if resource := registry.by_type.get((api_version, kind)):
             return Version(resource.kind, resource.kind)
-        view = view_of(group, name, f"{kind.lower()}s")
+        # A view is a second API version of a built-in kind, such as autoscaling/v1.
+        view = view_of(group, version_name, f"{kind.lower()}s")
         if view is not None and view.kind.kind == kind:
             return Version(view.kind, registry.resource(view.resource).kind, view.stored)
         definition = _by_kind(self._apiserver.peek_all(DEFINITIONS)).get((group, kind))
-        return None if definition is None else self._custom_version(definition, name, is_pending=False)
+        return None if definition is None else self._custom_version(definition, version_name, is_pending=False)
 
-    def _custom_version(self, definition: Object, name: str, is_pending: bool) -> Version | None:
-        version = next((each for each in served_versions(definition) if each["name"] == name), None)
+    def _custom_version(self, definition: Object, version_name: str, is_pending: bool) -> Version | None:
+        version = next((each for each in served_versions(definition) if each["name"] == version_name), None)
         if version is None:
             return None
         stored = kind_of(definition)
-        if stored.version == name:
+        if stored.version == version_name:
             return Version(stored, stored, None, is_pending)
         return Version(kind_of(definition, version), stored, partial(self._convert, definition, stored), is_pending)
 
     def _convert(self, definition: Object, stored: Kind, obj: Object) -> Object:
-        """Convert a custom resource with the function registered for its webhook, or else by renaming its version."""
+        """Convert a custom resource to its stored version.
+
+        The conversion webhook is called only if a Python function or a real program on this machine serves it. Otherwise only the
+        apiVersion is replaced. Fields that the stored version lacks are dropped.
+        """
         converted = {**obj, "apiVersion": stored.api_version}
         if (client := conversion.client_of(definition)) is not None:
             review = conversion.review_of(definition, [obj], stored.api_version, "apply")
             request = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
-            outbound = self._apiserver.outside
+            outbound = self._apiserver.outside  # the apiserver's client for webhook calls
             has_handler = outbound.functions.knows(request) or outbound.functions.simulated.has_program(request)
             reply = outbound.ask(request) if has_handler else None
             if reply is not None:

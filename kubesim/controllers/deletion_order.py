@@ -7,9 +7,11 @@ The first criterion that differs decides:
 3. not ready before ready;
 4. lower deletion cost;
 5. more Pods of the same owner on the node;
-6. ready for a shorter time (compared by powers of two, then by uid);
+6. ready for a shorter time;
 7. more restarts;
-8. younger (compared by powers of two, then by uid).
+8. younger.
+
+The durations in 6 and 8 are compared on a logarithmic scale. If two differ but have the same floor(log2), the lower uid goes first.
 
 Upstream: pkg/controller/controller_utils.go (ActivePodsWithRanks), pkg/controller/replicaset/replica_set.go (getPodsToDelete).
 """
@@ -31,9 +33,9 @@ class _Criteria(NamedTuple):
     """The sort criteria of a Pod."""
 
     primary: tuple[bool, int, bool, int, int]  # criteria 1 to 5: scheduled, phase, ready, cost, negated Pod count of its node
-    ready: tuple[int, int]  # ready time, in the form that ``_age_rank`` returns
-    restarts: tuple[int, int]  # as ``_restarts`` returns them
-    created: tuple[int, int]  # creation time, in the form that ``_age_rank`` returns
+    ready: tuple[int, int]  # (log2 of how long it has been ready, the time when it became ready)
+    restarts: tuple[int, int]  # the highest restart counts of (regular containers, sidecars)
+    created: tuple[int, int]  # (log2 of its age, its creation time)
     uid: str
     pod: Object
 

@@ -21,7 +21,7 @@ class RateLimiter:
     def reserve(self, count: int, now_ns: int) -> int:
         """Reserve ``count`` writes and return the ns until the last one may be sent.
 
-        >>> limiter = Ration(per_second=10, burst=2)
+        >>> limiter = RateLimiter(per_second=10, burst=2)
         >>> [limiter.reserve(1, 0) // 1_000_000 for _ in range(4)]
         [0, 0, 100, 200]
         """

@@ -1,6 +1,6 @@
-"""The ReplicationController controller: the ReplicaSet controller for the older kind, whose selector is a plain map.
+"""The ReplicationController controller. It reuses the ReplicaSet controller; the older kind differs mainly in that its selector is a map.
 
-Upstream: pkg/controller/replication (replication_controller.go, conversion.go), an adapter over the ReplicaSet controller too.
+Upstream: pkg/controller/replication (replication_controller.go, conversion.go), which is also an adapter over the ReplicaSet controller.
 """
 
 from collections.abc import Mapping
@@ -24,11 +24,11 @@ class ReplicationControllerController(ReplicaSetController):
     """Reconciles ReplicationControllers by ``namespace/name``."""
 
     name = "replicationcontroller-controller"
-    component = "replication-controller"
+    component = "replication-controller"  # the source in its Events
     resource = RESOURCE
-    activated_by = (resource,)
+    activated_by = (resource,)  # the event handlers are added only once a ReplicationController exists
     selector_of: SelectorOf = staticmethod(selector_of)
-    has_terminating = False
+    has_terminating = False  # the status has no ``terminatingReplicas``
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicationController", RESOURCE, selector_of)}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REPLICA_SETS: {"controller": by_controller}}
     rate_limited_resources = frozenset((RESOURCE,))

@@ -4,6 +4,8 @@ The EndpointSlice and Endpoints controllers read it, and events of Pods, Service
 costs the same in a Service of 5,000 endpoints as in one of five: the Pod's endpoint is built once, compared with the published one, and
 marked as out of sync until a slice event brings the two into agreement. ``endpoint_plan.py`` decides which slices to write.
 
+A *key* is an object's ``namespace/name``. A dict whose values are all None serves as an ordered set.
+
 Upstream: endpointslice/{reconciler,utils}.go, endpointslice/trafficdist, endpointslice/util/controller_utils.go (ShouldPodBeInEndpoints,
 podToEndpoint, FindPort).
 """
@@ -115,7 +117,7 @@ class FamilyEndpoints:
         self.groups: dict[PortsKey, int] = {}  # how many desired endpoints have these ports
         self.actual: dict[str, tuple[str, Endpoint]] = {}  # Pod key -> (slice key, the endpoint in that slice)
         self.out_of_sync: dict[str, None] = {}  # keys of Pods whose two endpoints differ, in the order in which they diverged
-        self.changes: dict[str, None] | None = None  # None until the first ``take_changes``
+        self.changes: dict[str, None] | None = None  # the Pod keys for the next ``take_changes``; None until its first call
         self.slices: dict[str, Object] = {}  # by slice key
         self.irregular_slices: dict[str, None] = {}  # keys of slices that have a duplicate endpoint, or one that is not a Pod
 
@@ -168,7 +170,10 @@ class FamilyEndpoints:
             self.compare(key)
 
     def _index_slice(self, slice_key: str, affected: dict[str, None]) -> None:
-        """Record the slice's endpoints that no other slice has. Add it to ``is_irregular`` if it has duplicates or non-Pod endpoints."""
+        """Record the slice's endpoints that no other slice has. Mark it as irregular if it has duplicates or non-Pod endpoints.
+
+        The keys of the Pods whose actual endpoint is set are added to ``affected``.
+        """
         slice_ = self.slices[slice_key]
         ports = slice_ports_key(slice_)
         seen_keys = set()
@@ -220,8 +225,8 @@ class ServiceState:
 class ServiceEndpoints:
     """The endpoint state of every Service that has a selector, in ``by_key``.
 
-    ``touched`` has the keys of the Services that the informer event being delivered affects. If there are any, the event gets the
-    SERVICE_ENDPOINTS flag, which triggers the controllers' event handlers.
+    While an informer delivers an event, ``touched`` has the keys of the Services that the event affects. If there are any, the
+    SERVICE_ENDPOINTS bit is set in the informer's ``changed`` mask. The controllers' own handlers run only for events with that bit.
     """
 
     __slots__ = ("_caches", "_pods_without_node", "_selected_pods", "_selectors", "by_key", "touched")
@@ -234,6 +239,7 @@ class ServiceEndpoints:
         self._selectors: SelectorIndex[str] = SelectorIndex()  # by Service key
         self._pods_without_node: dict[str, dict[str, None]] = {}  # missing Node -> keys of the Pods bound to it
         for resource, handler in (("nodes", self.on_node), ("services", self.on_service), ("pods", self.on_pod), (SLICES, self.on_slice)):
+            # With ``while_any``, Pod events are skipped as long as there is no Service with a selector.
             caches.informer(resource).add_keyed_handler(handler, while_any=self.by_key if resource == "pods" else None)
 
     def _flag_event(self, resource: str) -> None:
@@ -268,7 +274,7 @@ class ServiceEndpoints:
 
     # -- Pods --
 
-    @looks_at(
+    @looks_at(  # the informer skips updates that change none of these fields
         "metadata.labels", "metadata.deletionTimestamp", "spec",
         "status.phase", "status.podIP", "status.podIPs", "status.conditions",
     )  # fmt: skip

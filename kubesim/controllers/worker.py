@@ -1,7 +1,8 @@
 """Runs one controller: registers its informer event handlers, and reconciles the keys in its work queue.
 
-The controller manager creates one ``Worker`` per controller. A key is not reconciled until the caches show the writes of its last
-reconcile; these pending writes are the key's *expectations* (``client/expectations.py``).
+The controller manager creates one ``Worker`` per controller. A controller's *mappers* are functions that turn a change of an object into
+the keys to reconcile. A reconcile returns *actions*, such as API requests, which the worker executes. A key is not reconciled again until
+the informer caches show the writes of its last reconcile. These pending writes are the key's *expectations* (``client/expectations.py``).
 
 Upstream: processNextWorkItem of each controller.
 """
@@ -58,8 +59,8 @@ class Worker:
         self.manager = manager
         self.controller = controller
         self.kernel: Kernel = manager.kernel
-        self.link: Link = manager.link
-        self.user: str = controller.name
+        self.link: Link = manager.link  # the API client
+        self.user: str = controller.name  # the user name in its API requests
         self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
         self.reads_own_writes: bool = manager.reads_own_writes
         self.keys_with_token: set[str] = set()  # keys with a rate-limiter token reserved for their next status update
@@ -95,12 +96,12 @@ class Worker:
     def _add_activation_handler(self, informer: Informer) -> None:
         informer.add_keyed_handler(self._on_first_object)
 
-    @told_by(ADDED)
+    @told_by(ADDED)  # called only when an object is added
     def _on_first_object(self, key: str, old: Object | None, new: Object | None) -> None:
         self._connect()
 
     def _connect(self) -> None:
-        """Build the controller's derived indexes and add its event handlers."""
+        """Build the shared indexes that the controller reads (its ``derived_views``), and add its event handlers. Runs once."""
         if self._is_connected:
             return
         self._is_connected = True
@@ -126,17 +127,21 @@ class Worker:
     def _add_mapper_handler(self, mappers: Mapping[str, Mapper], add: AddKey, informer: Informer) -> None:
         """Register the mapper of the informer's resource, together with its declared filters on the events that it receives."""
         caches, mapper = self.manager.caches, mappers[informer.resource]
-        required_resource: str | None = getattr(mapper, "only_while_any", None)  # the mapper is skipped while this resource has no objects
-        event_filter: object = mapper  # the object whose attributes, set by the informer's decorators, filter the events
+        # Decorators store a mapper's filters as attributes of the function. The mapper is skipped:
+        # - while the resource that ``only_while_any`` names has no objects;
+        # - for kinds of change other than ``told_by``;
+        # - for objects that lack the spec field that ``only_for`` names.
+        required_resource: str | None = getattr(mapper, "only_while_any", None)
+        event_filter: object = mapper
         if informer.resource in self.controller.delete_only_watches:
             event_filter = SimpleNamespace(told_by=DELETED, only_for=getattr(mapper, "only_for", None))
-        while_any = None if required_resource is None else caches.informer(required_resource).objects
-        informer.add_handler(KeyHandler(mapper, caches, add), while_any, event_filter)
+        required_objects = None if required_resource is None else caches.informer(required_resource).objects
+        informer.add_handler(KeyHandler(mapper, caches, add), required_objects, event_filter)
 
     def _add_deletion_handler(self, informer: Informer) -> None:
         informer.add_keyed_handler(self._forget_expectations)
 
-    @told_by(DELETED)
+    @told_by(DELETED)  # called only when an object is deleted
     def _forget_expectations(self, key: str, old: Object | None, new: Object | None) -> None:
         """Drop the expectations of a deleted object of the controller's own resource."""
         self.expectations.forget(key)
@@ -186,9 +191,10 @@ class Worker:
     def _process_key(self, key: str) -> None:
         """Reconcile one key and execute the resulting actions, unless the key must wait for a cache to show its last writes."""
         now_ns = self.kernel.now_ns
-        resource = self.expectations.waits_for(key, now_ns)
-        if resource is not None:
-            self.manager.blocked[resource][self.user, key] = self.queue.add
+        awaited_resource = self.expectations.waits_for(key, now_ns)
+        if awaited_resource is not None:
+            # The manager enqueues the key again when that resource's cache changes.
+            self.manager.blocked[awaited_resource][self.user, key] = self.queue.add
             self.queue.done(key)
             return
         self.reconcile_count += 1

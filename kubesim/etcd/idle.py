@@ -1,10 +1,11 @@
 """Skips the heartbeats of an idle simulated etcd cluster to save CPU time, without changing what happens afterwards.
 
-When the leader and the followers that it can reach have equal logs, a round of heartbeats changes only a few counters and the random number
-streams of the links. ``IdleSkipper`` then suspends the Raft ticks of these members; this state is called asleep. It wakes them before the
-next input to Raft, before any fault, and before a lease can expire. On waking it computes the counters, advances the streams, and sends the
-heartbeats that would be in flight. The run therefore equals a run without skipping to the nanosecond, even with drifting clocks. Only
-events of the same nanosecond may change their order.
+When the leader and the followers that it can reach have equal logs, a round of heartbeats has only two effects. It changes the election
+counters, and it draws random numbers for the delays of the network links. ``IdleSkipper`` then suspends the Raft ticks of these members;
+this state is called *asleep*. It wakes them before the next input to Raft, before any fault, and before a lease can expire.
+
+On waking it computes the counters, skips the random numbers, and sends the heartbeats that would be in flight. Every later event thus has
+the same time as it would without skipping, even with drifting clocks. Only events of the same nanosecond may change their order.
 
 Members that the leader cannot reach keep ticking. Nothing is skipped without a leader, over lossy or very slow links, or while a member
 that receives heartbeats is paused.
@@ -40,7 +41,8 @@ class Peer(NamedTuple):
 
 
 class IdleSkipper:
-    """Checks the members periodically, and suspends their ticks while they are idle. ``machines`` is keyed by host."""
+    """Checks the members periodically, and suspends their ticks while they are idle. ``machines`` has each host's member and its service.
+    """
 
     def __init__(self, network: Network, machines: Mapping[str, Machine], settings: MemberSettings) -> None:
         self._network = network
@@ -89,12 +91,12 @@ class IdleSkipper:
         self._last_index = 0 if leader is None else leader.member.node.raft.log.last_index
         if leader is None or self._last_index != previous_index:
             return
-        expiry_ns = leader.service.lease_manager.next_expiry_in_ns()
-        if expiry_ns is not None and expiry_ns < 2 * self._interval_ns:
+        expires_in_ns = leader.service.lease_manager.next_expiry_in_ns()
+        if expires_in_ns is not None and expires_in_ns < 2 * self._interval_ns:
             return
         peers = self._idle_peers(leader)
         if peers is not None:
-            self._sleep(leader, peers, expiry_ns)
+            self._sleep(leader, peers, expires_in_ns)
 
     def _find_leader(self) -> Machine | None:
         leaders = [machine for machine in self._machines.values() if machine.member.is_leader]
@@ -103,6 +105,7 @@ class IdleSkipper:
     def _idle_peers(self, machine: Machine) -> list[Peer] | None:
         """Return the peers of the leader on ``machine``, or None if a future heartbeat could change anything."""
         leader, raft = machine.member, machine.member.node.raft
+        # ``is_trusted`` means that the leader has ticked regularly, so its belief that it leads is recent.
         if not (leader.is_idle and leader.is_trusted and machine.service.lease_manager.is_primary and raft.tracker.quorum_active()):
             return None
         if raft.transferee != NONE or raft.read_only.pending or raft.log.committed != raft.log.last_index:
@@ -141,7 +144,7 @@ class IdleSkipper:
         never_times_out = 2 * leader.tick_period_ns // peer.member.tick_period_ns + 1 < self._settings.election_ticks
         return follows_leader and is_caught_up and is_replicating and never_times_out and peer.member.is_idle
 
-    def _sleep(self, leader: Machine, peers: list[Peer], expiry_ns: int | None) -> None:
+    def _sleep(self, leader: Machine, peers: list[Peer], expires_in_ns: int | None) -> None:
         self._leader = leader
         self._peers = peers
         leader.member.suspend_ticks(self.wake)
@@ -151,10 +154,10 @@ class IdleSkipper:
             peer.outbound.before_send = peer.inbound.before_send = self.wake
             if peer.member.is_running:
                 peer.member.suspend_ticks(self.wake)
-        if expiry_ns is None:
+        if expires_in_ns is None:
             self._timer.cancel()
         else:
-            self._timer.start(expiry_ns - self._interval_ns, self.wake)
+            self._timer.start(expires_in_ns - self._interval_ns, self.wake)
 
     # -- waking
 

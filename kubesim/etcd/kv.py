@@ -124,16 +124,17 @@ def execute_range(state: State, request: RangeRequest) -> RangeResponse:
     order, target = request.sort_order, request.sort_target
     limit = max(request.limit, 0)
     has_filter = any((request.min_mod_revision, request.max_mod_revision, request.min_create_revision, request.max_create_revision))
-    is_sorted = target != "KEY" or order == "DESCEND"
+    needs_sort = target != "KEY" or order == "DESCEND"
     if order != "NONE" or has_filter or not limit:
         store_limit = 0  # no limit
     else:
-        store_limit = limit + 1 if is_sorted else limit
+        store_limit = limit + 1 if needs_sort else limit
     found = state.store.range(request.key, request.range_end, request.revision, store_limit, request.count_only)
-    if request.count_only or not (is_sorted or has_filter or store_limit < limit):
+    needs_postprocessing = needs_sort or has_filter or store_limit < limit  # the last: the store has not applied the limit
+    if request.count_only or not needs_postprocessing:
         return RangeResponse(found.kvs, found.count, found.more, found.revision)
     kvs = [record for record in found.kvs if _passes_filters(record, request)] if has_filter else found.kvs
-    if is_sorted:
+    if needs_sort:
         kvs = sorted(kvs, key=SORT_KEYS[target], reverse=order == "DESCEND")
     has_more = 0 < limit < len(kvs)
     return RangeResponse(kvs[:limit] if limit else kvs, found.count, has_more, found.revision)

@@ -1,8 +1,8 @@
 """The types that all faults share: ``Kind``, ``Fault``, the ``Target`` cluster, and the validators of fault parameters.
 
 A kind of fault is implemented by a function ``begin(target, parameters, stream)``, which injects the fault and returns a function that
-undoes it, or None if there is nothing to undo. It makes lasting changes only through the reference-counted ``ActiveEffects``, so that
-faults can overlap. It draws random numbers only from ``stream``, so that adding a fault does not change the other faults.
+undoes it, or None if there is nothing to undo. It makes lasting changes only through ``ActiveEffects``, which keeps a change until the last
+fault that caused it ends, so faults can overlap. It draws random numbers only from ``stream``, so that it does not affect other faults.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -57,12 +57,12 @@ class FaultInjector(Protocol):
 class Target(Protocol):
     """The cluster into which faults are injected, reduced to the operations that faults use."""
 
-    kernel: Kernel
+    kernel: Kernel  # the simulation's event loop and clock
     kubelets: Kubelets
-    api: Faults
+    api: Faults  # injects errors and delays into API requests
     effects: ActiveEffects
-    nodes: NodeStates
-    links: NodeLinks
+    nodes: NodeStates  # applies faults to worker nodes
+    links: NodeLinks  # the partitions and latencies between nodes
 
     @property
     def faults(self) -> FaultInjector:
@@ -129,8 +129,10 @@ class Fault(NamedTuple):
     """One fault to inject: its kind, parameters and timing.
 
     ``at_ns`` counts from the start of the scenario. With a ``duration_ns`` of None, the fault lasts until it is ended explicitly.
-    ``is_rule`` marks an API fault that was written as ``{kind: ...}`` without ``at`` or ``duration``. When such a fault is posted to the
-    HTTP server, the response shows its matching rule (``kubesim.faults.api.Fault``) instead of its number.
+
+    ``is_rule`` marks a fault of API requests that the user wrote as ``{kind: ...}``, without ``at`` or ``duration``. It affects only the
+    response when the fault is posted to the HTTP server. That response then describes which requests the fault matches, instead of giving
+    the fault's number.
     """
 
     kind: Kind
@@ -152,6 +154,7 @@ def number(low: int, high: int) -> Callable[[Any, Target], int]:
     return ignoring_target(checker.whole(low, high))
 
 
+# The rest of this module are validators for ``Parameter.read``. Each is named after the kind of value that it accepts.
 duration = ignoring_target(read_duration)
 factor = ignoring_target(checker.number(1, 10_000))
 

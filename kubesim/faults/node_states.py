@@ -1,6 +1,8 @@
 """Applies faults to worker nodes: power loss, disconnection, a stopped Lease, and full or slow disks and memory.
 
 Each method that starts a fault returns a function that ends it. If several faults cause the same effect, it lasts until all have ended.
+``ActiveEffects`` does this counting: ``hold(key, apply, undo)`` calls ``apply`` for the first fault with a key, and ``undo`` when the last
+one ends. ``hold_level`` does the same for an effect with a strength, of which the highest applies.
 Effects are keyed by the ``NodeAgent`` (the node's simulated kubelet), so they do not carry over to a new node of the same name.
 """
 
@@ -23,9 +25,9 @@ class NodeStates:
     Pods.
     """
 
-    def __init__(self, kubelets: Kubelets, holds: ActiveEffects) -> None:
+    def __init__(self, kubelets: Kubelets, effects: ActiveEffects) -> None:
         self._kubelets = kubelets
-        self._effects = holds
+        self._effects = effects
         self._to_boot: set[NodeAgent] = set()  # the nodes that a fault has switched off; a node that was already down stays down
 
     def _if_present(self, agent: NodeAgent, function: Callable[..., object], *arguments: object) -> None:

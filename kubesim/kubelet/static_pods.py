@@ -40,10 +40,10 @@ def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
     digest = blake2b(f"{node_name}/{metadata}/{pod['spec']}".encode(), digest_size=16).hexdigest()
     annotations = {**(metadata.get("annotations") or {}), HASH: digest, SEEN: format_time(now_ns), SOURCE: "file"}
     spec = {**pod["spec"], "nodeName": node_name, "tolerations": [*(pod["spec"].get("tolerations") or ()), TOLERATION]}
-    copied = {key: metadata[key] for key in ("labels", "finalizers") if key in metadata}
+    copied_metadata = {key: metadata[key] for key in ("labels", "finalizers") if key in metadata}
     name, namespace = f"{metadata['name']}-{node_name}", metadata.get("namespace") or "default"
-    full = {**copied, "name": name, "namespace": namespace, "uid": digest, "annotations": annotations}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": full, "spec": default_pod_spec(spec)}
+    full_metadata = {**copied_metadata, "name": name, "namespace": namespace, "uid": digest, "annotations": annotations}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": full_metadata, "spec": default_pod_spec(spec)}
 
 
 def mirror_of(pod: Object, node: Object) -> Object:
@@ -55,7 +55,7 @@ def mirror_of(pod: Object, node: Object) -> Object:
 
 
 class StaticPodWorker(PodWorker):
-    """The worker of a static Pod; ``pod`` is its mirror once there is one."""
+    """The kubelet's Pod worker for a static Pod. ``pod`` is the mirror Pod if that exists, and ``node`` is the kubelet."""
 
     __slots__ = ("mirrors", "source")
 
@@ -71,10 +71,10 @@ class StaticPodWorker(PodWorker):
         if self.api_uid:
             super().write()
             return
-        self.queued = False
+        self.queued = False  # this is the status write that was queued
         if self.in_flight or self.state.gone or not self.node.connected:
             return
-        if "uid" not in self.node.node["metadata"]:  # the node itself is not registered yet
+        if "uid" not in self.node.node["metadata"]:  # the kubelet has not registered its Node object yet
             self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
             return
         self.in_flight = True
@@ -116,6 +116,7 @@ class StaticPodWorker(PodWorker):
         self.observe_mirror(new)
 
     def _report_again(self) -> None:
+        """Queue a write of the Pod's status, which also recreates a missing mirror Pod."""
         if not self.state.gone:
             self.state.dirty = True
             self.queue_status()
@@ -128,7 +129,7 @@ class StaticPodWorker(PodWorker):
 
     def remove(self) -> None:
         """Stop the Pod because its manifest was removed. The mirror Pod is deleted afterwards."""
-        self.handle((GONE,))
+        self.handle((GONE,))  # the state machine's event for a Pod that no longer exists
 
     def on_forgotten(self) -> None:
         """Delete the mirror Pod, once all containers have stopped."""

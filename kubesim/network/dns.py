@@ -13,7 +13,7 @@ from kubesim.types import ReadOnlyObject
 
 DOMAIN = "cluster.local"
 NDOTS = 5
-CNAME_MAX = 8
+CNAME_MAX = 8  # the most lookups in a chain of ExternalNames
 SERVICE_NAME = "kubernetes.io/service-name"
 
 
@@ -71,8 +71,9 @@ class Zone:
         if not fqdn.endswith("." + self.domain):
             return None
         labels = fqdn.removesuffix("." + self.domain).split(".")
-        if labels[-1] == "pod" and len(labels) == 3:
+        if labels[-1] == "pod" and len(labels) == 3:  # 10-0-0-1.NAMESPACE.pod
             return Answer(fqdn, (labels[0].replace("-", "."),)) if labels[0].count("-") == 3 else None
+        # SERVICE.NAMESPACE.svc, which may be preceded by a host name, or by _PORT._PROTOCOL as in an SRV record.
         if labels[-1] != "svc" or not 3 <= len(labels) <= 5:
             return None
         service_name, namespace = labels[-3], labels[-2]
@@ -100,7 +101,7 @@ class Zone:
 
 
 def _hosts(endpoint: ReadOnlyObject) -> Sequence[str]:
-    """The host names of an endpoint: its own, or its address with dashes."""
+    """Return the host names of an endpoint: its ``hostname``, or else its addresses with dashes in place of dots."""
     if endpoint.get("hostname"):
         return (endpoint["hostname"],)
     return tuple(address.replace(".", "-") for address in endpoint["addresses"])

@@ -25,7 +25,7 @@ RUNTIME_REASONS = frozenset(("Pulling", "Pulled", "Created", "Started", "Killing
 RECONCILE_TEXT = "sees it on its watch and reconciles"
 REDUNDANT_EVENT_PREFIXES = tuple(f"event {reason}:" for reason in ("ScalingReplicaSet", "SuccessfulCreate", "Scheduled", "Created"))
 NODE_USER = "system:node:"
-Peek = Callable[[str, str, str], Object | None]
+Peek = Callable[[str, str, str], Object | None]  # reads an object by (resource, namespace, name)
 
 
 class Step(NamedTuple):
@@ -143,8 +143,8 @@ class Flow:
 
     def _event_written(self, time_ns: int, event: Object, revision: int) -> None:
         regarding = event.get("involvedObject") or event.get("regarding") or {}
-        found = self._traced.get(regarding.get("uid", ""))
-        if found is None:
+        traced_object = self._traced.get(regarding.get("uid", ""))
+        if traced_object is None:
             return
         source = event.get("source") or {}
         component = event.get("reportingComponent") or source.get("component") or "unknown"
@@ -153,7 +153,7 @@ class Flow:
         reporter = f"{component} {host}" if host else component
         if event.get("reason") in RUNTIME_REASONS:
             reporter += " → CRI"
-        self._add_write_step(time_ns, reporter, f"event {event.get('reason')}: {message}", found, revision)
+        self._add_write_step(time_ns, reporter, f"event {event.get('reason')}: {message}", traced_object, revision)
 
     def _has_traced_endpoint(self, endpoint_slice: Object) -> bool:
         return any((each.get("targetRef") or {}).get("uid") in self._traced for each in endpoint_slice.get("endpoints") or ())
@@ -162,8 +162,8 @@ class Flow:
         """Add a step for a write, preceded by the reconcile that led to it, if any."""
         reconcile = self._reconciles.pop(component, None)
         if reconcile is not None:
-            seen_ns, what, seen = reconcile
-            self._append(seen_ns, component, what, seen, int(seen["metadata"]["resourceVersion"]))
+            reconcile_ns, reconcile_text, reconciled_object = reconcile
+            self._append(reconcile_ns, component, reconcile_text, reconciled_object, int(reconciled_object["metadata"]["resourceVersion"]))
         if component.startswith(NODE_USER):
             component = f"kubelet {component.removeprefix(NODE_USER)}"
         hops = "apiserver → etcd" if self._via is None else self._via()
@@ -180,7 +180,8 @@ class Flow:
 
 def flow_section(steps: Sequence[Step]) -> Section:
     """Return the main steps as a table. The route that most writes take is stated once, below it."""
-    routes = Counter(route for step in steps if (route := step.component.partition(" → ")[2]) not in ("", "CRI"))
+    all_routes = (step.component.partition(" → ")[2] for step in steps)
+    routes = Counter(route for route in all_routes if route not in ("", "CRI"))
     usual_route = routes.most_common(1)[0][0] if routes else ""
     rows = []
     for step in _main_steps(steps):
@@ -199,6 +200,7 @@ def _main_steps(steps: Sequence[Step]) -> Iterator[Step]:
     """Leave out Events that repeat a write, a controller's later reconciles, and its status updates that change no readiness."""
     reconciled: set[str] = set()
     for step in sorted(steps, key=lambda step: step.time_ns):
+        # A status update of the Deployment or a ReplicaSet that changes only counters other than ``readyReplicas``.
         is_count = step.text.startswith("update status") and not step.object.startswith("Pod ") and "readyReplicas" not in step.text
         is_minor = is_count and "Failure" not in step.text and "Progressing=False" not in step.text
         is_later_reconcile = step.text == RECONCILE_TEXT and step.component in reconciled

@@ -27,10 +27,12 @@ class _Selector(selectors.DefaultSelector):
 class SteppedLoop(asyncio.SelectorEventLoop):
     """An event loop that stops when it is idle.
 
-    ``clock`` returns the time in seconds. ``on_work`` is called when a callback is scheduled while the loop is not running.
+    ``clock`` returns the time in seconds. ``on_work`` is called when a callback is scheduled while the loop is not running. As a default
+    callback, ``bool`` is simply a function that does nothing and returns False.
 
     Attributes:
-        ports: The loopback ports on which this loop serves simulated processes. They wait in virtual time on sockets connected to these.
+        ports: The loopback ports on which this loop listens. A simulated process that blocks on a socket connected to one of them waits
+            in virtual time instead of real time.
         has_open_requests: Returns whether a client of this loop is waiting for a response.
     """
 
@@ -72,7 +74,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
 
         Otherwise code that sleeps for the time remaining until a deadline would spin on a tiny remainder.
         """
-        heap = vars(self)["_scheduled"]
+        heap = vars(self)["_scheduled"]  # asyncio's private heap of timers
         is_due = bool(heap) and heap[0].when() < self.time() + RESOLUTION_SECONDS
         if is_due:
             self.skip_to(heap[0].when())
@@ -93,7 +95,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         called from a callback or task of another event loop.
         """
         outer = asyncio._get_running_loop()
-        task = outer and asyncio.current_task(outer)
+        task = None if outer is None else asyncio.current_task(outer)
         if task:  # from Python 3.14 on, a thread has one current task for all its loops
             asyncio._leave_task(task.get_loop(), task)
         asyncio._set_running_loop(None)
@@ -106,7 +108,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
                 asyncio._enter_task(task.get_loop(), task)
 
     def timers(self) -> list[float]:
-        """When the pending timers are due."""
+        """Return the time at which each pending timer is due."""
         return [timer.when() for timer in vars(self)["_scheduled"] if not timer.cancelled()]
 
     def abort_connections(self) -> None:

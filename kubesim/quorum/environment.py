@@ -1,7 +1,7 @@
-"""The state that a ``Quorum`` and its clients share: the simulation kernel, the etcd members, the hosts, the faults and the history.
+"""The state that a ``Quorum``, a simulated etcd cluster, shares with its clients: the event loop, the members, the hosts and the faults.
 
-``standalone.py`` builds the environment of a quorum that stands alone. A ``Cluster`` uses a subclass to expose its etcd as a quorum. To
-serve a quorum means to let real etcd clients connect to it (``Quorum.serve``).
+``standalone.py`` builds the environment for an etcd without Kubernetes. A ``Cluster`` uses a subclass to expose its own etcd as a quorum.
+A quorum is *served* when real etcd clients can connect to it (``Quorum.serve``). The *kernel* is the event loop that runs in virtual time.
 """
 
 from collections.abc import Callable
@@ -42,7 +42,7 @@ class Driver:
 
     def run_for(self, duration_ns: int) -> None:
         """Advance virtual time by a duration."""
-        if in_process(self.kernel) or self.kernel.is_running:
+        if in_process(self.kernel) or self.kernel.is_running:  # the caller is inside the simulation, so it must not run the kernel itself
             sleep(self.kernel, duration_ns)
         else:
             from kubesim.drive import virtual
@@ -59,7 +59,11 @@ class Driver:
 
 
 class Environment:
-    """The components of a quorum. If ``checks`` is None, no history is recorded."""
+    """The components of a quorum.
+
+    ``spawn`` starts a user's function as a simulated process. ``history`` records the clients' calls for the consistency ``checks``; if
+    ``checks`` is None, nothing is recorded.
+    """
 
     def __init__(self, etcd: EtcdCluster, hosts: Hosts, faults: Injector, spawn: Callable[..., Process], checks: Checks | None) -> None:
         self.kernel = etcd.kernel
@@ -76,7 +80,8 @@ class Environment:
         self.client_hosts: dict[str, ClientHost] = {}
         self.on_member: list[Callable[[str], object]] = []  # called with the address of a member that was added
         self.closing = ExitStack()  # the cleanup that ``Quorum.close`` runs
-        self.copy_obstacle: Callable[[], str] = str  # returns why the simulation cannot be copied into a branch, or "" if it can
+        # Returns why the simulation cannot be copied, or "" if it can. The default, ``str``, returns "".
+        self.copy_obstacle: Callable[[], str] = str
 
     def begin(self, start_ns: int) -> None:
         """Count time from ``start_ns``, and record the clients from now on."""

@@ -1,16 +1,23 @@
-"""Stranded capacity: what is free on a node but of no use to the workload's Pods.
+"""Compute stranded capacity, a measure of fragmentation: resources that are free on a node but of no use to the workload's Pods.
 
-    stranded(node, r) = the mean, over the Pods that request r and would fit the empty node, of
-        all of the node's free r                              if the Pod's requests do not fit now
-        the remainders of shared GPUs that are too small      otherwise
+For one Pod that requests a resource, the stranded amount on a node is:
 
-This adapts the fragmentation measure of Weng et al. (ATC 2023) to every resource. An empty node strands nothing.
+- all of the node's free amount, if the Pod does not fit on the node now;
+- otherwise 0, or for GPUs the free remainders of shared GPUs that are too small for the Pod.
 
-A *shape* is a distinct vector of requests. Shapes that differ only in cpu and memory form a group. Each group has a 2-D table of cumulative
-counts that gives how many of its Pods fit into some free cpu and memory, so a node state costs one lookup per group instead of one
-comparison per shape. ``edges`` are the distinct cpu and memory requests, and a *cell* is a flat index into such a table.
+The node's stranded amount is the mean over all Pods that request the resource and would fit on the empty node. For example, a node with 4
+free GPUs and no free cpu strands all 4 if every Pod needs cpu. An empty node strands nothing. This adapts the measure of Weng et al.
+(ATC 2023) to every resource. It is computed for many *node states*, each of which is one node's allocation at one time.
 
-Dimension key: V node sizes, E node states, A Pods, S shapes, R resources (cpu and memory first), G shared GPUs of a node.
+To avoid comparing every Pod with every state:
+
+1. Pods with equal requests are merged into one *shape*. Shapes that differ only in cpu and memory form a *group*.
+2. ``edges`` are two sorted arrays: the distinct cpu requests, and the distinct memory requests.
+3. Each group gets a 2-D table of how many of its Pods request at most a given cpu edge and memory edge. A *cell* is a flat index into it.
+4. A node state then costs one table lookup per group.
+
+The suffix of an array names its axes: V node sizes, E node states, A Pods, S shapes, R resources (cpu and memory first), and G the shared
+GPUs of a node. GPU amounts are in thousandths, so ``WHOLE`` is one GPU.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,8 +32,8 @@ STATES_AT_ONCE = 16_384  # so that the intermediate arrays stay in the cache
 
 
 class _Group(NamedTuple):
-    least_R: list[int]  # the request of each resource; for cpu and memory, only whether there is one
-    fitting: Any  # indexed by the ranks of the free cpu and memory in ``edges``: how many of the group's Pods fit
+    request_R: list[int]  # the request of each resource; for cpu and memory, only whether there is one
+    fitting_counts: Any  # indexed by the ranks of the free cpu and memory in ``edges``: how many of the group's Pods fit
 
 
 def stranded(
@@ -44,10 +51,11 @@ def stranded(
     """
     shapes_SR, count_S = _representative_shapes(requests_RA)
     edges = [np.unique(shapes_SR[:, column]) for column in (0, 1)]
-    groups, cell_V = list(_groups(shapes_SR, count_S, edges)), _cell(edges, size_VR.T)
-    pods_RV = np.zeros(size_VR.T.shape)
+    groups = list(_groups(shapes_SR, count_S, edges))
+    cell_V = _cell(edges, size_VR.T)
+    pods_RV = np.zeros(size_VR.T.shape)  # how many Pods request each resource and fit on an empty node of each size
     for group in groups:
-        pods_RV[np.flatnonzero(group.least_R)] += _fitting_pod_counts(group, cell_V, size_VR.T)
+        pods_RV[np.flatnonzero(group.request_R)] += _fitting_pod_counts(group, cell_V, size_VR.T)
     stranded_RE = [np.zeros(len(size_E), np.int64) for _ in allocated_RE]
     occupied = np.flatnonzero(np.logical_or.reduce([used_E != 0 for used_E in allocated_RE]))
     for start in range(0, len(occupied), STATES_AT_ONCE):
@@ -65,42 +73,46 @@ def _usable(groups: Sequence[_Group], cell_E: Any, free_RE: Sequence[Any], remai
     usable_RE = np.zeros((len(free_RE), len(cell_E)))
     remainders_GE = [remainder_E.astype(np.int16) for remainder_E in remainders_GE]
     for group in groups:
-        left_RE = list(free_RE)
-        if gpu is not None and group.least_R[gpu]:
-            least = min(group.least_R[gpu], WHOLE)
-            left_RE[gpu] = free_RE[gpu] - np.sum(
-                [remainder_E * (remainder_E < least) for remainder_E in remainders_GE], axis=0, dtype=np.int32
+        available_RE = list(free_RE)
+        if gpu is not None and group.request_R[gpu]:  # do not count the remainders of shared GPUs that are too small for these Pods
+            needed_of_one_gpu = min(group.request_R[gpu], WHOLE)
+            available_RE[gpu] = free_RE[gpu] - np.sum(
+                [remainder_E * (remainder_E < needed_of_one_gpu) for remainder_E in remainders_GE], axis=0, dtype=np.int32
             )
-        fitting_E = _fitting_pod_counts(group, cell_E, left_RE)
-        for column in np.flatnonzero(group.least_R):
-            usable_RE[column] += fitting_E * left_RE[column]
+        fitting_E = _fitting_pod_counts(group, cell_E, available_RE)
+        for column in np.flatnonzero(group.request_R):
+            usable_RE[column] += fitting_E * available_RE[column]
     return usable_RE
 
 
 def _mean_stranded(free_E: Any, usable_E: Any, pods_E: Any) -> Any:
+    """Return the mean stranded amount over ``pods_E`` Pods, which together could use ``usable_E``."""
     return np.rint((free_E * pods_E - usable_E) / np.maximum(pods_E, 1))
 
 
 def _cell(edges: Sequence[Any], amounts: Sequence[Any]) -> Any:
+    """Return the flat index into a group's table for each pair of cpu and memory, the first two arrays of ``amounts``."""
     return np.searchsorted(edges[0], amounts[0], "right") * (len(edges[1]) + 1) + np.searchsorted(edges[1], amounts[1], "right")
 
 
 def _fitting_pod_counts(group: _Group, cells: Any, amounts: Sequence[Any]) -> Any:
-    counts = group.fitting.ravel()[cells]
-    for amount, request in zip(amounts[2:], group.least_R[2:]):
+    """Return how many of a group's Pods fit into each set of free ``amounts``. ``cells`` is ``_cell`` of those amounts."""
+    counts = group.fitting_counts.ravel()[cells]
+    for amount, request in zip(amounts[2:], group.request_R[2:]):
         if request:
             counts *= amount >= request
     return counts
 
 
 def _groups(shapes_SR: Any, count_S: Any, edges: Sequence[Any]) -> Iterator[_Group]:
+    """Group the shapes, and build each group's table of cumulative Pod counts."""
     members: dict[tuple[int, ...], list[int]] = {}
     for index, (cpu, memory, *others) in enumerate(shapes_SR.tolist()):
         members.setdefault((bool(cpu), bool(memory), *others), []).append(index)
-    for least_R, shapes in members.items():
+    for request_R, shapes in members.items():
         counts = np.zeros((len(edges[0]) + 1) * (len(edges[1]) + 1))
         np.add.at(counts, _cell(edges, shapes_SR[shapes].T), count_S[shapes])
-        yield _Group(list(least_R), counts.reshape(len(edges[0]) + 1, -1).cumsum(axis=0).cumsum(axis=1))
+        yield _Group(list(request_R), counts.reshape(len(edges[0]) + 1, -1).cumsum(axis=0).cumsum(axis=1))
 
 
 def _representative_shapes(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
@@ -113,6 +125,7 @@ def _representative_shapes(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
     firsts = np.flatnonzero(np.logical_or.reduce([np.diff(request_A, prepend=-1) != 0 for request_A in sorted_RA]))
     counts = np.diff(firsts, append=len(order))
     if len(firsts) > SHAPES_MAX:
+        # A Pod's kind is a bit mask of the resources that it requests.
         kind_A = sum((request_A > 0) << (column % 63) for column, request_A in enumerate(sorted_RA))
         kinds = [np.flatnonzero(kind_A == kind) for kind in np.unique(kind_A)]
         samples = [_sample(members, max(SHAPES_MAX // len(kinds), 1)) for members in kinds]
@@ -124,7 +137,8 @@ def _lexicographic_order(requests_RA: Sequence[Any]) -> Any:
     """Return the indices that sort the Pods by their requests. A single combined key is used if it fits in 63 bits."""
     key_A, span = np.zeros(len(requests_RA[0]), np.int64), 1
     for request_A in requests_RA:
-        span *= (width := int(request_A.max(initial=0)) + 1)
+        width = int(request_A.max(initial=0)) + 1
+        span *= width
         if span >= 2**63:
             return np.lexsort(requests_RA[::-1])
         key_A = key_A * width + request_A

@@ -22,24 +22,27 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.scheduler.trial import Trial
 
-NOTHING: Object = {}
+_EMPTY: Object = {}
 
 
 class EngineState:
     """The state of an engine, and the methods that read and change it.
 
-    While a trial (``engine.trial()``) is open, each change is recorded so that it can be undone. With ``samples_nodes``, the node order for
-    ``percentageOfNodesToScore`` is maintained too.
+    A *trial* (``engine.trial()``) is a block of tentative changes. While one is open, each change is recorded so that it can be undone.
+
+    Args:
+        copies_input: Whether to copy the objects that are passed in. Equal parts of the copies are shared.
+        samples_nodes: Whether to maintain the node order that ``percentageOfNodesToScore`` needs.
     """
 
     def __init__(self, copies_input: bool, samples_nodes: bool) -> None:
-        self.table = NodeTable()
-        self.objects = Objects()
+        self.table = NodeTable()  # the nodes, as arrays with one row per node (suffix _N) and one column per resource (suffix _NR)
+        self.objects = Objects()  # the other API objects that plugins read
         self.nominator = Nominator(self.table)
-        self.cache = Cache(self.table)
+        self.cache = Cache(self.table)  # the bound and assumed Pods
         self.memo = PodFactsCache()  # the cache of parsed Pod specs
         self.waiting = WaitingPods()  # the Pods that wait at Permit
-        self.gangs = Gangs()
+        self.gangs = Gangs()  # the groups of Pods that must be scheduled together
         self.frameworks: dict[str, Framework] = {}  # by scheduler name
         self.open_trials: list[Trial] = []  # the innermost is last
         self.recorder = UndoRecorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
@@ -56,14 +59,14 @@ class EngineState:
             return self.memo.info(pod)
         except (KeyError, ValueError) as error:
             problem = f"field {error} is missing" if isinstance(error, KeyError) else error
-            raise ValueError(f"pod {(pod.get('metadata') or NOTHING).get('name', 'without a name')}: {problem}") from error
+            raise ValueError(f"pod {(pod.get('metadata') or _EMPTY).get('name', 'without a name')}: {problem}") from error
 
     # ---- the cluster ---------------------------------------------------------------------------------------------------------
 
     def add_node(self, node: Object) -> None:
         """Add a node, or replace it by its new state. As in the API, ``status.allocatable`` defaults to ``status.capacity``."""
         node = self._intern(node)
-        status = node.get("status") or NOTHING
+        status = node.get("status") or _EMPTY
         if status.get("allocatable") is None and status.get("capacity"):
             node = {**node, "status": {**status, "allocatable": status["capacity"]}}
         if self.open_trials:
@@ -83,8 +86,10 @@ class EngineState:
     def add_pod(self, pod: Object) -> None:
         """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
         info = self.parse(pod)
-        if "status" in info.obj and (effective_spec := held_spec(info.obj)) is not info.obj["spec"]:
-            info = PodInfo(info.obj, self.memo.facts(effective_spec))
+        if "status" in info.obj:
+            effective_spec = held_spec(info.obj)  # the spec, with the requests that the Pod really occupies on its node
+            if effective_spec is not info.obj["spec"]:
+                info = PodInfo(info.obj, self.memo.facts(effective_spec))
         if self.open_trials:
             self.recorder.save_pod(info)
         self.cache.add(info)
@@ -147,6 +152,7 @@ class EngineState:
         return [str(table.names[row]) for row in np.flatnonzero(exceeds_resources | exceeds_pod_limit)]
 
     def _save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
+        """Record a node's state so that the open trial can restore it. ``labels`` are its new labels, or None for a removal."""
         if self._samples_nodes:
             self._sampler.save_node(name, labels)
         self.table.save_node(name)
@@ -173,11 +179,12 @@ class EngineState:
             self.waiting.add(WaitingPod(self.cache.pods[waiting.info.uid], waiting.row, waiting.plugins))
 
     def _add_copy(self, original: PodInfo, is_assumed: bool) -> None:
+        """Add another engine's Pod to the same node here. For an assumed Pod, the Reserve plugins run again."""
         pod = self._parsed_again(original)
         if is_assumed:
             self.cache.assume(pod, original.node_name)
             framework = self.frameworks[pod.facts.scheduler_name]
-            if framework.acts_after(pod):
+            if framework.acts_after(pod):  # some Reserve, Permit or PreBind plugin applies to the Pod
                 reserve_again(framework, pod, original.gpus)
         else:
             pod.node_name = original.node_name

@@ -4,6 +4,7 @@ These are the names, references, enumerations and addresses that a simulation re
 booleans, quantities and times of built-in kinds are always kept.
 """
 
+# The names of the string fields that are kept, in whichever type they occur.
 FIELDS = frozenset(
     """
     accessModes action add address admissionReviewVersions allocatedResourceStatuses allocationMode apiGroup apiGroups apiVersion
@@ -31,7 +32,7 @@ FIELDS = frozenset(
     volumeID volumeLifecycleModes volumeMode volumeName volumePath volumesInUse whenDeleted whenScaled whenUnsatisfiable wwids
     """.split()  # noqa: SIM905
 )
-# Fields that are allowed only in certain types, by the suffix of the type's name.
+# Fields that are kept only in certain types, as (type name without its package, field).
 ONLY_IN = frozenset(
     (
         ("Taint", "value"),
@@ -46,6 +47,7 @@ ONLY_IN = frozenset(
 )
 # Exceptions to FIELDS, as (type, field): the path or service of a request may contain a token.
 NOT_IN = frozenset((("HTTPGetAction", "path"), ("ServiceReference", "path"), ("GRPCAction", "service")))
+# An annotation is kept if its key starts with one of these.
 ANNOTATION_PREFIXES = tuple(
     """
     apps.kubernetes.io/ batch.kubernetes.io/ cluster-autoscaler.kubernetes.io/ container.apparmor.security.beta.kubernetes.io/

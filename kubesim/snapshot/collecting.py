@@ -16,29 +16,32 @@ from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
 from kubesim.types import Object
 
 HEADER = "kubesim"  # the key of the header in files that kubesim writes
-IGNORED = frozenset((("", "ComponentStatus"), ("events.k8s.io", "Event")))  # one is never stored, the other duplicates core Events
+# Ignored (group, kind) pairs. A ComponentStatus is never stored, and an events.k8s.io Event duplicates a core Event.
+IGNORED = frozenset((("", "ComponentStatus"), ("events.k8s.io", "Event")))
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 
 
 class Collector:
-    """Fills a snapshot with the objects of documents. ``headers`` are those of files that kubesim wrote."""
+    """Fills a snapshot from parsed YAML or JSON documents. Call ``add`` for each document, and then ``finish``."""
 
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
-        self.headers: list[Any] = []
-        self.count = 0
-        self.kinds: set[str] = set()
+        self.headers: list[Any] = []  # the header of each file that kubesim itself wrote
+        self.count = 0  # the objects read so far
+        self.kinds: set[str] = set()  # the kinds of the objects and Lists read so far
         self.pod_sources: set[str] = set()  # the files that contain Pods
-        self._built_in = {(kind.group, kind.kind): kind for kind in kinds_with(KINDS, "GenericWorkload")}
-        self._intern = Interner()
-        self._conformer = Conformer()
+        self._built_in = {(kind.group, kind.kind): kind for kind in kinds_with(KINDS, "GenericWorkload")}  # with this feature gate on
+        self._intern = Interner()  # makes equal parts of objects share their memory
+        self._conformer = Conformer()  # fits objects to their schemas, and drops unknown fields
+        # The objects of kinds that are not built in, by (group, kind). They wait for ``finish``.
         self._custom: defaultdict[tuple[str, str], list[Object]] = defaultdict(list)
+        # For the warnings: kinds in another API version, kinds that were left out, and objects that appeared twice.
         self._converted: set[str] = set()
         self._skipped: set[str] = set()
         self._duplicates: set[str] = set()
 
     def add(self, document: Any, source: str) -> None:
-        """Take an object, a List or an array of objects. Raises SnapshotError."""
+        """Add an object, a List or an array of objects, which was read from the file ``source``. Raises SnapshotError."""
         if isinstance(document, list):
             document = {"kind": "List", "items": document}
         if not isinstance(document, dict) or not isinstance(document.get("kind"), str):
@@ -84,6 +87,7 @@ class Collector:
             self._skipped.add(f"{kind.kind} ({version})")
 
     def _put(self, kind: Kind, obj: Object) -> None:
+        """Store an object in the snapshot, with the apiVersion, namespace and defaults that its kind requires."""
         if obj["apiVersion"] != kind.api_version:
             self._converted.add(f"{kind.kind} ({obj['apiVersion']})")
             obj = {**obj, "apiVersion": kind.api_version}
@@ -91,13 +95,14 @@ class Collector:
             obj = with_metadata(obj, namespace="default") if kind.namespaced else without_field(obj, ("metadata", "namespace"))
         if kind.kind == "Pod" and not obj.get("spec", {}).get("containers"):
             raise ValueError("spec.containers is missing")
-        # A server has defaulted a Pod already. Templates need today's defaults, or their next update would start a rollout.
+        # A Pod with a schedulerName was already defaulted by an apiserver. Other objects get v1.36's defaults now; otherwise the next
+        # update of a Deployment, for example, would change its Pod template and start a rollout.
         if not kind.is_custom and (kind.kind != "Pod" or "schedulerName" not in obj["spec"]):
             obj = kind.default(obj)
-        known, key = self.snapshot.objects.setdefault(kind.resource, {}), key_of(obj)
-        if key in known and known[key] != obj:
+        stored_objects, key = self.snapshot.objects.setdefault(kind.resource, {}), key_of(obj)
+        if key in stored_objects and stored_objects[key] != obj:
             self._duplicates.add(f"{kind.kind} {key}")
-        known[key] = obj
+        stored_objects[key] = obj
 
     def finish(self) -> None:
         """Add the custom resources, whose definitions may have come after them, and note what was changed or left out."""
@@ -120,8 +125,8 @@ class Collector:
     def _warn_about_skipped_kinds(self) -> None:
         """Warn about skipped kinds.
 
-        A misspelt or outdated built-in kind may affect any result, so its warning is always shown. Custom resources are
-        recognized by the dot in their group.
+        A misspelt or outdated built-in kind may affect any result, so its warning is marked ``general`` and always shown. A kind whose
+        group contains a dot is taken to be a custom resource.
         """
         known = {name.lower() for _, name in self._built_in}
         unknown: set[str] = set()

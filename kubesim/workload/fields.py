@@ -9,16 +9,16 @@ from kubesim.workload.manifests import Item, shown
 
 
 def field_problems(item: Item, definition: str) -> list[Problem]:
-    """Return the unknown and mistyped fields of an object whose schema is ``definition``."""
-    return [item.problem(found.path, _message(found, definition)) for found in schema.check(item.object, definition)]
+    """Return a problem for each unknown or mistyped field of ``item``, an object from a file. ``definition`` names its OpenAPI schema."""
+    return [item.problem(problem.path, _message(problem, definition)) for problem in schema.check(item.object, definition)]
 
 
-def _message(found: schema.Problem, definition: str) -> str:
-    if found.kind == "unknown":
-        return f"unknown field, its value is {shown(found.value)}; {_suggestion(definition, found.path)}"
-    expects_string = found.at.code == "s"
-    hint = "; put the value in quotes" if expects_string and isinstance(found.value, int | float) else ""
-    return f"Invalid value: {shown(found.value)}: expected {found.expected}{hint}"
+def _message(problem: schema.Problem, definition: str) -> str:
+    if problem.kind == "unknown":
+        return f"unknown field, its value is {shown(problem.value)}; {_suggestion(definition, problem.path)}"
+    expects_string = problem.at.code == "s"  # ``at`` is the field's type in the schema, and "s" is the code for a string
+    hint = "; put the value in quotes" if expects_string and isinstance(problem.value, int | float) else ""
+    return f"Invalid value: {shown(problem.value)}: expected {problem.expected}{hint}"
 
 
 def _suggestion(root: str, path: str) -> str:
@@ -30,5 +30,5 @@ def _suggestion(root: str, path: str) -> str:
         parent_type = parent.ref or (parent.item.ref if parent.item else "")  # for a list or map, the type of its items
     definition = schema.definition(parent_type)
     known = list(definition.fields) if definition else []
-    close = get_close_matches(name, known, 1, 0.6)
+    close = get_close_matches(name, known, n=1, cutoff=0.6)
     return f'expected for example "{close[0]}"' if close else f"expected one of {', '.join(known)}"

@@ -1,5 +1,5 @@
 # Declarations for the base classes that track Pod changes for a node autoscaler.
-# The subclasses ``View`` and ``Autoscaler`` document the public attributes.
+# ``ViewBase`` is the autoscaler's own copy of the cluster's nodes and Pods. ``AutoscalerBase`` updates it from Pod events.
 from libc.stdint cimport int64_t
 
 from kubesim._core.autoscaler.records cimport NodeBase, PodBase, ColumnsBase
@@ -7,29 +7,32 @@ from kubesim._core.scheduler.residents cimport Residents
 
 
 cdef class ViewBase:
-    cdef readonly object table
-    cdef readonly ColumnsBase columns
-    cdef readonly dict nodes, pods, pending
-    cdef readonly set undisruptable
-    cdef readonly int64_t priority_min
-    cdef public int64_t version
+    cdef readonly object table          # the ``NodeTable`` that the scheduler's filters read
+    cdef readonly ColumnsBase columns   # the autoscaler's own per-node arrays
+    cdef readonly dict nodes            # by name
+    cdef readonly dict pods, pending    # by uid: all Pods, and the unschedulable ones that are not nominated to a node
+    cdef readonly set undisruptable     # the uids of the Pods with Karpenter's do-not-disrupt annotation
+    cdef readonly int64_t priority_min  # Pods of a lower priority use no resources and never count as pending
+    cdef public int64_t version         # increases with every change
     cdef dict pods_of_unknown_nodes  # node name -> uid -> Pod, for Pods that are bound to a node that is not in ``nodes``
-    cdef Residents residents
-    cdef bint counts_nominated
+    cdef Residents residents         # the compiled fast path for adding Pods to ``table`` and removing them
+    cdef bint counts_nominated       # whether a Pod that is nominated to a node uses resources there
 
     cpdef int put_pod(self, PodBase pod, node_name, bint is_unschedulable, nominated, int64_t now_ns) except -1
     cpdef int remove_pod(self, uid, int64_t now_ns) except -1
-    cdef int enter(self, PodBase pod, NodeBase node, int64_t now_ns) except -1
-    cdef int leave(self, PodBase pod, int64_t now_ns) except -1
+    cdef int add_to_node(self, PodBase pod, NodeBase node, int64_t now_ns) except -1
+    cdef int remove_from_node(self, PodBase pod, int64_t now_ns) except -1
 
 
 cdef class AutoscalerBase:
     cdef readonly ViewBase view
-    cdef readonly object kernel, history
-    cdef readonly dict last_event_messages            # Pod uid or node name -> the last message of a repeated Event
-    cdef readonly int64_t changed_ns
-    cdef public bint is_awake
-    cdef readonly int64_t occupancy_version, occupancy_ns  # updated by ``occupancy_changed``
+    cdef readonly object kernel             # the simulation's event loop and clock
+    cdef readonly object history            # the record of node launches and removals
+    cdef readonly dict last_event_messages  # Pod uid or node name -> the message of its last Event, to suppress repeats
+    cdef readonly int64_t changed_ns        # the time of the last change of any kind
+    cdef public bint is_awake               # a run of the autoscaler is already scheduled
+    # How often the set of nodes or of bound Pods has changed, and when it last did.
+    cdef readonly int64_t occupancy_version, occupancy_ns
     cdef dict drains, ready_ns         # by node name: the drains in progress, and when each node became ready
     cdef dict pending_ns               # uid -> the time since which the Pod has been pending
     cdef int64_t awaited_replacements  # the number of evicted or preempted Pods whose replacements have not appeared yet
@@ -39,5 +42,5 @@ cdef class AutoscalerBase:
     cpdef occupancy_changed(self, int64_t now_ns)
     cdef int on_workload_pod_added(self) except -1
     cdef int on_workload_pod_removed(self, PodBase pod, bint is_disrupted) except -1
-    cdef int restart(self) except -1
+    cdef int restart_loop_detection(self) except -1
     cdef int notify(self, int64_t now_ns, bint wakes, bint has_new_pod) except -1

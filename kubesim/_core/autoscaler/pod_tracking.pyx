@@ -1,7 +1,8 @@
 """The compiled base classes that handle every Pod change for a node autoscaler.
 
 ``ViewBase`` records which node each Pod is on. ``AutoscalerBase`` updates it, and wakes the autoscaler when a change may affect a decision.
-A Pod's ``moves`` is true if the Pod would have to run elsewhere without its node; it is false for DaemonSet Pods, for example.
+A *workload Pod* (``pod.moves``) is one that would need another node if its node were removed; a DaemonSet's Pod, for example, is not one.
+``pod.facts`` is the parsed Pod spec. pod_tracking.pxd describes the attributes of both classes.
 ``NodeTable.check`` verifies the node table, and tests/autoscaler/test_search.py verifies the per-node columns.
 """
 
@@ -11,7 +12,10 @@ from kubesim._core.autoscaler.records cimport DELETING, NodeBase, PodBase, Colum
 
 
 cdef class ViewBase:
-    """Tracks the node of each Pod. The subclass ``View`` is the autoscaler's model of the cluster, and defines the missing methods."""
+    """Tracks the node of each Pod. The subclass ``View`` is the autoscaler's model of the cluster.
+
+    The subclass defines ``_examine`` and ``_drop_stand_in``, which are called from here.
+    """
 
     def __init__(self, table, ColumnsBase columns not None, int64_t priority_min, bint counts_nominated):
         self.table, self.residents, self.columns = table, table.residents, columns
@@ -22,18 +26,18 @@ cdef class ViewBase:
         """Add a Pod, or replace it by its new state."""
         cdef PodBase old = self.pods.get((<PodBase?> pod).uid)
         if old is not None:
-            pod.hint = old.hint
+            pod.hint = old.hint  # the node on which it last fitted
             pod.order = pod.order[:2] + old.order[2:]  # the new cpu and memory, with the old creation time and sequence number
             self.remove_pod(pod.uid, now_ns)
         self.pods[pod.uid] = pod
         self.version += 1
         if pod.mask is None or not pod.is_unguarded:
-            self._examine(pod)
+            self._examine(pod)  # finds the nodes that the Pod is allowed on (its ``mask``), and whether it may be evicted
         if pod.facts.priority < self.priority_min:
             return 0
         name = node_name or (nominated if self.counts_nominated else "")
         if name in self.nodes:
-            self.enter(pod, self.nodes[name], now_ns)
+            self.add_to_node(pod, self.nodes[name], now_ns)
         elif name:
             self.pods_of_unknown_nodes.setdefault(name, {})[pod.uid] = pod
         elif is_unschedulable and not nominated and pod.moves:
@@ -48,7 +52,7 @@ cdef class ViewBase:
         self.version += 1
         self.undisruptable.discard(uid)
         if pod.node is not None:
-            self.leave(pod, now_ns)
+            self.remove_from_node(pod, now_ns)
         elif self.pending.pop(uid, None) is None and self.pods_of_unknown_nodes:
             # Remove the Pod from whichever unknown node has it, and drop that node's entry if it is now empty.
             self.pods_of_unknown_nodes = {
@@ -59,18 +63,21 @@ cdef class ViewBase:
     def _attach_pods(self, NodeBase node not None, int64_t now_ns):
         """Add to a new node the Pods that were bound to it before the node was known."""
         for pod in self.pods_of_unknown_nodes.pop(node.name, {}).values():
-            self.enter(pod, node, now_ns)
+            self.add_to_node(pod, node, now_ns)
 
     def _detach_pods(self, NodeBase node not None):
         """Remove all Pods from a node, and keep them aside in case the node appears again."""
         for pod in list(node.pods.values()):
-            self.leave(pod, 0)
+            self.remove_from_node(pod, 0)
             self.pods_of_unknown_nodes.setdefault(node.name, {})[pod.uid] = pod
 
-    cdef int enter(self, PodBase pod, NodeBase node, int64_t now_ns) except -1:
+    cdef int add_to_node(self, PodBase pod, NodeBase node, int64_t now_ns) except -1:
+        """Record that a Pod is on a node, and count its requests there."""
+        # A newly launched node has placeholders for its ``expected`` DaemonSet and static Pods. The real Pod replaces its placeholder.
         if not pod.moves and node.expected:
             self._drop_stand_in(pod, node)
-        pod.node, node.pods[pod.uid] = node, pod
+        pod.node = node
+        node.pods[pod.uid] = pod
         if has_only_amounts(pod):
             self.residents.enter(pod.info, node.row)
         else:
@@ -80,7 +87,8 @@ cdef class ViewBase:
             self.columns.count(node, pod, 1, now_ns)
         return 0
 
-    cdef int leave(self, PodBase pod, int64_t now_ns) except -1:
+    cdef int remove_from_node(self, PodBase pod, int64_t now_ns) except -1:
+        """Undo ``add_to_node``."""
         cdef NodeBase node = pod.node
         pod.node = None
         del node.pods[pod.uid]
@@ -103,6 +111,7 @@ cdef class AutoscalerBase:
     """Receives Pod changes. The subclass ``Autoscaler`` documents the attributes and defines ``wake``."""
 
     def __init__(self, ViewBase view not None, fleet):
+        # ``fleet`` launches, drains and removes the machines. Its dicts are shared, not copied.
         self.view, self.kernel, self.history, self.drains, self.ready_ns = view, fleet.kernel, fleet.history, fleet.drains, fleet.ready_ns
         self.changed_ns, self.last_event_messages, self.pending_ns = fleet.kernel.now_ns, {}, {}
 
@@ -158,23 +167,23 @@ cdef class AutoscalerBase:
             self.awaited_replacements -= 1
             return 0
         self.awaited_replacements = 0
-        return self.restart()
+        return self.restart_loop_detection()
 
     cdef int on_workload_pod_removed(self, PodBase pod, bint is_disrupted) except -1:
         """Handle the removal of a Pod, which is a change of the workload unless the Pod was evicted or preempted."""
         if is_disrupted or (pod.node is not None and self.view.columns.phase[pod.node.row] == DELETING):
             self.awaited_replacements += 1
             return 0
-        return self.restart()
+        return self.restart_loop_detection()
 
-    cdef int restart(self) except -1:
-        """Restart the history's detection of endless scaling loops, because the workload has changed."""
+    cdef int restart_loop_detection(self) except -1:
+        """Restart the check for nodes being launched and removed in an endless loop, because the workload has changed."""
         if self.history.has_acted:
             self.history.restart()
         return 0
 
     cdef int notify(self, int64_t now_ns, bint wakes, bint has_new_pod) except -1:
-        """Record the time of a change and wake all drains. Wake the autoscaler too if it is asleep or ``wakes`` is true."""
+        """Record the time of a change and let each node drain continue. Schedule an autoscaler run if none is, or if ``wakes``."""
         self.changed_ns = now_ns
         for drain in self.drains.values():
             drain.wake()

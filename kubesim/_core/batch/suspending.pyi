@@ -1,3 +1,9 @@
+"""Type stubs for suspending.pyx: the batch queue strategy that suspends running jobs in favour of jobs that come earlier in the queue.
+
+``needs_trial_J`` says for each job whether it needs a dry run of the scheduler, which ``trials`` performs. With ``blocking``, a job that
+cannot start blocks the jobs behind it.
+"""
+
 import numpy as np
 from numpy.typing import NDArray
 

@@ -1,11 +1,16 @@
 """The strategy of a batch queue that suspends running jobs in favour of jobs that come earlier in its order.
 
-A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. Running and waiting units share one order, and the whole
-*decision* (pass over the queue) is planned before anything is suspended. A running unit keeps running if the earlier units leave enough
-on its nodes. A waiting unit takes free resources first, and then those of the running units at the end of the order. If the scheduler
-deviates from the plan, the rest of the decision is planned again.
+A *unit* is what starts at once: a gang (Pods that must start together), or one Pod of a job of independent Pods. It is identified by the
+index of its first Pod. A *decision* is one pass over the queue: the caller calls ``begin``, and then ``next_start`` until it is FINISHED.
 
-Dimension key: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
+The decision is planned before anything is suspended. The plan hands out the nodes' capacity to the running and waiting units, in one order:
+
+- A running unit keeps running if the earlier units have left enough on its nodes. Otherwise it becomes a *victim* and is suspended.
+- A waiting unit takes free resources first, and then those of the running units at the end of the order.
+
+If the scheduler deviates from the plan, the rest of the decision is planned again.
+
+The suffix of an array names its axes: N nodes (rows), C columns (resources, then individual GPUs), J jobs, P Pods.
 """
 
 cimport cython
@@ -22,14 +27,14 @@ import numpy as np
 
 @cython.final
 cdef class SuspendingStrategy(Strategy):
-    """Plans starts and suspensions. ``order`` includes the running jobs. ``quota`` may be None; each plan charges it from scratch."""
+    """Plans starts and suspensions. ``order`` includes the running jobs. ``quota`` limits each job owner's usage, or is None."""
 
     cdef Quota quota
     cdef int64_t[::1] ranked           # the units of this decision, in order
     cdef Py_ssize_t ranked_count
-    cdef int64_t[::1] decided_P        # equals ``resources.generation`` for a unit that the current plan has handled
+    cdef int64_t[::1] decided_P        # per unit, the number (``resources.generation``) of the last plan that handled it
     cdef int64_t[:, ::1] unclaimed_NC  # the nodes' capacity minus what the plan has assigned so far
-    cdef int64_t[:, ::1] free_NC       # the same, also minus the running units not handled yet; negative where one must be suspended
+    cdef int64_t[:, ::1] free_NC       # ``unclaimed_NC`` minus the running units not handled yet; negative where one must be suspended
     cdef list starts                   # the planned starts as (unit, a row for each Pod), in reverse order
     cdef set refused                   # units that the scheduler has refused in this decision
     cdef bint needs_plan
@@ -44,6 +49,7 @@ cdef class SuspendingStrategy(Strategy):
         self.refused = set()
 
     cdef int begin(self, int64_t now_ns) except -1:
+        """Begin a decision: list the units of all jobs in ``ranked``."""
         cdef Py_ssize_t job, unit, first
         self.order.begin(now_ns)
         self.ranked_count = 0
@@ -57,6 +63,7 @@ cdef class SuspendingStrategy(Strategy):
         return 0
 
     cdef Py_ssize_t next_start(self) except -3:
+        """Return the next unit to start. Return SUSPEND if the caller must first suspend the ``victims``, and FINISHED at the end."""
         cdef Py_ssize_t unit
         while True:
             if self.needs_plan:
@@ -102,6 +109,7 @@ cdef class SuspendingStrategy(Strategy):
         return 0
 
     cdef int reset(self) except -1:
+        """Start an empty plan, in which no capacity or quota is assigned."""
         cdef NodeResources resources = self.resources
         if self.free_NC.shape[0] != resources.row_count or self.free_NC.shape[1] != resources.width:
             self.unclaimed_NC, self.free_NC = np.empty((2, resources.row_count, resources.width), np.int64)
@@ -129,6 +137,7 @@ cdef class SuspendingStrategy(Strategy):
             if not self.is_undecided(unit) or (self.quota is not None and not self.quota.admits(job, may_borrow)):
                 continue
             self.decided_P[unit] = self.resources.generation
+            # A running unit that loses its nodes may still be started on others.
             if (self.jobs.state_P[unit] == RUNNING and self.keep_running(unit)) or self.plan_start(unit):
                 if self.quota is not None:
                     self.quota.set_charged(job, True)
@@ -140,7 +149,7 @@ cdef class SuspendingStrategy(Strategy):
         """Let a running unit keep its resources and return True, or make it a victim if earlier units have claimed them."""
         if self.add_usage(unit, self.unclaimed_NC, -1):
             return True
-        self.add_usage(unit, self.unclaimed_NC, 1)
+        self.add_usage(unit, self.unclaimed_NC, 1)  # undo the subtraction above
         self.add_usage(unit, self.free_NC, 1)
         self.victims.append(unit)
         return False
@@ -164,13 +173,14 @@ cdef class SuspendingStrategy(Strategy):
         cdef NodeResources resources = self.resources
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         cdef const uint8_t[::1] allowed_N
+        # A SUBMITTED unit is with the scheduler already. With ``blocking``, no unit may overtake one that could not start.
         if self.jobs.state_P[unit] == SUBMITTED or (self.blocking and self.first_blocked >= 0) or resources.was_refused(job):
             return False
-        cdef UnitRequest request = resources.upper_request(unit)
-        if resources.count(self.unclaimed_NC, &request) < request.count:
-            resources.refuse(job, 0)
+        cdef UnitRequest request = resources.upper_request(unit)  # treats all its Pods as equal, normally to the largest
+        if resources.count(self.unclaimed_NC, &request) < request.count:  # not all its Pods fit
+            resources.refuse(job, 0)  # skip the later jobs that have the same requests
             return False
-        if self.needs_trial_J[job] == TRIAL_ALWAYS:
+        if self.needs_trial_J[job] == TRIAL_ALWAYS:  # only the scheduler can tell on which nodes the job may run
             allowed_N = self.trials.possible_rows(unit, resources.row_count).view(np.uint8)
             request.allowed_N = &allowed_N[0]
         if unit in self.refused or resources.count(self.unclaimed_NC, &request) < request.count:

@@ -20,7 +20,10 @@ cdef class BindingHooks:
         self.framework, self.gpus, self.has_plugins, self.has_custom_binding = framework, gpus, has_plugins, has_custom_binding
 
     cdef bint may_call_plugins(self, PodInfo info) noexcept:
-        """Return False if no plugin but GpuDevices can apply. ``features`` are flags for host ports, volumes and the like."""
+        """Return whether a Reserve, Permit or PreBind plugin may apply to the Pod, not counting GpuDevices, which assigns single GPUs.
+
+        ``info.facts`` is the parsed Pod spec. Its ``features`` are not zero if it has host ports, volumes or the like.
+        """
         return self.has_plugins or info.facts.features
 
 
@@ -41,6 +44,7 @@ cdef class Assumptions:
         if len(self.nominator):
             self.nominator.remove(info.uid)
         self.cache.assume(info, node_name)
+        # Fast path: at most GPUs have to be reserved. If that fails, the full Reserve below produces the rejection.
         if not hooks.may_call_plugins(info) and (hooks.gpus is None or hooks.gpus.reserve(info)):
             return None
         refusal = hooks.framework.run_reserve(info, info.row) if hooks.framework.acts_after(info) else None

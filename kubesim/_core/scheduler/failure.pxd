@@ -5,7 +5,7 @@ cimport cython
 @cython.final
 cdef class Failure:
     cdef readonly str message
-    cdef readonly tuple plugins   # the plugins that rejected the Pod; it waits for their events, or for a back-off if there are none
+    cdef readonly tuple plugins   # the rejecting plugins, whose events trigger a retry; if empty, the Pod is retried after a back-off
     cdef readonly bint is_error   # the cycle ended with an error instead of finding the Pod unschedulable
     cdef public object nominated  # the Pod's new nominated node; "" clears the nomination, and None leaves it unchanged
     cdef public tuple victims     # the Pods to evict from that node, the most important first

@@ -1,3 +1,5 @@
+"""Type stubs for failure.pyx: the result of a scheduling attempt that found no node for a Pod. failure.pxd describes the fields."""
+
 from kubesim._core.scheduler.pods import PodInfo
 
 class Failure:

@@ -1,11 +1,21 @@
 /* The vectorized loops that filter and score all nodes for one Pod. kernels.h defines the types and macros, and includes this file once
  * per instruction set; NAME() appends that set's suffix. Each array has one row per node, and a `vec` holds LANES rows. A row's "total"
- * is the sum of its weighted scores, or -INFINITY if it is infeasible. Formulas: kubernetes/pkg/scheduler/framework/plugins. */
+ * is the sum of its weighted scores, or -INFINITY if it is infeasible. Formulas: kubernetes/pkg/scheduler/framework/plugins.
+ *
+ * From kernels.h:
+ *   Query            one Pod's input. Its lists `fit`, `allocation` and `balance` are the resources that the NodeResourcesFit filter, the
+ *                    NodeResourcesFit score and the NodeResourcesBalancedAllocation score read. `base` is the output of base() below.
+ *   Term             one resource: the arrays `used` and `allocatable`, the Pod's `request`, and a `weight`
+ *   SPLAT(x)         a vector with x in every lane
+ *   SELECT(m, a, b)  a in the lanes where the mask m is set, and b in the others
+ *   LOWER, HIGHER    the minimum and the maximum of each lane
+ *   WIDEN(bytes)     loads one byte per lane
+ * `(mask)x & INT64_MAX` clears the sign bit, and so is the absolute value of x. */
 
 #define vec NAME(vec)
 #define mask NAME(mask)
 #define INLINE static inline __attribute__((always_inline)) TARGET
-#define AT(array, row) (*(vec *)((array) + (row)))
+#define AT(array, row) (*(vec *)((array) + (row))) /* the LANES values from this row on */
 #define WHERE(m, a) ((vec)((mask)(m) & (mask)(a))) /* a where m holds, else 0 */
 #define INFEASIBLE SPLAT(-INFINITY)
 
@@ -98,8 +108,10 @@ static TARGET void NAME(any_resources)(const Query *query, double *restrict out,
 }
 
 /* The case of two resources that every node has. It needs two divisions instead of five if both scores read the same amounts.
- * 100 * fraction is within 2^-45 of the true value, and a true value that is no integer is at least 1 / allocatable > 2^-43 from the
- * next one. Adding 2^-44 before the floor therefore gives the integer quotient. */
+ *
+ * Each resource's score is computed as floor(fraction * slope + offset), which must equal upstream's integer division. The rounding error
+ * of 100 * fraction is below 2^-45. An exact value that is not an integer is at least 1 / allocatable > 2^-43 away from the next integer.
+ * The 2^-44 in `offset` therefore corrects the rounding error without changing any other result. */
 INLINE void NAME(two_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
     const int shares = scores_share_amounts(query);
     const Term first = query->balance[0], second = query->balance[1], *scored = query->allocation;
@@ -154,10 +166,12 @@ static TARGET void NAME(base)(const Query *query, double *out, ptrdiff_t start, 
         AT(out, row) = NAME(balance_at)(query, 0, row) - WHERE(AT(query->slots, row) < SPLAT(query->slots_min), INFEASIBLE);
 }
 
+/* Mark the rows with a non-zero `is_rejected` as infeasible. */
 static TARGET void NAME(reject)(double *totals, const uint8_t *is_rejected, ptrdiff_t size) {
     for (ptrdiff_t row = 0; row < size; row += LANES) AT(totals, row) += WHERE(WIDEN(is_rejected + row) > 0, INFEASIBLE);
 }
 
+/* Mark the rows whose value is outside [low, high] as infeasible. */
 static TARGET void NAME(keep_between)(double *totals, const double *values, double low, double high, ptrdiff_t size) {
     for (ptrdiff_t row = 0; row < size; row += LANES)
         AT(totals, row) += WHERE((mask)(AT(values, row) < SPLAT(low)) | (mask)(AT(values, row) > SPLAT(high)), INFEASIBLE);
@@ -171,7 +185,9 @@ static TARGET void NAME(add)(double *sums, const double *values, double slope, d
     }
 }
 
-/* Add the normalized score to the rows where `scored` is finite. floor(raw + 0.5) is Go's math.Round for integers and from 0.5 on. */
+/* Normalize the raw scores, and add them to the totals of the rows where `scored` is finite. The normalized score is
+ *   weight * floor(outer * ((offset + slope * round(clamp(raw, low, high))) / divisor)).
+ * Rounding uses floor(x + 0.5), which equals Go's math.Round if x is an integer or at least 0.5. */
 static TARGET void NAME(add_scaled)(double *totals, const double *raw, const double *scored, const Scale *given, ptrdiff_t size) {
     const Scale scale = *given;
     for (ptrdiff_t row = 0; row < size; row += LANES) {
@@ -186,7 +202,7 @@ static TARGET void NAME(add_scaled)(double *totals, const double *raw, const dou
 static TARGET void NAME(extremes)(const double *raw, const double *scored, Scale *scale, ptrdiff_t size) {
     vec low = SPLAT(INFINITY), high = INFEASIBLE;
     for (ptrdiff_t row = 0; row < size; row += LANES) {
-        vec value = (vec)((mask)AT(raw, row) | (mask)(AT(scored, row) == INFEASIBLE)); /* NaN loses both comparisons */
+        vec value = (vec)((mask)AT(raw, row) | (mask)(AT(scored, row) == INFEASIBLE)); /* other rows become NaN, which is ignored */
         low = LOWER(value, low);
         high = HIGHER(value, high);
     }
@@ -198,6 +214,7 @@ static TARGET void NAME(extremes)(const double *raw, const double *scored, Scale
     scale->high = floor(high[0] + 0.5);
 }
 
+/* Write the highest total of each block of BLOCK_ROWS rows. */
 static TARGET void NAME(block_maxima)(const double *totals, double *maxima, ptrdiff_t size) {
     for (ptrdiff_t start = 0; start < size; start += BLOCK_ROWS) {
         vec high = AT(totals, start);
@@ -208,6 +225,7 @@ static TARGET void NAME(block_maxima)(const double *totals, double *maxima, ptrd
     }
 }
 
+/* Count the rows whose total equals `value`. A true comparison is -1 in its lane, so it is subtracted. */
 static TARGET ptrdiff_t NAME(count_equal)(const double *totals, double value, ptrdiff_t size) {
     mask counts = {0};
     for (ptrdiff_t row = 0; row < size; row += LANES) counts -= (mask)(AT(totals, row) == SPLAT(value));

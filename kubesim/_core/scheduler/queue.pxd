@@ -7,20 +7,23 @@ from kubesim._core.scheduler.waiting cimport Ordering, QueuedPod, Unschedulable
 
 
 cdef class Queue:
-    cdef public object gate       # runs PreEnqueue: returns (plugin, message) for a gated Pod, else None; None itself gates no Pod
-    cdef readonly object hints    # the ``HintGroups``
+    # The function that runs PreEnqueue. It returns (plugin, message) for a gated Pod, and otherwise None. If unset, no Pod is gated.
+    cdef public object gate
+    cdef readonly object hints    # a ``HintGroups``: evaluates the plugins' queueing hints, which say if an event may help a Pod
     cdef set hinted_events        # the events that have a hint; None until they are needed
-    cdef Ordering ordering
+    cdef Ordering ordering        # the sort order of the queue, and the back-off durations
     cdef int64_t start_ns         # the origin of the periodic flush of Pods that have been unschedulable for long
-    cdef int64_t flush_period_ns, waiting_max_ns
+    cdef int64_t flush_period_ns  # the interval of that flush
+    cdef int64_t waiting_max_ns   # how long a Pod must have been unschedulable for that flush to requeue it
     cdef int64_t ticket           # the last sequence number that ``push`` has assigned
     cdef readonly dict pods       # all Pods in the queue or in flight, by uid
     cdef readonly PodHeap active, backoff, error_backoff
-    cdef readonly Unschedulable waiting
+    cdef readonly Unschedulable waiting  # the unschedulable Pods
     cdef readonly dict gated      # gating plugin (see ``gate_group``) -> uid -> Pod
     cdef readonly dict in_flight  # uid -> the position in ``recorded`` at which the Pod was popped
-    cdef list recorded            # events seen while Pods were in flight: (uid, or "" for all Pods; (event, old, new))
-    cdef int64_t recorded_offset  # the position of the first element of that list
+    # The events seen while Pods were in flight, as (uid, (event, old, new)). A uid of "" means that the event concerns all Pods.
+    cdef list recorded
+    cdef int64_t recorded_offset  # how many events were dropped from the front of ``recorded``; positions include them
 
     cpdef int add(self, PodInfo info, int64_t now_ns) except -1
     cpdef int update(self, PodInfo info, changes, old, int64_t now_ns) except -1

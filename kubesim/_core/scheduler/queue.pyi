@@ -1,3 +1,5 @@
+"""Type stubs for queue.pyx, the scheduling queue with its active, back-off, unschedulable (``waiting``) and gated Pods."""
+
 from collections.abc import Callable, Iterable, Iterator
 
 from kubesim._core.scheduler.backlog import Backlog

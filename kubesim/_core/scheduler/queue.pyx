@@ -1,7 +1,15 @@
 """The scheduling queue: its active, back-off, unschedulable and gated Pods. The subclass ``SchedulingQueue`` describes its behaviour.
 
-A Pod is *in flight* from ``pop`` until its attempt ends. A ``Cohort`` is one queue entry that stands for many unschedulable Pods; the
-``Backlog`` selects those of them that are worth retrying. ``QueuedPod.place`` says in which part of the queue an entry is.
+``QueuedPod.place`` says in which part of the queue an entry is. Besides ACTIVE, BACKOFF and GATED there are:
+
+- WAITING: the Pod is unschedulable, and waits for an event that may help it.
+- ERROR_BACKOFF: it backs off after an error instead of a rejection.
+- IN_FLIGHT: it was popped, and its scheduling attempt has not ended.
+- PARKED: it is set aside, while another Pod of its gang (a group that is scheduled together) is queued for the whole gang.
+- GONE: it has left the queue.
+
+A ``Cohort`` is one entry that stands for many unschedulable Pods. The *backlog*, an index of their requests, selects those that are worth
+retrying. Entries leave the heaps lazily: a heap item is stale once the entry's ``ticket`` (a sequence number) has changed or was set to 0.
 The reference implementation is in tests/property/test_scheduler_queue.py.
 """
 
@@ -24,6 +32,7 @@ cdef object WAITING = places.WAITING, GATED = places.GATED, IN_FLIGHT = places.I
 
 cdef object gate_group(QueuedPod queued):
     """Return the plugin whose events may ungate a Pod, or None if only an update of the Pod can."""
+    # ``queued.gate`` is (plugin, message).
     return None if getattr(queued.gate[1], "needs_pod_update", False) else queued.gate[0]
 
 
@@ -165,7 +174,7 @@ cdef class Queue:
     cpdef int fail(self, QueuedPod queued, tuple plugins, int64_t now_ns, int64_t copies=1) except -1:
         """Requeue an in-flight Pod that ``plugins`` rejected. Empty ``plugins`` mean an error, which is retried after a back-off.
 
-        The backlog skips the Pod's retries until ``copies`` such Pods fit. With ``copies=0``, only the queueing hints decide.
+        The Pod is not retried until the backlog finds space for ``copies`` Pods like it. With ``copies=0``, only the queueing hints decide.
         """
         if queued.place is not IN_FLIGHT:  # it was removed meanwhile
             return 0
@@ -259,7 +268,7 @@ cdef class Queue:
         return None if first_ns < 0 else first_ns
 
     cpdef bint has_ready(self, int64_t now_ns) except -1:
-        """Return whether the active or the back-off queue has an entry. ``pop`` may still return None if it is a cohort."""
+        """Return whether the active or the back-off queue has an entry. ``pop`` may still find no Pod to retry in a cohort."""
         self.flush(now_ns)
         return self.active.first() is not None or self.backoff.first() is not None
 
@@ -281,6 +290,7 @@ cdef class Queue:
         return self.push(queued, BACKOFF) if self.backoff_end_ns(queued) > now_ns else self.enqueue_active(queued)
 
     cdef int push(self, QueuedPod queued, place) except -1:
+        """Add an entry to the heap for ``place``: ACTIVE, BACKOFF or ERROR_BACKOFF. Any earlier heap item of it becomes stale."""
         self.ticket += 1
         queued.place, queued.ticket = place, self.ticket
         if place is ACTIVE:

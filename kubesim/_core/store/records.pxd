@@ -1,4 +1,7 @@
-"""The records of the MVCC store."""
+"""Declarations for records.pyx: the records of etcd's multi-version (MVCC) store, and the results of reads and deletes.
+
+Each write creates one ``KeyValue``. The store appends it to its *log* of all changes, and links it to the previous record of the same key.
+"""
 
 from libc.stdint cimport int32_t, int64_t
 

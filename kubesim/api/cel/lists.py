@@ -98,6 +98,7 @@ def _distinct(values: list[Any]) -> list[Any]:
 
 @method("sort", "@sortByAssociatedKeys")
 def _sort(values: list[Any], keys: list[Any] | None = None) -> list[Any]:
+    """Sort a list by its items, or by the parallel list ``keys``, which the ``sortBy`` macro passes."""
     require_types(isinstance(values, list))
     order = values if keys is None else keys
     if order and not isinstance(order[0], int | float | str | bytes | Duration | Timestamp):
@@ -115,12 +116,13 @@ def _includes(values: list[Any], value: Any) -> bool:
     return any(equal(value, other) for other in values)
 
 
-FUNCTIONS["sets.contains"] = lambda values, parts: all(_includes(values, part) for part in parts)
-FUNCTIONS["sets.intersects"] = lambda values, parts: any(_includes(values, part) for part in parts)
+FUNCTIONS["sets.contains"] = lambda values, others: all(_includes(values, other) for other in others)
+FUNCTIONS["sets.intersects"] = lambda values, others: any(_includes(values, other) for other in others)
 FUNCTIONS["sets.equivalent"] = lambda left, right: all(_includes(left, v) for v in right) and all(_includes(right, v) for v in left)
 METHODS["includes"] = _includes  # for device attributes that are lists
 
-ZEROS = (Duration(0), Timestamp(TIME_NS_MIN))
+# An ``Optional`` stores its content in the tuple ``values``, which has one item or is empty. ``NONE`` is the empty one.
+ZEROS = (Duration(0), Timestamp(TIME_NS_MIN))  # CEL's zero values that are true in Python
 FUNCTIONS["optional.unwrap"] = METHODS["unwrapOpt"] = lambda optionals: [value for each in optionals for value in each.values]
 METHODS["first"] = lambda values: Optional((*values[:1],))
 METHODS["last"] = lambda values: Optional((*values[-1:],))

@@ -26,7 +26,7 @@ def add(left: Any, right: Any) -> Any:
         left, right = right, left
     if isinstance(left, Timestamp | Duration) and isinstance(right, Duration):
         return type(left)(left.ns + right.ns)
-    if isinstance(left, KeyedList) and isinstance(right, list):
+    if isinstance(left, KeyedList) and isinstance(right, list):  # a list of x-kubernetes-list-type set or map: merge items with equal keys
         return KeyedList([*left.by_key([*left, *right]).values()], left.keys)
     require_types(type_of(left) == type_of(right) and isinstance(left, str | bytes | list))
     return left + right
@@ -71,8 +71,8 @@ def _remainder(left: Any, right: Any) -> Any:
 
 def quotient(left: int, right: int) -> int:
     """The quotient of two integers, truncated towards zero."""
-    found = abs(int(left)) // abs(int(right))
-    return -found if (left < 0) != (right < 0) else found
+    magnitude = abs(int(left)) // abs(int(right))
+    return -magnitude if (left < 0) != (right < 0) else magnitude
 
 
 @function("-_")

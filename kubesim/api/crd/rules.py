@@ -43,7 +43,7 @@ class Rules(NamedTuple):
     type: str  # the node's OpenAPI type, which error messages show
     properties: dict[str, "Rules"]
     values: "Rules | None"  # the rules for a map's values or a list's items
-    list_keys: tuple[str, ...]
+    list_keys: tuple[str, ...]  # ``x-kubernetes-list-map-keys``, which match a list's items with their old values
     convert: Convert | None = None  # converts JSON values to CEL types; set only if this node has rules
 
 
@@ -51,8 +51,8 @@ def compile_rules(schema: Object) -> Rules | None:
     """Compile every rule of a schema; None when it has none. Raises CompileError."""
     node_rules = tuple(_compile_rule(each) for each in schema.get("x-kubernetes-validations") or ())
     properties = {key: rules for key, each in (schema.get("properties") or {}).items() if (rules := compile_rules(each)) is not None}
-    inner = next((each for each in (schema.get("items"), schema.get("additionalProperties")) if isinstance(each, dict)), None)
-    values = compile_rules(inner) if inner is not None else None
+    item_schema = next((each for each in (schema.get("items"), schema.get("additionalProperties")) if isinstance(each, dict)), None)
+    values = compile_rules(item_schema) if item_schema is not None else None
     if not node_rules and not properties and values is None:
         return None
     keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
@@ -84,13 +84,16 @@ def rule_errors(rules: Rules, value: Any, old: Any = None) -> Iterator[FieldErro
 
 
 def _errors(rules: Rules, value: Any, old: Any, path: str, budget: Budget, is_root: bool = False) -> Iterator[FieldError]:
+    """Evaluate the rules of one schema node on ``value``, and then those of its descendants. ``old`` is None if there is no old value."""
     cel_value, cel_old = (_root_view(value), _root_view(old)) if is_root else (value, old)
     if rules.convert is not None:
         cel_value = rules.convert(cel_value)
         cel_old = rules.convert(cel_old) if cel_old is not None else None
     is_unchanged = old is not None and value == old
     for rule in rules.node_rules:
-        if (rule.is_transition and old is None and not rule.has_optional_old_self) or (is_unchanged and not rule.is_transition):
+        if rule.is_transition and old is None and not rule.has_optional_old_self:
+            continue
+        if is_unchanged and not rule.is_transition:  # ratcheting
             continue
         old_self = cel_old
         if rule.has_optional_old_self:
@@ -107,14 +110,14 @@ def _errors(rules: Rules, value: Any, old: Any, path: str, budget: Budget, is_ro
             yield _violation_error(rules, rule, path, _message(rules, rule, path, bindings, budget))
     if isinstance(value, dict):
         for key, item in value.items():
-            inner = rules.properties.get(key, rules.values)
-            if inner is not None:
+            child_rules = rules.properties.get(key, rules.values)
+            if child_rules is not None:
                 old_item = old.get(key) if isinstance(old, dict) else None
                 if key in rules.properties:
                     child_path = f"{path}.{key}" if path else key
                 else:
                     child_path = f"{path}[{key}]"
-                yield from _errors(inner, item, old_item, child_path, budget)
+                yield from _errors(child_rules, item, old_item, child_path, budget)
     elif isinstance(value, list) and rules.values is not None:
         for index, item in enumerate(value):
             yield from _errors(rules.values, item, _old_item(rules, item, old), f"{path}[{index}]", budget)
@@ -123,7 +126,7 @@ def _errors(rules: Rules, value: Any, old: Any, path: str, budget: Budget, is_ro
 def _evaluation_error(rules: Rules, rule: Rule, path: str, error: str) -> FieldError:
     """The field error for a rule that failed to evaluate. Raises ``_StopValidation`` if it exceeded a cost limit."""
     shown = (rule.spec.get("message") or rule.spec["rule"]).strip()
-    if error == CANCELLED:
+    if error == CANCELLED:  # CEL's message for an expression that exceeds its cost limit
         why = f"'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {shown}"
         raise _StopValidation(field.invalid(path or NO_PATH, rules.type, why))
     if error.startswith("no such overload"):
@@ -134,7 +137,7 @@ def _evaluation_error(rules: Rules, rule: Rule, path: str, error: str) -> FieldE
 
 
 def _root_view(obj: Any) -> Any:
-    """The object as rules see it, with its metadata reduced to the name."""
+    """Return the object as rules see it, with only ``name`` and ``generateName`` in its metadata."""
     if not isinstance(obj, dict) or "metadata" not in obj:
         return obj
     return {**obj, "metadata": {key: obj["metadata"][key] for key in ROOT_METADATA if key in obj["metadata"]}}

@@ -18,12 +18,12 @@ Path = tuple[str, ...]
 Paths = frozenset[Path]
 SETS_MAX = 1024  # size of the conversion caches
 NOTHING: Paths = frozenset()
-_RANKS = {"f": 0, "k": 1, "v": 2, "i": 3}
+_RANKS = {"f": 0, "k": 1, "v": 2, "i": 3}  # the sort order of the kinds of path element
 
 
 @lru_cache(SETS_MAX)
 def to_fields(paths: Paths) -> Object:
-    """The FieldsV1 of a set. The result is cached and shared, so do not modify it. O(paths x depth)."""
+    """Convert a set of paths to FieldsV1. The result is cached and shared, so do not modify it. O(paths x depth)."""
     root: Object = {}
     for path in sorted(paths, key=_sort_key):
         node = root
@@ -44,6 +44,7 @@ def set_order(path: Path) -> tuple[tuple[int, int, str], ...]:
 
 
 def _without_lone_dots(node: Object) -> Object:
+    """Return the tree without the ``.`` keys of its leaves, since FieldsV1 writes a leaf as an empty map."""
     if len(node) == 1 and "." in node:
         return {}
     return {key: _without_lone_dots(value) if key != "." else {} for key, value in node.items()}
@@ -85,7 +86,7 @@ def value_element(value: Any) -> str:
 
 
 def shown(path: Path) -> str:
-    """A path as messages show it: ``.spec.containers[name="c"].image``."""
+    """Format a path for an error message, such as ``.spec.containers[name="c"].image``."""
     return "".join(_format_element(element) for element in path)
 
 

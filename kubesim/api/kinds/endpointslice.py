@@ -32,7 +32,7 @@ def _default(endpoint_slice: Object) -> Object:
     defaulted = map_field(
         defaulted, "endpoints", lambda endpoints: map_items(endpoints, lambda endpoint: with_defaults(endpoint, _ENDPOINT_DEFAULTS))
     )
-    missing = {name: value for name, value in (("endpoints", None), ("ports", None)) if name not in defaulted}
+    missing = {name: None for name in ("endpoints", "ports") if name not in defaulted}  # upstream serializes these even when they are null
     return {**defaulted, **missing} if missing else defaulted
 
 
@@ -42,7 +42,7 @@ def _drop_deprecated_topology(endpoint_slice: Object) -> Object:
 
 
 def _endpoint_errors(endpoint: Object, address_type: str, path: str, old_addresses: Sequence[Any]) -> list[FieldError]:
-    """Validate an endpoint. Its addresses are not checked if the same list is in ``old_addresses``, those of the old object."""
+    """Validate an endpoint. ``old_addresses`` has the address list of each endpoint before an update; such a list is not checked again."""
     errs: list[FieldError] = []
     addresses = endpoint.get("addresses") or ()
     if not addresses:
@@ -67,7 +67,7 @@ def _endpoint_errors(endpoint: Object, address_type: str, path: str, old_address
     return errs + syntax_errors(node, f"{path}.nodeName", names.check_dns_subdomain)
 
 
-# Keyed by address type and cached by identity: an update usually changes only one endpoint.
+# One validator per address type, which caches its results by the endpoint's identity, because an update usually changes only one endpoint.
 _cached_endpoint_errors = {
     type_: IdentityMemo(partial(_endpoint_errors, address_type=type_, path="", old_addresses=()), VALIDATION_CACHE_SIZE)
     for type_ in ADDRESS_TYPES
@@ -105,6 +105,7 @@ def _port_errors(ports: Sequence[Object]) -> list[FieldError]:
 
 
 def _body_errors(endpoint_slice: Object, old: Object | None = None) -> list[FieldError]:
+    """Validate everything but the metadata."""
     address_type = endpoint_slice.get("addressType", "")
     errs: list[FieldError] = []
     if not address_type:
@@ -115,6 +116,7 @@ def _body_errors(endpoint_slice: Object, old: Object | None = None) -> list[Fiel
     if len(endpoints) > ENDPOINTS_MAX:
         errs.append(field.too_many("endpoints", len(endpoints), ENDPOINTS_MAX))
     elif address_type not in ADDRESS_TYPES or any(map(_cached_endpoint_errors[address_type], endpoints)):
+        # The cached errors have no field paths, so validate again to report them.
         old_addresses = [endpoint.get("addresses") for endpoint in (old or {}).get("endpoints") or ()]
         for index, endpoint in enumerate(endpoints):
             errs += _endpoint_errors(endpoint, address_type, f"endpoints[{index}]", old_addresses)

@@ -93,6 +93,7 @@ def _item_errors(item: Object, path: str) -> list[FieldError]:
     check = container_resource_name_errors if type_ in (POD, CONTAINER) else resource_name_errors
     for amount_field in _AMOUNT_FIELDS:
         amounts: Mapping[str, str] = item.get(amount_field) or {}
+        # This check is about the whole item. It is inside the loop only to put its error at the same position as upstream does.
         if (
             amount_field == "maxLimitRequestRatio"
             and type_ == CLAIM

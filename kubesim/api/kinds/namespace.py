@@ -42,7 +42,7 @@ def _prepare_update(new: Object, old: Object) -> Object:
 
 
 def finalizer_errors(namespace: Object, path: str) -> list[FieldError]:
-    """Validate ``spec.finalizers``. ``path`` may contain a placeholder for the index."""
+    """Validate ``spec.finalizers``. ``path`` is the field path to report; a ``{}`` in it is replaced by the finalizer's index."""
     errs: list[FieldError] = []
     for index, finalizer in enumerate(get_in(namespace, "spec", "finalizers") or ()):
         if "/" not in finalizer and finalizer != "kubernetes":

@@ -3,10 +3,10 @@
 A plugin is a module of this package that exports ``PLUGIN``. Its ``mutate`` returns the object, or a changed copy that shares the rest;
 ``validate`` returns nothing. Both deny a request by raising an ApiError, and read the cluster only through ``ClusterReader``.
 
-Two flags let the chain cache the result of ``mutate``:
+Two flags let the admission chain cache the result of ``mutate``:
 
-- ``cache_by_spec``: on create, the plugin changes only ``spec``, and its result depends only on the namespace, the identity of ``spec`` and
-  the objects of ``registry.READ_BY_PLUGINS``, such as LimitRanges. It then runs once for all objects in a namespace that share a spec.
+- ``cache_by_spec``: on create, the plugin changes only ``spec``. Its result depends only on the namespace, on ``spec``, and on the objects
+  of ``registry.READ_BY_PLUGINS``, such as LimitRanges. It then runs once for all objects in a namespace that share one ``spec`` dict.
 - ``cache_by_namespace``: in addition, the plugin neither reads nor changes the object, so it runs once per namespace.
 """
 
@@ -53,7 +53,7 @@ Validate = Callable[[Attributes, ClusterReader], None]
 
 @dataclass(frozen=True, slots=True)
 class Plugin:
-    """One admission plugin; ``resources`` is empty for all. ``operations`` is a subset of CREATE, UPDATE, DELETE."""
+    """One admission plugin. It runs for its ``operations`` (CREATE, UPDATE, DELETE) on its ``resources``, or on all if none is listed."""
 
     name: str
     operations: tuple[str, ...]

@@ -51,7 +51,7 @@ class Operation:
         self.name = request.name if name is None else name
         self.obj: Any = obj
         self.old: Any = old
-        self.annotations: dict[str, str] = {}
+        self.annotations: dict[str, str] = {}  # the audit annotations that policies and webhooks add
         self._external_forms: dict[int, tuple[Object, Object]] = {}  # id(object) -> (the object, the same with Go's zero values filled in)
 
     @property
@@ -61,7 +61,7 @@ class Operation:
 
     @property
     def is_dry(self) -> bool:
-        """Whether nothing will be stored."""
+        """Whether this is a dry run."""
         return bool(self.request.options.get("dryRun"))
 
     @property
@@ -75,7 +75,7 @@ class Operation:
         return self.resource.name == "namespaces"
 
     def external_form(self, obj: Object | None, version: str) -> Object | None:
-        """An object as expressions and webhooks see it: in the version that they match, with the zero values that Go encodes."""
+        """Return an object as CEL expressions and webhooks see it: with this ``version``, and with the empty fields that Go writes."""
         if obj is None:
             return None
         kind = self.resource.kind

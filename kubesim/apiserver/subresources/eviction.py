@@ -38,7 +38,7 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
     eviction = request.obj
     operation = None
     check_namespace(request.namespace, (eviction.get("metadata") or {}).get("namespace"))
-    if api.dynamic.is_on:
+    if api.dynamic.is_on:  # dynamic admission: webhooks and admission policies
         operation = Operation(CREATE, resource, request, eviction, None)
         eviction = yield from api.dynamic.mutate(operation)
     if (eviction.get("metadata") or {}).get("name") not in ("", None, request.name):
@@ -55,7 +55,7 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
         if _ignores_budget(pod):
             return (yield from _delete_pod(api, resource, request, options))
         is_pending = (pod.get("status") or {}).get("phase") == "Pending"
-        # The name of the budget that lets the Pod go only because it is unready, if there is one.
+        # A Pending Pod uses no disruption. If a budget waives the disruption because the Pod is unready, this is the budget's name.
         waived_budget = "" if is_pending else (yield from _use_disruption(api, pod, request, bool(options.get("dryRun"))))
         preconditions = options.get("preconditions") or {}
         if preconditions.get("resourceVersion") or not (is_pending or waived_budget):
@@ -75,10 +75,10 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
 def _delete_pod(api: Pipeline, resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Object]:
     """Add the condition DisruptionTarget, and delete the Pod (addConditionAndDeletePod). Raises ApiError 404 or 409."""
     deletion = Request("delete", resource.name, request.namespace, request.name, options=options, user=request.user)
-    marked = None if options.get("dryRun") else (yield from _add_disruption_target(api, resource, request, options))
-    if marked is not None and (options.get("preconditions") or {}).get("resourceVersion"):
-        deletion.options = {**options, "preconditions": {**options["preconditions"], "resourceVersion": str(marked.mod_revision)}}
-    yield from delete(api, resource, deletion, marked)
+    marked_pod = None if options.get("dryRun") else (yield from _add_disruption_target(api, resource, request, options))
+    if marked_pod is not None and (options.get("preconditions") or {}).get("resourceVersion"):
+        deletion.options = {**options, "preconditions": {**options["preconditions"], "resourceVersion": str(marked_pod.mod_revision)}}
+    yield from delete(api, resource, deletion, marked_pod)
     return SUCCESS
 
 
@@ -114,13 +114,13 @@ def _ignores_budget(pod: Object) -> bool:
 def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool) -> Generator[Any, Any, str]:
     """Decrement the Pod's PodDisruptionBudget, if it has one. Raises 429 if that allows no disruption.
 
-    If the budget allows the eviction only because the Pod is not ready, nothing is decremented and its name is returned. Otherwise "".
+    If the budget allows the eviction because the Pod is not ready, decrement nothing and return the budget's name. Otherwise return "".
     """
     budgets = api.storage.registry.by_name.get(BUDGETS)
     if budgets is None:
         return ""
     for _ in range(TRIES_MAX):
-        page = yield ("range", *budgets.range(request.namespace), 0, 0)
+        page = yield ("range", *budgets.range(request.namespace), 0, 0)  # at the current revision, without a limit
         matching = [record for record in page.kvs if _covers(record.value, pod)]
         if not matching:
             return ""

@@ -18,11 +18,11 @@ class Group:
     name: str
     offering: Offering
     backoff_until_ns: int = LONG_AGO_NS
-    _backoff_ns: int = 0
-    _failed_ns: int = LONG_AGO_NS
+    _backoff_ns: int = 0  # the duration of the last backoff
+    _failed_ns: int = LONG_AGO_NS  # when the last backoff began
 
     def back_off(self, options: CaOptions, now_ns: int) -> None:
-        """Start a backoff unless one is running. It lasts twice as long as the previous one, up to a limit, if that failure was recent."""
+        """Start a backoff unless one is running. If the previous one began recently, this one lasts twice as long, up to a limit."""
         if now_ns < self.backoff_until_ns:
             return
         is_recent = now_ns - self._failed_ns <= options.node_group_backoff_reset_timeout_ns

@@ -11,6 +11,7 @@ import orjson
 from kubesim.apiserver.requests import Request
 from kubesim.types import Object
 
+# The resources whose writes never count as a change.
 NOISE = frozenset(("events", "events.events.k8s.io", "leases.coordination.k8s.io"))
 IGNORED_METADATA = ("resourceVersion", "generation", "managedFields")
 TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
@@ -18,14 +19,16 @@ OBJECTS_MAX = 100_000  # the cache of content hashes is cleared at this size
 
 
 class Progress:
-    """An audit hook that counts changes. It ignores Events, Leases, and updates by ``users`` that change only timestamps.
+    """Counts real changes. The apiserver calls it after every write, as an audit hook.
+
+    It ignores Events and Leases. It also ignores an update by one of the API users in ``users`` that changes only timestamps.
 
     Attributes:
         count: The number of changes so far.
         time_ns: The time of the last one.
         revision: The revision of the last write that counted.
         collected_count: How many objects the garbage collector has deleted.
-        relevant: A replaceable function that returns an object without further fields that should be ignored.
+        relevant: Returns the part of an object whose changes count. By default that is all of it; replace it to ignore more fields.
     """
 
     def __init__(self, users: Container[str], time_ns: int) -> None:

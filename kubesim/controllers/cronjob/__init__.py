@@ -4,6 +4,9 @@ A reconcile follows upstream's sync: remove finished Jobs from ``status.active``
 deadline and concurrency policy, create the Job, trim the history and write the status. It then requeues for 100 ms after the next scheduled
 time.
 
+The controller sends no requests itself. It returns *actions*, API requests and Events, that its worker executes; a request's callbacks may
+return further actions. Times without the suffix ``_ns`` are seconds since the Unix epoch.
+
 Upstream: pkg/controller/cronjob (cronjob_controllerv2.go, utils.go).
 """
 
@@ -52,7 +55,7 @@ class CronJobController(ControllerBase):
         self._schedules: dict[str, tuple[str, ...]] = {}  # key -> uid, schedule and zone as last seen
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Sync a CronJob. O(its Jobs)."""
+        """Sync a CronJob. The cost is linear in the number of its Jobs."""
         cronjob = view.get(RESOURCE, key)
         if cronjob is None:
             self._schedules.pop(key, None)
@@ -81,7 +84,7 @@ class _Sync:
         self.status: Object = {**(cronjob.get("status") or {})}
         self.active: list[Object] = [each for each in self.status.get("active") or () if each.keys() >= {"namespace", "name", "uid"}]
         self.actions: list[Action] = []
-        self.wait_ns: int | None = None
+        self.requeue_after_ns: int | None = None
 
     def result(self) -> Result:
         """Run the sync and return its actions, with the status update last."""
@@ -91,13 +94,16 @@ class _Sync:
         start_actions = None if self.cronjob["metadata"].get("deletionTimestamp") else self.schedule_next_job()
         self.trim_history()
         actions, self.actions = self.actions, []  # callbacks in the list refer to this sync, so keeping it would form a reference cycle
-        return Result([*actions, *(self.status_update() if start_actions is None else start_actions)], self.wait_ns)
+        # If a Job is started, the callback of its creation writes the status.
+        final_actions = self.status_update() if start_actions is None else start_actions
+        return Result([*actions, *final_actions], self.requeue_after_ns)
 
     def result_after_schedule_change(self) -> Result:
         """Handle a changed schedule: skip missed runs and requeue for the next scheduled time."""
         schedule, time_zone = parse(self.spec["schedule"]), zone(self.spec.get("timeZone") or "")
-        self.wait_for_next(schedule, time_zone, most_recent(schedule, self.earliest(with_deadline=False), self.now, time_zone))
-        return Result((), self.wait_ns)
+        due = most_recent(schedule, self.earliest(with_deadline=False), self.now, time_zone)
+        self.requeue_for_next_run(schedule, time_zone, due)
+        return Result((), self.requeue_after_ns)
 
     def record_event(self, type_: str, reason: str, message: str) -> None:
         """Record an Event about the CronJob."""
@@ -146,15 +152,15 @@ class _Sync:
 
     def schedule_next_job(self) -> list[Action] | None:
         """Return the actions that start the due Job, or None if there is none. Also sets the requeue delay."""
-        name = self.spec.get("timeZone") or ""
-        time = 0 if self.spec.get("suspend") else first_due(self.spec["schedule"], name, self.last_schedule_time())
-        if self.now < time:  # fast path: nothing is due yet
-            self.wait_until(time)
+        zone_name = self.spec.get("timeZone") or ""
+        first_due_time = 0 if self.spec.get("suspend") else first_due(self.spec["schedule"], zone_name, self.last_schedule_time())
+        if self.now < first_due_time:  # fast path: nothing is due yet
+            self.requeue_at(first_due_time)
             return None
         try:
-            time_zone = zone(name)
+            time_zone = zone(zone_name)
         except ValueError as error:
-            self.record_event("Warning", "UnknownTimeZone", f'invalid timeZone: "{name}": {error}')
+            self.record_event("Warning", "UnknownTimeZone", f'invalid timeZone: "{zone_name}": {error}')
             return None
         if self.spec.get("suspend"):
             return None
@@ -171,7 +177,7 @@ class _Sync:
         if due.missed > MISSED_MANY:
             text = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew"
             self.record_event("Warning", "TooManyMissedTimes", text)
-        self.wait_for_next(schedule, time_zone, due)
+        self.requeue_for_next_run(schedule, time_zone, due)
         return None if due.time is None else self.start_job(due, time_zone)
 
     def last_schedule_time(self) -> str:
@@ -185,21 +191,21 @@ class _Sync:
         deadline = self.spec.get("startingDeadlineSeconds")
         return max(earliest, self.now - deadline) if with_deadline and deadline is not None else earliest
 
-    def wait_for_next(self, schedule: Schedule, time_zone: Zone, due: Due) -> None:
-        """Requeue for the next scheduled time."""
+    def requeue_for_next_run(self, schedule: Schedule, time_zone: Zone, due: Due) -> None:
+        """Requeue for the next scheduled time. ``due.time`` is the most recent scheduled time, or None if there is none."""
         if self.spec.get("startingDeadlineSeconds") is not None:
             due = most_recent(schedule, self.earliest(with_deadline=False), self.now, time_zone)
         if due.time is not None:
-            recent = due.time
+            search_after = due.time
         else:
-            recent = self.now if due.missed else due.earliest
-        time = next_time(schedule, recent, time_zone)
+            search_after = self.now if due.missed else due.earliest
+        time = next_time(schedule, search_after, time_zone)
         if time is not None:
-            self.wait_until(time)
+            self.requeue_at(time)
 
-    def wait_until(self, time: int) -> None:
+    def requeue_at(self, time: int) -> None:
         """Requeue for just after ``time``, in seconds."""
-        self.wait_ns = max(time * SECOND + SCHEDULE_DELTA_NS - self.now_ns, 0) or 1
+        self.requeue_after_ns = max(time * SECOND + SCHEDULE_DELTA_NS - self.now_ns, 1)
 
     def start_job(self, due: Due, time_zone: Zone) -> list[Action] | None:
         """Create the Job for the due time, unless it already ran or the deadline or concurrency policy prevents it."""
@@ -283,7 +289,7 @@ class _Sync:
     def delete_jobs(self, jobs: Sequence[tuple[str, str]]) -> None:
         """Delete Jobs and their Pods."""
         requests: list[Request] = [delete(JOBS, namespace, name, propagationPolicy="Background") for namespace, name in jobs]
-        names = iter([name for _, name in jobs])
+        names = iter([name for _, name in jobs])  # the callbacks run in the order of the requests
 
         def on_deleted(_: Object) -> Sequence[Action]:
             return [RecordEvent(self.cronjob, "Normal", "SuccessfulDelete", f"Deleted job {next(names)}")]

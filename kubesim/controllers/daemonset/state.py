@@ -1,7 +1,7 @@
 """The state of each DaemonSet: its Pods by node, what it needs on each node, and the counts for its status.
 
 Informer events mark a node *dirty* when the node or one of its daemon Pods changes. The DaemonSet controller recomputes only the dirty
-nodes, so a Pod event costs the same with 5,000 nodes as with five.
+nodes, so a Pod event costs the same with 5,000 nodes as with five. A dict whose values are all None serves as an ordered set.
 """
 
 from typing import NamedTuple
@@ -97,7 +97,8 @@ class DaemonState:
 class DaemonPods:
     """The states of all DaemonSets, kept up to date by Pod and node events.
 
-    A node event that can affect a DaemonSet gets the DAEMON_NODES flag, which triggers the controller's event handler.
+    ``states`` is keyed by the DaemonSet's uid. If a node event can affect a DaemonSet, ``on_node`` sets the DAEMON_NODES bit in the
+    informer's ``changed`` mask. The controller's own handler runs only for events with that bit.
     """
 
     __slots__ = ("_nodes", "_owner_of", "_pods", "states")
@@ -125,7 +126,7 @@ class DaemonPods:
         if state is not None and not state.pods_on:
             del self.states[uid]
 
-    @looks_at(
+    @looks_at(  # the informer skips updates that change none of these fields
         "metadata.labels",
         "metadata.ownerReferences",
         "metadata.deletionTimestamp",

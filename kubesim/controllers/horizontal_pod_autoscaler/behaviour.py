@@ -55,7 +55,11 @@ class History:
         self._scale_events: list[tuple[int, int]] = []  # (time, change in replicas) of each scale event
 
     def begin_evaluation(self, now_ns: int) -> None:
-        """Start an evaluation. Syncs skipped since the last one, because nothing changed, count as repeating its recommendation."""
+        """Start an evaluation.
+
+        Unlike upstream, the controller skips the periodic syncs while nothing changes. They would have repeated the last recommendation,
+        so its time is moved forward to one sync period ago.
+        """
         if self._has_recommendation:
             self._recommendations[-1] = (now_ns - PERIOD_NS, self._recommendations[-1][1])
         self.now_ns, self._has_recommendation = now_ns, False
@@ -72,11 +76,11 @@ class History:
             recommendations.pop()
         lowest = highest = proposed
         if recommendations:
-            up_ns = self.now_ns - _rules(spec, UP).get("stabilizationWindowSeconds", 0) * SECOND
-            down_ns = self.now_ns - _rules(spec, DOWN).get("stabilizationWindowSeconds", DOWN_WINDOW_SECONDS) * SECOND
-            recommendations[:] = [entry for entry in recommendations if entry[0] > min(up_ns, down_ns)]
-            lowest = min([proposed, *(count for time_ns, count in recommendations if time_ns > up_ns)])
-            highest = max([proposed, *(count for time_ns, count in recommendations if time_ns > down_ns)])
+            up_window_start_ns = self.now_ns - _rules(spec, UP).get("stabilizationWindowSeconds", 0) * SECOND
+            down_window_start_ns = self.now_ns - _rules(spec, DOWN).get("stabilizationWindowSeconds", DOWN_WINDOW_SECONDS) * SECOND
+            recommendations[:] = [entry for entry in recommendations if entry[0] > min(up_window_start_ns, down_window_start_ns)]
+            lowest = min([proposed, *(count for time_ns, count in recommendations if time_ns > up_window_start_ns)])
+            highest = max([proposed, *(count for time_ns, count in recommendations if time_ns > down_window_start_ns)])
         recommendations.append((self.now_ns, proposed))
         stable = min(max(current, lowest), highest) if spec.get("behavior") else highest
         if stable == proposed:
@@ -121,4 +125,5 @@ class History:
         return ceil(start * (1 + step / 100)) if sign > 0 else int(start * (1 + step / 100))
 
     def _recent(self, entries: list[tuple[int, int]], seconds: int) -> list[tuple[int, int]]:
+        """Return the (time, value) entries of the last ``seconds``."""
         return [entry for entry in entries if entry[0] > self.now_ns - seconds * SECOND]

@@ -1,5 +1,7 @@
 """The handlers of etcd's Lease service. Each takes a request message as a dict (``Fields``) and returns the response message.
 
+``context`` gives access to the etcd member, and ``call`` is the RPC with its caller's credentials.
+
 Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go``, ``v3_server.go``.
 """
 
@@ -36,10 +38,10 @@ async def time_to_live(context: Context, call: Call, message: Fields) -> Fields:
     auth_revision = auth.revision
     if wants_keys:
         rules.check_lease_keys(auth, context.state.leases, context.caller(call), READ, lease)
-    seconds, granted, keys = await context.call_service(("time_to_live", lease))
+    remaining_ttl, granted_ttl, keys = await context.call_service(("time_to_live", lease))
     if wants_keys and context.state.auth.revision != auth_revision:
         raise OldAuthRevision
-    response: Fields = {"header": {}, "ID": lease, "TTL": seconds, "grantedTTL": granted}
+    response: Fields = {"header": {}, "ID": lease, "TTL": remaining_ttl, "grantedTTL": granted_ttl}
     if wants_keys:
         response["keys"] = keys
     return context.with_header(response)

@@ -19,18 +19,18 @@ from kubesim.kubelet.node_agent import NodeAgent
 NodeFault = Callable[[Target, Parameters, Stream, NodeAgent], Undo]
 
 
-def _on_each_node(name: str, summary: str, apply: NodeFault, *more: Parameter) -> Kind:
-    """Return a kind of fault that calls ``apply`` for each selected node. ``more`` are its additional parameters."""
+def _on_each_node(name: str, summary: str, apply: NodeFault, *extra_parameters: Parameter) -> Kind:
+    """Return a kind of fault that calls ``apply`` for each selected node. It takes ``NODE_SET`` and ``extra_parameters``."""
 
     def begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
         return apply_to_nodes(name, target, parameters, partial(apply, target, parameters, stream))
 
-    return Kind(name, summary, begin, (*NODE_SET, *more), check=check_node_set)
+    return Kind(name, summary, begin, (*NODE_SET, *extra_parameters), check=check_node_set)
 
 
 def _power_off(kind: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> Undo:
-    end = apply_to_nodes(kind, target, parameters, partial(target.nodes.power_off, level=level))
-    return combine_undos([end, *_stop_launches(target, parameters)])
+    power_on = apply_to_nodes(kind, target, parameters, partial(target.nodes.power_off, level=level))
+    return combine_undos([power_on, *_stop_launches(target, parameters)])
 
 
 def _stop_launches(target: Target, parameters: Parameters) -> list[Undo]:
@@ -38,7 +38,7 @@ def _stop_launches(target: Target, parameters: Parameters) -> list[Undo]:
     provider = target.provider()
     if provider is None or parameters["zone"] is None or parameters["selector"] is not None:
         return []
-    return [provider.sell_out("", parameters["zone"], "")]
+    return [provider.sell_out("", parameters["zone"], "")]  # for any pool and any capacity type
 
 
 def _partition(target: Target, parameters: Parameters, stream: Stream) -> Undo:
@@ -93,6 +93,7 @@ def _lose_lease(target: Target, parameters: Parameters, stream: Stream, agent: N
 
 
 def _fill(resource: str, target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> Undo:
+    """Use up the percentage ``fill`` of a node's disk or memory."""
     return target.nodes.fill(agent, resource, parameters["fill"])
 
 

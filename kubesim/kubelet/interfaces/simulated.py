@@ -1,9 +1,9 @@
 """The simulated container runtime of one node. It implements both CRI services; a configurable ``Model`` supplies durations and errors.
 
 Calls return at once with the duration that the operation will take in virtual time. Images are pulled one at a time in order
-(serializeImagePulls, upstream's default), or in parallel. A second pull of an image in flight shares the transfer: it only resolves the
-tag, and ends no earlier than the first. A container ID is a hash of the Pod's uid, the container's name and the attempt, so it is the same
-in every run.
+(serializeImagePulls, upstream's default), or in parallel. If an image is already being pulled, a second pull only resolves the tag, and
+ends no earlier than the first. A container ID is a hash of the Pod's uid, the container's name and the attempt, so it is the same in every
+run. A Pod's *behaviour* describes how its simulated containers act, such as how long they take to start and to stop.
 """
 
 from collections.abc import Mapping, Sequence
@@ -59,7 +59,7 @@ class SimulatedImages:
         return ready_ns is not None and ready_ns <= now_ns
 
     def image_ref(self, image: str) -> str:
-        """``repository@sha256:...``, the name as containerd resolves it. O(1) after the first time."""
+        """Return the image's name as containerd resolves it: ``repository@sha256:...``. The result is cached."""
         ref = self._refs.get(image)
         if ref is None:
             repository = repository_of(image)
@@ -68,7 +68,7 @@ class SimulatedImages:
         return ref
 
     def pull_image(self, image: str, now_ns: int) -> PullOutcome:
-        """Queue a pull, and return the outcome that it will have."""
+        """Queue a pull. Return its future outcome as (error, size in bytes, ns spent in the queue, ns spent pulling)."""
         registry_image = self._model.image(image)
         if self._errors:
             error = next((text for pattern, text in self._errors.items() if fnmatchcase(image, pattern)), "")
@@ -162,7 +162,7 @@ class SimulatedRuntime:
             self.behaviours[uid] = behaviour
 
     def run_pod_sandbox(self, uid: str, host_network: bool) -> SandboxOutcome:
-        """Create a sandbox. Its IP is allocated now, and held until the sandbox is stopped."""
+        """Create a sandbox, and return (Pod IP, error, duration in ns). The IP stays allocated until the sandbox is stopped."""
         duration_ns = round(self._model.sandbox_ns(self._stream) * self.slowness)
         if host_network:
             return self._host_ip, "", duration_ns
@@ -179,14 +179,17 @@ class SimulatedRuntime:
         self._network.delete(uid)
 
     def start_container(self, uid: str, pod: Object, container: ContainerFacts, attempt: int) -> StartOutcome:
-        """Start a container, which never fails in this runtime."""
+        """Start a container, and return (container ID, waiting reason, error, duration in ns). It never fails in this runtime."""
         behaviour = self.behaviours[uid].of(container.name) if uid in self.behaviours else DEFAULT_BEHAVIOUR.default
         duration_ns = round(self._model.start_ns(self._stream, behaviour, container) * self.slowness)
         identity = blake2b(f"{uid}/{container.name}/{attempt}".encode(), digest_size=32).hexdigest()
         return f"{RUNTIME_NAME}://{identity}", "", "", duration_ns
 
     def stop_container(self, uid: str, pod: Object, container: ContainerFacts, grace_ns: int) -> StopOutcome:
-        """Run the preStop hook, then send SIGTERM. SIGKILL (exit code 137) follows after the rest of the grace period, but at least 2 s."""
+        """Stop a container, and return (exit code, reason, duration in ns).
+
+        The preStop hook runs first, and then SIGTERM is sent. SIGKILL follows after the rest of the grace period, but at least 2 s later.
+        """
         behaviour = self.behaviours.get(uid, DEFAULT_BEHAVIOUR).of(container.name)
         hook_ns, delay_ns, code = self._model.stop(self._stream, behaviour, container)
         hook_ns = min(hook_ns, grace_ns)

@@ -1,7 +1,13 @@
-"""``Operation``, one client call in a quorum's recorded history, and helpers that classify and describe requests.
+"""``Operation``, one client call in the recorded history of a simulated etcd cluster, and helpers that classify and describe requests.
 
-Requests are the tuples of ``etcd/requests.py``. The extra kind ``("barrier",)`` stands for a linearizable read by a real client, of which
-only the revision is recorded.
+The consistency checks read this history. A request is a tuple that starts with its kind (``etcd/requests.py`` lists them all):
+
+    ("put", key, value, lease)                   "put_if" and "delete_if", the conditional writes, also start with the key
+    ("range", key, range_end, revision, limit)
+    ("delete_range", key, range_end)
+    ("txn", TxnRequest)
+    ("api", message, encoded)                    a message of the gRPC API
+    ("barrier",)                                 a linearizable read by a real etcd client, of which only the revision is recorded
 """
 
 from dataclasses import dataclass
@@ -15,7 +21,7 @@ from kubesim.etcd.txn import TxnRequest
 from kubesim.etcd.unavailable import ClusterError
 from kubesim.kernel.time import SECOND
 
-REVISION_IS_RESPONSE = ("put", "put_if", "delete_if", "revoke")
+REVISION_IS_RESPONSE = ("put", "put_if", "delete_if", "revoke")  # the kinds of request whose response is just a revision
 RECORDS_SHOWN_MAX = 3  # the most key-values that are printed for a range
 BYTES_SHOWN_MAX = 40
 

@@ -9,12 +9,14 @@ from typing import Any
 
 from kubesim.api import field, schema
 
+# The extension points of the scheduling framework.
 POINTS = (
     "preEnqueue", "queueSort", "preFilter", "filter", "postFilter", "preScore", "score", "reserve", "permit", "preBind", "bind", "postBind",
 )  # fmt: skip
 _TYPE_META = {"apiVersion": str, "kind": str}
 _WEIGHTED = [{"name": str, "weight": int}]
-_CURVE = [{"utilization": int, "score": int}]
+_CURVE = [{"utilization": int, "score": int}]  # the type of upstream's field "shape", which is unrelated to the shapes of this module
+# The shape of the ``args`` of each built-in plugin that has arguments.
 ARGUMENTS: dict[str, dict[str, Any]] = {
     "DefaultPreemption": {"minCandidateNodesPercentage": int, "minCandidateNodesAbsolute": int},
     "DynamicResources": {"filterTimeout": str, "bindingTimeout": str},
@@ -64,13 +66,14 @@ def argument_field_errors(plugin: str, arguments: Any, path: str) -> list[str]:
 
 def field_errors(value: Any, shape: Any, path: str = "") -> Iterator[str]:
     """Yield a message for each unknown or mistyped field of a value."""
-    wanted: Any = shape
+    expected_type: Any = shape
     if isinstance(shape, dict | str):
-        wanted = Mapping
+        expected_type = Mapping
     elif isinstance(shape, list):
-        wanted = list
-    if not isinstance(value, wanted) or isinstance(value, bool) != (wanted is bool):
-        yield f"{path}: Invalid value: {field.show(value)}: expected {_EXPECTED[wanted]}"
+        expected_type = list
+    # A bool is an int in Python, but must not pass as one.
+    if not isinstance(value, expected_type) or isinstance(value, bool) != (expected_type is bool):
+        yield f"{path}: Invalid value: {field.show(value)}: expected {_EXPECTED[expected_type]}"
     elif isinstance(shape, str):
         for problem in schema.check(value, shape):
             yield _unknown_field_error(f"{path}.{problem.path}") if problem.kind == "unknown" else f"{path}.{problem}"
@@ -81,11 +84,11 @@ def field_errors(value: Any, shape: Any, path: str = "") -> Iterator[str]:
         if "name" in shape and value.get("name") is None:
             yield f"{path}.name: Required value"
         for name, item in value.items():
-            inner = f"{path}.{name}" if path else name
+            field_path = f"{path}.{name}" if path else name
             if name not in shape:
-                yield _unknown_field_error(inner)
+                yield _unknown_field_error(field_path)
             elif item is not None:
-                yield from field_errors(item, shape[name], inner)
+                yield from field_errors(item, shape[name], field_path)
 
 
 def _unknown_field_error(path: str) -> str:

@@ -16,18 +16,18 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Ints, cache: RowResultCache | None = None) -> Ints | None:
-    """Return the plugin's normalized scores, int64 (F,), or None if its PreScore skips the Pod."""
+    """Return the plugin's normalized score for each feasible row, or None if its PreScore skips the Pod."""
     state = plugin.pre_score(pod, feasible_rows) if "preScore" in plugin.extends else None
     if isinstance(state, Skip):
         return None
     if not len(feasible_rows):
         return np.zeros(0, np.int64)
-    if cache is None or plugin.score_reads_feasible:
+    if cache is None or plugin.score_reads_feasible:  # a score that depends on which nodes are feasible cannot be cached per node
         raw_F = np.asarray(plugin.score(state, feasible_rows), np.int64)
     else:
         raw_F = cache.scores(plugin, pod, state).values_N[feasible_rows].astype(np.int64)
     scores_F = _scaled(plugin, state, raw_F)
-    if plugin.checks is not None:
+    if plugin.checks is not None:  # the results of a custom plugin are validated
         plugin.checks.check_range(raw_F, scores_F)
     return scores_F
 

@@ -1,6 +1,7 @@
 """NodeResourcesBalancedAllocation: prefer nodes where adding the Pod makes the utilization of the resources more even.
 
-A row is a node's index in the scheduler's node table. Array suffixes: K requested rows, R scored resources.
+A row is a node's index in the scheduler's node table. The suffix of an array names its axes: K the rows being scored, R the resources.
+A *usage* is a list with (used, allocatable, weight) for each resource.
 
 Upstream: plugins/noderesources/balanced_allocation.go.
 """
@@ -18,7 +19,7 @@ from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_fo
 
 
 class NodeResourcesBalancedAllocation(Plugin):
-    """Scores the change in balance. It uses the requests as specified, without defaults, and ignores the resources' weights."""
+    """Scores how the Pod would change a node's balance. Resource weights are ignored, and missing requests count as 0."""
 
     name = "NodeResourcesBalancedAllocation"
     extends = frozenset({"preScore", "score"})
@@ -41,14 +42,14 @@ class NodeResourcesBalancedAllocation(Plugin):
         return SCORE_MAX // 2 + (SCORE_MAX // 2 + after - before) // 2
 
     def score_row(self, state: ResourceColumns, row: int) -> int:
-        # 50 + (50 + S_after - S_before) / 2: an unchanged balance is 75
+        # The score is 50 + (50 + after - before) / 2, so an unchanged balance scores 75.
         before = _balance(usage_of_row(state, self.table, row, with_request=False))
         after = _balance(usage_of_row(state, self.table, row))
         return SCORE_MAX // 2 + (SCORE_MAX // 2 + after - before) // 2
 
 
 def _balance_of_rows(usage: list[tuple[Ints, Ints, int]]) -> Ints:
-    """``_balance`` for K rows, over the R resources that each has."""
+    """Compute ``_balance`` for K nodes at once. A resource counts only on the nodes that have some of it."""
     has_RK = np.array([allocatable > 0 for _, allocatable, _ in usage])
     fractions_RK = has_RK * np.array([np.minimum(1.0, used / np.maximum(allocatable, 1)) for used, allocatable, _ in usage])
     count_K = np.maximum(has_RK.sum(axis=0), 1)

@@ -1,7 +1,11 @@
 """NodeResourcesFit: a node must have enough free resources for the Pod's requests. The score depends on its utilization with the Pod.
 
-Normally the compiled code in ``_core/scheduler/resources`` computes both. The methods here serve diagnoses and explanations, and are its
-reference implementation. A row is a node's index in the node table, and a column is a resource.
+Normally the compiled code in ``_core/scheduler/resources`` computes both. The methods here are its reference implementation, and are used
+to explain why a node was rejected or chosen. A row is a node's index in the node table, and a column is a resource. Arrays with the suffix
+``_N`` are indexed by row, and those with ``_NR`` by row and column.
+
+``pod.facts`` is the parsed Pod spec. Its *real* requests are the specified ones, and the filter uses them. The score uses the *nominal*
+requests, in which a missing cpu or memory request has upstream's non-zero default.
 
 Upstream: plugins/noderesources/fit.go, least_allocated.go, most_allocated.go, requested_to_capacity_ratio.go.
 """
@@ -39,14 +43,15 @@ from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_fo
 from kubesim.types import Object
 
 STRATEGIES = {"LeastAllocated": LEAST, "MostAllocated": MOST, "RequestedToCapacityRatio": RATIO}
-SHAPE_SCORE_SCALE = 10  # a shape's scores go from 0 to 10
+SHAPE_SCORE_SCALE = 10  # the scores in ``requestedToCapacityRatio.shape`` go from 0 to 10, and are scaled to 0 to 100
 
 
 class NodeResourcesFit(Plugin):
     """Filters by free resources and scores by utilization. The filter's state is a ``Demand``: the Pod's requests by column.
 
-    A reason code is a bit mask. It has one bit for too many Pods, one for each insufficient resource, and ``HOPELESS_BIT`` if a request
-    exceeds the node's allocatable amount, so that preemption cannot help.
+    The filter returns a bit mask for each node, which is 0 if the Pod fits. ``COUNT_BIT`` is set for too many Pods, and ``COLUMN_BIT + i``
+    if too little is free for the Pod's i-th request. ``HOPELESS_BIT`` is set if a request exceeds the node's allocatable amount, so that
+    preemption cannot help.
     """
 
     name = "NodeResourcesFit"
@@ -85,7 +90,7 @@ class NodeResourcesFit(Plugin):
         return bool(self._ignored or self._ignored_groups)
 
     def without_ignored(self, demand: Demand) -> Demand:
-        """The part of a demand that must fit."""
+        """Return the requests without the extended resources that the plugin is configured to ignore."""
         if not self._ignored and not self._ignored_groups:
             return demand
         kept = [(column, amount) for column, amount in demand.items() if not self._is_ignored(self.table.columns[column])]
@@ -136,6 +141,7 @@ class NodeResourcesFit(Plugin):
             score_sum += is_scored * scores * weight
             weight_sum += is_scored * weight
         divisor = np.maximum(weight_sum, 1)
+        # The weighted mean. RequestedToCapacityRatio rounds it to the nearest integer, and the other strategies round it down.
         return (2 * score_sum + weight_sum) // (2 * divisor) if self.strategy == RATIO else score_sum // divisor
 
     def score_row(self, state: ResourceColumns, row: int) -> int:
@@ -206,8 +212,8 @@ def _allocatable(node: Object) -> dict[str, int]:
     return amounts_of((node.get("status") or {}).get("allocatable"))
 
 
-def _fits_within(allocatable_now: Mapping[str, int], requested: Mapping[str, int]) -> bool:
-    return allocatable_now.get(PODS, 0) >= 1 and all(amount <= allocatable_now.get(name, 0) for name, amount in requested.items())
+def _fits_within(allocatable: Mapping[str, int], requested: Mapping[str, int]) -> bool:
+    return allocatable.get(PODS, 0) >= 1 and all(amount <= allocatable.get(name, 0) for name, amount in requested.items())
 
 
 PLUGIN = NodeResourcesFit

@@ -14,10 +14,10 @@ class SchedulingGates(Plugin):
 
     name = "SchedulingGates"
     extends = frozenset({"preEnqueue"})
-    gated_by = "schedulingGates"
+    gated_by = "schedulingGates"  # PreEnqueue is skipped for Pods without this spec field
 
     def pre_enqueue(self, pod: PodInfo) -> str | None:
-        gates = pod.facts.gates
+        gates = pod.facts.gates  # the names of the gates, from the parsed spec
         return f"waiting for scheduling gates: [{' '.join(gates)}]" if gates else None
 
     def events(self) -> Mapping[ClusterEvent, Hint]:

@@ -1,6 +1,7 @@
-"""The filter plugins of a profile, grouped by what their results depend on.
+"""The filter plugins of a scheduler profile, grouped by what their results depend on.
 
-The backlog screen (backlog/screen.py) uses the groups to predict whether retrying an unschedulable Pod can succeed.
+The *backlog screen* (backlog/screen.py) saves scheduling attempts by predicting whether a retry of an unschedulable Pod can succeed. It has
+its own fast model of the built-in filters that are named below, and has to call all other filters.
 """
 
 from collections.abc import Iterable
@@ -15,7 +16,8 @@ from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state.arrays import Bools, Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-FIT, PREEMPTION, GPU_DEVICES = "NodeResourcesFit", "DefaultPreemption", "GpuDevices"
+FIT, PREEMPTION = "NodeResourcesFit", "DefaultPreemption"
+GPU_DEVICES = "GpuDevices"  # kubesim's plugin that assigns individual GPUs to Pods
 SPREAD, POD_AFFINITY = "PodTopologySpread", "InterPodAffinity"
 STATIC = ("NodeUnschedulable", "NodeName", "TaintToleration", "NodeAffinity")
 
@@ -34,6 +36,7 @@ class ProfileFilters:
     """
 
     def __init__(self, framework: Framework) -> None:
+        # A filter that implements PreFilter is usable only if the profile enables its PreFilter too.
         usable = [plugin for plugin in framework.filter if "preFilter" not in plugin.extends or plugin in framework.pre_filter]
         built_in = {plugin.name: plugin for plugin in usable if _is_built_in(plugin)}
         self.fit = next((plugin for plugin in built_in.values() if isinstance(plugin, NodeResourcesFit)), None)
@@ -49,7 +52,8 @@ class ProfileFilters:
     def local(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:
         """Return the plugins in ``rejected_by`` that the screen does not model itself, and must therefore call for each node.
 
-        Return None if one of them reads more than a node and its Pods, may fail, or cannot share its results for this Pod.
+        Return None if the screen cannot predict one of them. That is the case if the plugin reads more than one node and its Pods, if it
+        may return an error, or if it has no signature for this Pod (a key that is equal for Pods with equal filter results).
         """
         names = [name for name in rejected_by if name not in self._modelled_names]
         if any(name not in self._node_local or self._node_local[name].signature(pod) is UNSIGNABLE for name in names):
@@ -57,7 +61,7 @@ class ProfileFilters:
         return tuple(self._node_local[name] for name in names)
 
     def fitted(self, pod: PodInfo) -> Demand | None:
-        """Return the requests that NodeResourcesFit checks, or None if it is disabled."""
+        """Return those of the Pod's resource requests that NodeResourcesFit checks, or None if that plugin is disabled."""
         return None if self.fit is None else self.fit.without_ignored(self.fit.table.demand(pod.facts))
 
 

@@ -1,7 +1,9 @@
-"""A cache of what plugins derive from the Node objects alone: topology domains, and masks of rejected nodes.
+"""A cache of what scheduler plugins derive from the Node objects alone: topology domains, and masks of rejected nodes.
 
-Plugins use it to build the steps (compiled filters and scores) of a scheduling cycle. It is emptied when any node changes. A row is a
-node's index in the node table, and arrays with the suffix ``_N`` have one entry per row.
+A *domain* is the set of nodes with the same value of a topology label, such as one zone. A ``Topology`` says which node is in which domain.
+Plugins use both to build *steps*, the compiled filters and scores of a scheduling cycle. The cache is emptied when any node changes.
+
+A row is a node's index in the node table, and arrays with the suffix ``_N`` have one entry per row.
 """
 
 from collections.abc import Callable, Hashable
@@ -27,7 +29,7 @@ class DomainCache:
         self.table = table
         self._entries: dict[Hashable, Any] = {}
         self._version = -1
-        # The plans that placement/plan.py caches. They refer to entries, so all are dropped whenever an entry is.
+        # placement/plan.py caches its plans (lists of steps) here. They refer to entries, so all are dropped whenever an entry is.
         self.plans: dict[Hashable, Any] = {}
 
     def refresh(self) -> None:
@@ -49,7 +51,7 @@ class DomainCache:
         return found
 
     def mask(self, key: Hashable, codes: Callable[[], Ints | Bools]) -> tuple[Step, ...]:
-        """Return a cached step that rejects the rows where ``codes()`` is not zero, or no step if there are no such rows."""
+        """Return a tuple with one cached step, which rejects the rows where ``codes()`` is not zero. It is empty if there are none."""
         return self.cached(key, self._mask, codes)
 
     def _mask(self, codes: Callable[[], Ints | Bools]) -> tuple[Step, ...]:
@@ -57,7 +59,7 @@ class DomainCache:
         return (Reject(grown(codes_N != 0, self.table.capacity)),) if codes_N.any() else ()
 
     def of_key(self, key: str) -> Topology:
-        """Return the cached domains of a topology key. The Pods of every node with that label are counted."""
+        """Return the cached domains of a topology key. The Pods on every node with that label count towards its domain."""
         return self._entries.get(key) or self.cached(key, self.build, key)
 
     def per_node(self) -> Topology:
@@ -66,18 +68,18 @@ class DomainCache:
         return self.cached(Topology, lambda: Topology(np.arange(capacity), np.ones(capacity, bool), None))
 
     def build(self, key: str, ids_N: Any = None, counted_N: Bools | None = None) -> Topology:
-        """New domains of a topology key. O(N).
+        """Compute the domains of a topology key, without the cache. O(nodes).
 
         Args:
             key: the node label.
-            ids_N: the domain of each row up to the table's capacity, in place of the label's values.
-            counted_N: bool, the rows whose Pods count; by default those that have the key.
+            ids_N: the domain of each row, including the table's unused rows. By default, the label's value decides.
+            counted_N: for each row, whether its Pods count towards its domain. By default they do if the node has the label.
         """
         table = self.table
-        values_N = table.label_column(key).ids_N
+        values_N = table.label_column(key).ids_N  # the label's value on each row as a number; 0 if the node lacks the label
         labelled_N = values_N != 0
         return Topology(
             values_N if ids_N is None else ids_N,
             labelled_N if counted_N is None else grown(counted_N, table.capacity),
-            None if np.count_nonzero(labelled_N) == table.node_count else labelled_N,
+            None if np.count_nonzero(labelled_N) == table.node_count else labelled_N,  # None if all nodes have the label
         )

@@ -1,8 +1,8 @@
-"""A member's real disk: a write-ahead log with group commit, and snapshot files.
+"""The on-disk storage of an etcd member that runs as a real server: a write-ahead log with group commit, and snapshot files.
 
-It has the interface of ``kubesim.etcd.disk.Disk``. Writes run in a thread, one at a time. Entries proposed meanwhile go into the next
-write, so concurrent clients share an fsync. A change of only the commit index waits for the next write, since Raft can recover that index
-after a restart.
+``FileDisk`` has the same interface as the simulated disk, ``kubesim.etcd.disk.Disk``. Writes run in a thread, one at a time. Entries
+proposed meanwhile go into the next write, so concurrent clients share an fsync. A change of only the commit index waits for the next write,
+since Raft can recover that index after a restart.
 
 A write that fails, for lack of space or on a bad disk, is reported to ``on_trouble`` and retried from the end of the last good one. Nothing
 is acknowledged before it is durable.
@@ -35,7 +35,7 @@ Done = Callable[[], object]
 
 
 class FileDisk:
-    """The log and the snapshots of one member in a data directory."""
+    """The log and the snapshots of one member in a data directory. With ``is_synced=False``, the log is written without fsync."""
 
     def __init__(self, directory: DataDir, loop: AbstractEventLoop, wake: Done, *, is_synced: bool = True) -> None:
         self.storage = DiskStorage()  # Raft's in-memory log; its snapshot has no data, which is built when a follower needs it
@@ -65,7 +65,11 @@ class FileDisk:
     def write(
         self, snapshot: Snapshot | None, entries: tuple[Entry, ...], hard_state: HardState | None, must_sync: bool, done: Done
     ) -> bool:
-        """Append the snapshot, the entries and the hard state. Returns True if ``done()`` will be called once they are durable."""
+        """Append the snapshot, the entries and the hard state to the log.
+
+        Return True if the write is still in progress; ``done()`` is then called once it is durable. Return False if there is nothing to
+        wait for.
+        """
         if hard_state is not None:
             self._pending_hard_state = hard_state
             self.storage.hard_state = hard_state
@@ -76,7 +80,7 @@ class FileDisk:
                 self._directory.save_snapshot(snapshot.index, pack(snapshot))
                 self._begin_segment([wal.Record(wal.SNAPSHOT, wal.snapshot_payload(snapshot.index, snapshot.term))])
             except OSError as error:
-                self._fail(error, lambda: self._write_again(snapshot, entries, must_sync, done))
+                self._report_and_retry(error, lambda: self._write_again(snapshot, entries, must_sync, done))
                 return True
         records = [_entry_record(entry) for entry in entries]
         if self._pending_hard_state is not None:
@@ -86,18 +90,18 @@ class FileDisk:
             try:
                 self._log.append(records)
             except OSError as error:
-                self._fail(error, lambda: self._submit(snapshot, entries, records, done))
+                self._report_and_retry(error, lambda: self._append_in_thread(snapshot, entries, records, done))
                 return True
             self._after_write(snapshot, entries)
             return False
-        self._submit(snapshot, entries, records, done)
+        self._append_in_thread(snapshot, entries, records, done)
         return True
 
     def _write_again(self, snapshot: Snapshot | None, entries: tuple[Entry, ...], must_sync: bool, done: Done) -> None:
         if not self.write(snapshot, entries, None, must_sync, done):
             done()
 
-    def _submit(self, snapshot: Snapshot | None, entries: tuple[Entry, ...], records: list[wal.Record], done: Done) -> None:
+    def _append_in_thread(self, snapshot: Snapshot | None, entries: tuple[Entry, ...], records: list[wal.Record], done: Done) -> None:
         future = self._executor.submit(self._log.append, records)
 
         def finished() -> None:
@@ -106,7 +110,7 @@ class FileDisk:
             self._wake()
             error = future.exception()
             if isinstance(error, OSError):
-                self._fail(error, lambda: self._submit(snapshot, entries, records, done))
+                self._report_and_retry(error, lambda: self._append_in_thread(snapshot, entries, records, done))
                 return
             future.result()
             if self._is_failing:
@@ -121,7 +125,7 @@ class FileDisk:
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(function)
 
-    def _fail(self, error: OSError, retry_write: Done) -> None:
+    def _report_and_retry(self, error: OSError, retry_write: Done) -> None:
         self._is_failing = True
         self.on_trouble(error)
         self._loop.call_later(RETRY_SECONDS, lambda: self._retry(retry_write))
@@ -151,6 +155,7 @@ class FileDisk:
         self._segment_bytes_max = SEGMENT_BYTES
 
     def _prune(self, first_segment: int) -> None:
+        """Delete the log segments before ``first_segment``, which a snapshot has made unnecessary."""
         self._directory.prune(first_segment)
         self._last_index = {number: last for number, last in self._last_index.items() if number >= first_segment}
 
@@ -159,7 +164,8 @@ class FileDisk:
     def save_snapshot(self, index: int, make: Callable[[], Snapshot], keep_count: int) -> None:
         """Drop old entries from memory, and write a snapshot file once the log has grown by the size of the last one.
 
-        A forked child makes and writes the snapshot, so the member goes on while the child sees the state as of the fork.
+        The last ``keep_count`` entries up to ``index`` stay in memory. A forked child process calls ``make`` and writes the snapshot, so
+        the member keeps running while the child sees the state as of the fork.
         """
         storage = self.storage
         if not storage.snapshot_state.index < index <= storage.last_index:

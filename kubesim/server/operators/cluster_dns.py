@@ -1,7 +1,9 @@
-"""Patches ``socket`` to resolve the DNS names of the ``kubernetes`` Service, for kopf operators and functions started with ``spawn``.
+"""Patches ``socket`` to resolve the DNS names of the ``kubernetes`` Service, for user code that runs inside the simulation.
 
-Operators look these names up to learn the cluster's domain, or whether they run in a cluster. They resolve to loopback, where the simulated
-API is served. Each replacement receives the calling thread and the ``real`` function, followed by the original arguments.
+Such code is a kopf operator, or a function that was started with ``spawn``. Operators look these names up to learn the cluster's domain, or
+whether they run in a cluster. The names resolve to the loopback address, where the simulated API is served.
+
+Each replacement receives the calling thread and the ``real`` function, followed by the original arguments.
 """
 
 import socket
@@ -42,7 +44,7 @@ REPLACEMENTS: list[Replacement] = [
     (socket, "getaddrinfo", _getaddrinfo),
     (socket, "gethostbyname", _gethostbyname),
     (socket, "gethostbyname_ex", _host_entry),
-    (socket, "gethostbyaddr", _host_entry),  # also behind getfqdn
+    (socket, "gethostbyaddr", _host_entry),  # socket.getfqdn calls this too
 ]
 _shared = SharedPatches(partial(redirected, REPLACEMENTS))
 

@@ -1,7 +1,9 @@
-"""Choose the mode of a trace replay.
+"""Choose the mode of a trace replay, which runs a recorded list of jobs through the simulated scheduler.
 
 Direct mode runs only the scheduler and a clock, and is fast. Cluster mode simulates the apiserver, the controllers and the kubelets
 too. Mode "auto" selects direct mode unless the input uses something that only a cluster models.
+
+A trace's arrays with the suffix ``_J`` have one value per job. If the trace was given as Pod manifests, ``trace.objects`` has them.
 """
 
 from collections.abc import Iterator
@@ -41,10 +43,10 @@ def choose_mode(mode: str, need: str) -> tuple[str, str]:
 
 def cluster_requirements(config: ClusterConfig, trace: Trace) -> Iterator[str]:
     """Yield a description of each feature of the configuration and the trace that direct mode does not model."""
-    needs = {
+    needs = {  # description of a feature -> whether it is used
         "a kubelet model": not isinstance(config.model, InstantModel) or config.kubelet is not None,
-        "control_planes and etcd_members": config.is_spread,
-        "watch_latency": config.watch_latency_ns not in LATENCIES_NS,
+        "control_planes and etcd_members": config.is_spread,  # the control plane has several hosts
+        "watch_latency": config.watch_latency_ns not in LATENCIES_NS,  # direct mode supports only these latencies
         "shuffle_ties": config.shuffle_ties,
         "debug": config.debug,
         "record": not config.record,
@@ -59,11 +61,13 @@ def cluster_requirements(config: ClusterConfig, trace: Trace) -> Iterator[str]:
         if "permit" in plugin.extends and trace.gang_J.any():
             yield f"gangs with the Permit plugin {plugin.name}"
     for pod, duration_ns in zip(trace.objects or (), trace.duration_ns_J):
-        if field := next(_unsupported_fields(pod, duration_ns == NEVER), ""):
+        field = next(_unsupported_fields(pod, duration_ns == NEVER), "")
+        if field:
             yield f"{field} of the Pod {pod['metadata'].get('name')}"
 
 
 def _sends_requests(plugin: type[Plugin]) -> bool:
+    """Return whether a scheduler plugin may send API requests: it has PreBind, PostFilter, or a Bind other than that of GpuDevices."""
     return not plugin.extends.isdisjoint(("preBind", "postFilter")) or ("bind" in plugin.extends and plugin.bind is not GpuDevices.bind)
 
 
@@ -72,13 +76,16 @@ def _unsupported_fields(pod: Object, is_endless: bool) -> Iterator[str]:
     metadata, spec = pod["metadata"], pod["spec"]
     yield from (f"metadata.{field}" for field in metadata if field not in METADATA_FIELDS)
     yield from (f"spec.{field}" for field in spec if field not in SPEC_FIELDS)
-    known = (OWNER_ANNOTATION,) if is_endless else (OWNER_ANNOTATION, RUN_FOR)
-    yield from (f"the annotation {key}" for key in metadata.get("annotations") or () if key.startswith("kubesim.dev/") and key not in known)
+    supported_annotations = (OWNER_ANNOTATION,) if is_endless else (OWNER_ANNOTATION, RUN_FOR)
+    for key in metadata.get("annotations") or ():
+        if key.startswith("kubesim.dev/") and key not in supported_annotations:
+            yield f"the annotation {key}"
     for container in spec.get("containers") or ():
         yield from (f"the container's {field}" for field in container if field not in CONTAINER_FIELDS)
         resources = container.get("resources") or {}
         if not (resources.get("limits") or {}).keys() <= (resources.get("requests") or {}).keys():
             yield "a limit without a request"
+    # Direct mode needs one container with the traces' placeholder image, and restartPolicy Always exactly if the Pod never ends.
     is_unsupported = {
         "the containers": [container.get("image") for container in spec.get("containers") or ()] != [IMAGE],
         "spec.restartPolicy": (spec.get("restartPolicy", "Always") == "Always") != is_endless,

@@ -1,6 +1,7 @@
-"""Faults for ``ClusterMachine`` that are triggered by the next requests of the user's controllers, instead of lasting for a span of time.
+"""Faults that hit the next API requests of the controllers under test, instead of lasting for a span of time.
 
-``request_faults`` is the hypothesis strategy that draws them, and ``RequestFaults`` installs them in a cluster.
+``ClusterMachine``, the Hypothesis state machine that generates cluster tests, draws them with the strategy ``request_faults``, and installs
+them in a cluster with ``RequestFaults``.
 """
 
 from collections.abc import Collection
@@ -16,23 +17,23 @@ from kubesim.kernel.time import SECOND
 from kubesim.testing.exploration.candidates import LONG_SECONDS, SHORT_SECONDS
 from kubesim.testing.exploration.frameworks import KOPF_AGENT
 
+# The API verbs that each value of ``RequestFault.at`` matches.
 VERBS = {"write": api.WRITES, "update": ("update",), "get": ("get",), "event": ("watch",)}
 SKIP_COUNTS = (0, 0, 0, 0, 0, 0, 1, 1, 2, 3, 4, 6, 9)  # values of ``after``; mostly small, since most examples have few requests
 
 
 class RequestFault(NamedTuple):
-    """A fault at the next write, update, get or watch event of the controllers, after skipping ``after`` of them.
+    """A fault that hits one of the next requests or watch events of the controllers."""
 
-    With ``stale_cache``, the controller retries or restarts with a cache that lacks the write. It hits ``times`` requests in a row.
-    """
-
-    kind: str
-    at: str = "write"
-    after: int = 0
-    stale_cache: bool = False
-    times: int = 1
+    kind: str  # a kind of fault from ``faults/api.py``
+    at: str = "write"  # what it hits: a "write", an "update", a "get" or a watch "event"
+    after: int = 0  # how many matching requests pass before it hits
+    stale_cache: bool = False  # whether the controller then retries or restarts with a cache that lacks the write
+    times: int = 1  # how many requests in a row it hits
 
 
+# The faults to draw from. INTERNAL is a 500 error. With LOST_ANSWER the request is executed, but its response is lost. CONCURRENT is a
+# conflicting write by another client. With COALESCE the watch stalls, and the controller then sees only the latest state.
 TEMPLATES = (
     RequestFault(api.INTERNAL), RequestFault(api.LOST_ANSWER), RequestFault(api.LOST_ANSWER, stale_cache=True),
     RequestFault(api.CRASH_BEFORE), RequestFault(api.CRASH_AFTER), RequestFault(api.CRASH_AFTER, stale_cache=True),
@@ -43,7 +44,7 @@ TEMPLATES = (
 
 
 def request_faults(kinds: Collection[str] | None = None) -> st.SearchStrategy[RequestFault]:
-    """Faults of these kinds; the strategy is empty if none of them applies to requests."""
+    """Return a strategy that draws faults of these kinds, or of all kinds for None. It is empty if none of them applies to requests."""
     templates = [each for each in TEMPLATES if kinds is None or (each.kind in kinds and (not each.stale_cache or api.DELAY_EVENT in kinds))]
     if not templates:
         return st.nothing()
@@ -51,11 +52,12 @@ def request_faults(kinds: Collection[str] | None = None) -> st.SearchStrategy[Re
 
 
 class _ControllerRequestFault(api.Fault):
-    """A fault that mostly skips Events, Leases and kopf's own requests, where it would test only the framework."""
+    """A fault that spares requests on which it would test only the operator framework instead of the user's code."""
 
     __slots__ = ()
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
+        # Spare Events and Leases (NOISE). Also spare the requests of the kopf framework itself, except from watch faults and 500 errors.
         is_exempt = resource in NOISE or (verb != "watch" and agent.startswith(KOPF_AGENT) and self.kind != api.INTERNAL)
         return not is_exempt and super().matches(verb, resource, user, agent)
 

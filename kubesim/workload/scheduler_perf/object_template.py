@@ -23,13 +23,16 @@ EQUIVALENT_VERSIONS = {"resource.k8s.io/v1beta2": "resource.k8s.io/v1"}  # an ol
 ARITHMETIC = {"Add": operator.add, "Subtract": operator.sub, "Multiply": operator.mul, "Divide": operator.truediv}
 
 
-def _compute(operation: Callable[[float, float], float], result: type, *numbers: Any) -> Any:
-    return result(reduce(operation, map(float, numbers)))
+def _compute(operation: Callable[[float, float], float], result_type: type, *numbers: Any) -> Any:
+    """Apply an arithmetic operation to the numbers from left to right, as floats, and convert the result to ``result_type``."""
+    return result_type(reduce(operation, map(float, numbers)))
 
 
 # The template functions: AddInt, AddFloat, SubtractInt and so on.
 FUNCTIONS: dict[str, Callable[..., Any]] = {
-    name + kind.__name__.title(): partial(_compute, each, kind) for name, each in ARITHMETIC.items() for kind in (int, float)
+    name + result_type.__name__.title(): partial(_compute, operation, result_type)
+    for name, operation in ARITHMETIC.items()
+    for result_type in (int, float)
 }
 FUNCTIONS["Mod"] = partial(_compute, lambda a, b: math.fmod(int(a), int(b)), int)
 FUNCTIONS |= {"Int": lambda number: int(float(number)), "JSON": partial(json.dumps, separators=(",", ":"))}
@@ -72,9 +75,11 @@ class ObjectTemplate:
         return text
 
     def _validated(self, content: str | Object) -> Object:
-        values = (
-            [strict(each, self.source).value for each in parse_documents(content, self.source)] if isinstance(content, str) else [content]
-        )
+        """Parse ``content`` if it is YAML text, default its apiVersion and kind, and check it against its schema. Raises ManifestError."""
+        if isinstance(content, str):
+            values = [strict(each, self.source).value for each in parse_documents(content, self.source)]  # rejects duplicate keys
+        else:
+            values = [content]
         if len(values) != 1 or not isinstance(values[0], dict):
             raise refusal(self.source, "expected one object")
         obj = {"apiVersion": "v1", "kind": self._kind, **values[0], "metadata": values[0].get("metadata") or {}}
@@ -84,8 +89,8 @@ class ObjectTemplate:
             obj["apiVersion"] = EQUIVALENT_VERSIONS[obj["apiVersion"]]
         kind = KINDS.find_gvk(str(obj["apiVersion"]), str(obj["kind"]))
         problems = []
-        if kind is not None and check(obj, kind.schema):
-            obj = _with_schema_case(obj, Field("@", ref=kind.schema))
+        if kind is not None and check(obj, kind.schema):  # it has problems, which may be due only to letter case
+            obj = _with_schema_case(obj, Field("@", ref=kind.schema))  # "@" is the type code of a struct
             problems = [str(problem) for problem in check(obj, kind.schema)]
         if not problems and obj["kind"] == "Pod" and not (obj.get("spec") or {}).get("containers"):
             problems = ["spec.containers: missing; expected at least one container"]

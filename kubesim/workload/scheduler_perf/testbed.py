@@ -5,7 +5,6 @@ there are no kubelets, so Pods are bound but never run.
 """
 
 from collections.abc import Callable
-from functools import reduce
 from typing import Any
 
 from kubesim.api.errors import ApiError
@@ -45,9 +44,9 @@ class Testbed:
 
     def __init__(self, config: SchedulerConfig, seed: int) -> None:
         kernel = self.kernel = Kernel(seed=seed)
-        self._kinds = kinds_with(KINDS, "GenericWorkload")
+        self._kinds = kinds_with(KINDS, "GenericWorkload")  # includes the kinds behind this feature gate
         server = ApiServer(kernel, LocalEtcd(kernel), kinds=self._kinds, profile=ADMISSION)
-        self._link = DirectLink(kernel, server, "scheduler-perf")
+        self._client = DirectLink(kernel, server, "scheduler-perf")
         self.scheduler = Scheduler(kernel, DirectLink(kernel, server, "kube-scheduler"), config)
         self.scheduler.start()
         controllers = (GarbageCollector(), PersistentVolumeBinder(), ResourceClaimController(), ResourceClaimReservations())
@@ -57,7 +56,7 @@ class Testbed:
         self.victim_count = 0
         self._taint_rules: list[Object] = []
         self._namespaces = {each["metadata"]["name"] for each in self.list("namespaces")}
-        informers = InformerFactory(self._link)
+        informers = InformerFactory(self._client)
         informers.informer("pods").add_handler(self._on_pod)
         informers.start()
 
@@ -78,7 +77,7 @@ class Testbed:
     def call(self, request: Request) -> Any:
         """Send a request and return its response."""
         responses: list[Any] = []
-        self._link.send(request, responses.append)
+        self._client.send(request, responses.append)
         if isinstance(responses[0], ApiError):
             raise responses[0]
         return responses[0]
@@ -90,7 +89,9 @@ class Testbed:
     def create(self, obj: Object, namespace: str = "") -> Object:
         """Create an object, and its namespace if that is new. An object without a name gets a generated one."""
         kind = self._kind(obj)
-        obj = reduce(_tainted, self._taint_rules, obj) if kind.kind == "ResourceSlice" else obj
+        if kind.kind == "ResourceSlice":
+            for rule in self._taint_rules:
+                obj = _tainted(obj, rule)
         metadata = self._metadata_in_namespace(obj, namespace)
         if not metadata.get("name"):
             metadata.setdefault("generateName", f"{kind.kind.lower()}-")
@@ -121,7 +122,7 @@ class Testbed:
     def delete(self, obj: Object) -> None:
         """Delete a stored object without a grace period; it may be gone already."""
         metadata = obj["metadata"]
-        self._link.send(delete(self._kind(obj).resource, metadata.get("namespace", ""), metadata["name"], gracePeriodSeconds=0))
+        self._client.send(delete(self._kind(obj).resource, metadata.get("namespace", ""), metadata["name"], gracePeriodSeconds=0))
 
     def _kind(self, obj: Object) -> Kind:
         kind = self._kinds.find_gvk(str(obj["apiVersion"]), str(obj["kind"]))

@@ -1,10 +1,11 @@
 """Validate a table of jobs and convert it to a ``Trace``. This is the last step of reading a trace in any file format.
 
 The input is a ``Frame``: a table whose columns are named by the standard fields of ``rows.POD_FIELDS``, such as "arrival" and "cpu".
-Each row is a job. The field "instances" is its number of Pods, with requests per Pod. The alternative field "nodes" is also its number
-of Pods, but the requests are then totals, which are split over the Pods.
+Each row is a job. Its number of Pods is in one of two fields. With "instances", the requests are per Pod. With "nodes", they are the job's
+totals, which are split over its Pods. ``frame.headers[field]`` is (the column's title in the file, its unit).
 
-Dimension key: J jobs (in file order at first, and in order of arrival after the selection), P Pods, R resources.
+The suffix of an array names its axes: J jobs, P Pods, R resources. The jobs are in file order until the ``Selection`` (the user's choice of
+jobs, such as a time window) is applied, and in order of arrival afterwards. MISSING marks an empty time, and NEVER an unlimited one.
 """
 
 from collections.abc import Collection
@@ -27,13 +28,14 @@ from kubesim.workload.traces.tables.values import MISSING, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template, Trace
 
 DAY_NUMBERS = (40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
-QUANTA = {"cpu": 1000, "memory": 2**20}  # a total is split in whole cores and mebibytes where it can be
+SPLIT_UNITS = {"cpu": 1000, "memory": 2**20}  # a job's total is split over its Pods in whole cores and mebibytes, if possible
 
 
 def build(frame: Frame, context: ReadContext, selection: Selection, with_share_resource: bool = True) -> Trace:
     """Return the trace of a table, without nodes. Raises ValueError with the file, line, column and value of a bad cell.
 
-    With ``with_share_resource``, a trace that has fractional GPUs also requests all GPUs in thousandths, as ``SHARE_RESOURCE``.
+    A *share* is a fraction of one GPU, in thousandths; ``WHOLE`` is a whole GPU. If any job has a share and ``with_share_resource`` is
+    set, every GPU request is also made in thousandths, as the extended resource ``SHARE_RESOURCE``.
     """
     _resolve_units(frame, context)
     raw_arrival_J = values.times_ns(frame, "arrival")
@@ -43,6 +45,7 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
     _warn_of_gaps(frame, duration_J, context.warn)
     amounts, share_J = _amounts(frame, size_J, with_share_resource)
     template_J, templates = _templates(frame, share_J, duration_J == NEVER)
+    # ``factorized`` is (each row's index into a list of texts, that list).
     owner_J, owners = frame.cells["owner"].factorized if "owner" in frame else (np.zeros(len(frame), np.int64), [""])
     distinct_owners = {owner: number for number, owner in enumerate(dict.fromkeys(owners))}
     columns = {
@@ -50,16 +53,18 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         "gang_J": gang_J,
         "template_J": template_J,
         "owner_J": np.array([distinct_owners[owner] for owner in owners])[owner_J],
-        "line_J": frame.lines,
-        "row_J": np.arange(len(frame)) if frame.origins is None else frame.origins,
+        "line_J": frame.lines,  # its line in the file
+        "row_J": np.arange(len(frame)) if frame.origins is None else frame.origins,  # its row in ``frame.others``, the extra columns
         "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
     }
     wait_J = _recorded_waits(frame, raw_arrival_J, selection.warm_start)
     times = Times(arrival_J, wait_J, duration_J, _time_limits(frame), np.zeros(len(frame), np.int64))
     work = _work(frame, amounts["cpu"], amounts.get(GPU, 0) * WHOLE + share_J, size_J, duration_J)
     selected = select(selection, times, size_J, work, origin_ns, frame.source)
-    if (count := int(size_J[selected.jobs].sum())) > PODS_MAX:
-        raise ValueError(f"{frame.source}: there are {count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
+    pod_count = int(size_J[selected.jobs].sum())
+    if pod_count > PODS_MAX:
+        raise ValueError(f"{frame.source}: there are {pod_count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
+    # If all jobs are selected in file order, index with a slice, which avoids copying the arrays.
     jobs = slice(None) if np.array_equal(selected.jobs, np.arange(len(frame))) else selected.jobs
     requests_RP = [_per_pod(name, each[jobs], size_J[jobs], "nodes" in frame) for name, each in amounts.items()]
     skipped = [_skipped_totals(each, context) for each in frame.skipped]
@@ -101,6 +106,7 @@ def _arrivals(frame: Frame, times_J: Any) -> tuple[Any, int]:
     if origin_ns >= TIME_NS_MAX:
         raise frame.row(0).error("arrival", "seconds; for milliseconds, name the column arrival_ms or map it with a unit")
     frame.require("arrival", times_J <= origin_ns + SPAN_NS_MAX, "a time within 10 years of the start")
+    # Reject times that look like a spreadsheet's dates, which are fractional numbers of days.
     are_days = DAY_NUMBERS[0] <= first_ns // SECOND and times_J.max() // SECOND < DAY_NUMBERS[1] and (times_J % MILLISECOND).any()
     if are_days and not frame.headers["arrival"][1] and frame.row(0).number("arrival") is not None:
         raise frame.row(0).error("arrival", "a timestamp in place of a spreadsheet's day number; for seconds, name the column arrival_s")
@@ -121,6 +127,7 @@ def _durations(frame: Frame, arrival_J: Any) -> Any:
 
 
 def _time_limits(frame: Frame) -> Any:
+    """Return each job's time limit in ns, or NEVER if it has none."""
     limit_J = values.times_ns(frame, "time_limit")
     frame.require("time_limit", (limit_J == MISSING) | (limit_J >= 0), "0 or more")
     return np.where((limit_J <= 0) | (limit_J > SPAN_NS_MAX), NEVER, limit_J)
@@ -151,7 +158,8 @@ def _amounts(frame: Frame, size_J: Any, with_share_resource: bool) -> tuple[dict
     if "nodes" in frame:
         frame.require("gpu", (share_J == 0) | (size_J == 1), "whole GPUs, since they are split over several nodes")
     extended = {field: values.integers(frame, field, 0, trace_cells.AMOUNT_MAX) for field in sorted(frame.cells) if "/" in field}
-    extended |= {GPU: milli_J // WHOLE, SHARE_RESOURCE: milli_J * bool(with_share_resource and share_J.any())}
+    uses_share_resource = bool(with_share_resource and share_J.any())
+    extended |= {GPU: milli_J // WHOLE, SHARE_RESOURCE: milli_J * uses_share_resource}  # a resource that is 0 for all jobs is dropped below
     amounts = {field: values.amounts(frame, field) for field in ("cpu", "memory")}
     return amounts | {name: each for name, each in extended.items() if each.any()}, share_J
 
@@ -159,9 +167,9 @@ def _amounts(frame: Frame, size_J: Any, with_share_resource: bool) -> tuple[dict
 def _templates(frame: Frame, share_J: Any, is_endless_J: Any) -> tuple[Any, list[Template]]:
     """Return each job's index in the list of distinct Pod templates, and that list."""
     base_J, bases = frame.distinct(trace_rows.TEMPLATE_FIELDS, trace_rows.pod_template)
-    template_J, firsts = combinations([base_J, share_J, is_endless_J], len(frame))
+    template_J, first_rows = combinations([base_J, share_J, is_endless_J], len(frame))
     templates = []
-    for row in firsts:
+    for row in first_rows:
         namespace, labels, spec = bases[base_J[row]]
         labels = {**labels, SHARE_LABEL: str(share_J[row])} if share_J[row] else labels
         templates.append(Template(namespace, labels, {**spec, "restartPolicy": "Always" if is_endless_J[row] else "Never"}))
@@ -184,7 +192,8 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
                 raise frame.row(row).error("name", f"a name that differs from the one at {frame.location(rows[key])}")
         for row, (namespace, name) in enumerate(keys if has_suffixes else ()):
             job, _, index = name.rpartition(".")
-            if index.isdecimal() and (other := rows.get((namespace, job))) is not None and size_J[other] > max(int(index), 1):
+            other = rows.get((namespace, job)) if index.isdecimal() else None  # the row of the job that may have a Pod of this name
+            if other is not None and size_J[other] > max(int(index), 1):
                 raise frame.row(row).error("name", f"a name that differs from those of the Pods of {frame.location(other)}")
     return np.array(names, bytes)
 
@@ -211,6 +220,7 @@ def _recorded_waits(frame: Frame, arrival_J: Any, is_needed: bool) -> Any:
 
 
 def _work(frame: Frame, millicores_J: Any, gpu_milli_J: Any, size_J: Any, duration_J: Any) -> Work:
+    """Return each job's total cpu and GPU request, with its duration."""
     count_J = 1.0 if "nodes" in frame else size_J.astype(float)
     return Work(millicores_J * count_J, gpu_milli_J * count_J, duration_J)
 
@@ -236,9 +246,9 @@ def _per_pod(resource: str, amount_J: Any, size_J: Any, is_total: bool) -> Any:
     """Return each Pod's request. If ``is_total``, split the job's amount as evenly as possible; the first Pods take the remainder."""
     if not is_total:
         return amount_J if size_J.max() == 1 else np.repeat(amount_J, size_J)
-    quantum = WHOLE if resource == SHARE_RESOURCE else QUANTA.get(resource, 1)
-    is_whole_J = (amount_J % quantum == 0) & ((amount_J >= quantum * size_J) | (resource == SHARE_RESOURCE))
-    quantum_J = np.where(is_whole_J, quantum, 1)
-    each_J, rest_J = np.divmod(amount_J // quantum_J, size_J)
-    index_P = np.arange(size_J.sum()) - np.repeat(size_J.cumsum() - size_J, size_J)
-    return (np.repeat(each_J, size_J) + (index_P < np.repeat(rest_J, size_J))) * np.repeat(quantum_J, size_J)
+    unit = WHOLE if resource == SHARE_RESOURCE else SPLIT_UNITS.get(resource, 1)
+    is_whole_J = (amount_J % unit == 0) & ((amount_J >= unit * size_J) | (resource == SHARE_RESOURCE))
+    unit_J = np.where(is_whole_J, unit, 1)
+    units_per_pod_J, remainder_J = np.divmod(amount_J // unit_J, size_J)
+    index_P = np.arange(size_J.sum()) - np.repeat(size_J.cumsum() - size_J, size_J)  # each Pod's index within its job
+    return (np.repeat(units_per_pod_J, size_J) + (index_P < np.repeat(remainder_J, size_J))) * np.repeat(unit_J, size_J)

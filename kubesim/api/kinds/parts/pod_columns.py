@@ -20,7 +20,7 @@ def _is_sidecar(container: Object) -> bool:
 
 
 def _init_reason(status: Object, is_sidecar: bool) -> str | None:
-    """Return the reason why an init container is unfinished, which may be empty, or None if it does not block initialization."""
+    """Return why an init container blocks the Pod's initialization, or "" if there is no specific reason. Return None if it does not."""
     state = status.get("state") or {}
     terminated, waiting = state.get("terminated"), state.get("waiting")
     if (terminated is not None and terminated.get("exitCode", 0) == 0) or (is_sidecar and status.get("started")):
@@ -66,7 +66,7 @@ def _init_progress(pod: Object) -> _InitProgress:
 def _container_reason(pod: Object, statuses: Sequence[Object], reason: str) -> str:
     """Return the STATUS of the first waiting or terminated container, or ``reason`` if there is none."""
     running, failure = False, ""
-    for status in reversed(statuses):
+    for status in reversed(statuses):  # backwards, so that the first container's reason wins
         state = status.get("state") or {}
         waiting, terminated = state.get("waiting"), state.get("terminated")
         if waiting is not None and waiting.get("reason"):
@@ -78,6 +78,7 @@ def _container_reason(pod: Object, statuses: Sequence[Object], reason: str) -> s
             running = True
     if reason != "Completed":
         return reason
+    # One container has completed, but others may still run or may have failed.
     if running and is_true(pod, "Ready"):
         return "Running"
     return failure or ("NotReady" if running else reason)

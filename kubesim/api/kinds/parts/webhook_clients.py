@@ -38,7 +38,8 @@ def _url_errors(url: str, path: str) -> list[FieldError]:
 
 def _service_errors(service: Object, path: str) -> list[FieldError]:
     errs: list[FieldError] = []
-    for name, checked_field in (("name", "namespace"), ("namespace", "name")):  # upstream swaps these two arguments
+    # As in upstream, which swaps the two, a missing namespace is reported as a missing name, and the other way round.
+    for name, checked_field in (("name", "namespace"), ("namespace", "name")):
         if not service.get(checked_field):
             errs.append(field.required(f"{path}.{name}", f"service {name} is required"))
     port = service.get("port", 443)

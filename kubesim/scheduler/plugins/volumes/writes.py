@@ -42,12 +42,12 @@ class VolumeWrites:
     def __init__(self, objects: Objects, node_name: str, labels: Any, timeout_seconds: int) -> None:
         self._objects = objects
         self._node_name = node_name
-        self._labels = labels
+        self._node_labels = labels
         self._timeout_seconds = timeout_seconds
         self.writes: list[tuple[str, Object]] = []  # (resource, updated object)
         self.claims: list[str] = []  # the keys of the claims that PreBind waits for
-        self._provisioned: list[str] = []
-        self._problem = ""
+        self._claims_to_provision: list[str] = []
+        self._binding_error = ""
 
     def match(self, claim: Object, volume: Object) -> None:
         """Assume that a volume is pre-bound to a claim."""
@@ -58,7 +58,7 @@ class VolumeWrites:
         """Assume that a claim is to be provisioned for this node."""
         self._assume("persistentvolumeclaims", with_selected_node(claim, self._node_name))
         self.claims.append(_key(claim))
-        self._provisioned.append(_key(claim))
+        self._claims_to_provision.append(_key(claim))
 
     def _assume(self, resource: str, obj: Object) -> None:
         self.writes.append((resource, obj))
@@ -70,40 +70,45 @@ class VolumeWrites:
             self._objects.restore(resource, obj)
 
     def steps(self) -> Steps:
-        """Write, then wait until every claim is bound."""
+        """Run PreBind: send the writes, then wait until every claim is bound. Return None on success, or else a ``Rejection``.
+
+        This is a generator. The scheduler sends each request that it yields, and resumes it with the response. For ``Until``, the scheduler
+        resumes it with True once the condition holds, or with False after the timeout.
+        """
         for resource, obj in self.writes:
             outcome: Object | ApiError = yield update(resource, obj)
             if isinstance(outcome, ApiError):
                 return Rejection(ERROR, (outcome.message,))
         claims = tuple(("persistentvolumeclaims", key) for key in self.claims)
         is_done = yield Until(self._is_finished, self._timeout_seconds * SECOND, claims)
-        if self._problem:
-            return Rejection(ERROR, (f"binding volumes: {self._problem}",))
+        if self._binding_error:
+            return Rejection(ERROR, (f"binding volumes: {self._binding_error}",))
         return None if is_done else Rejection(ERROR, ("binding volumes: context deadline exceeded",))
 
     def _is_finished(self) -> bool:
-        """Return whether the wait is over: every claim is bound, or one never will be, in which case ``_problem`` says why."""
+        """Return whether the wait is over: every claim is bound, or one never will be, in which case ``_binding_error`` says why."""
         is_done = True
         for key in self.claims:
             claim = self._objects.get("persistentvolumeclaims", key)
-            self._problem = self._binding_problem(key, claim)
-            if self._problem:
+            self._binding_error = self._binding_problem(key, claim)
+            if self._binding_error:
                 return True
             is_done &= claim is not None and is_bound(claim)
         return is_done
 
     def _binding_problem(self, key: str, claim: Object | None) -> str:
+        """Return why a claim can no longer be bound for this node, or "" if it is bound or still can be."""
         name = key.partition("/")[2]
         if claim is None:
             return f'error getting claim "{key}"'
         if claim["metadata"].get("deletionTimestamp"):
             return f'persistentvolumeclaim "{name}" is being deleted'
         if not is_bound(claim):
-            if key in self._provisioned and (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE) != self._node_name:
+            if key in self._claims_to_provision and (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE) != self._node_name:
                 return f'provisioning failed for PVC "{name}"'
             return ""
         volume = self._objects.get("persistentvolumes", claim["spec"]["volumeName"])
-        if volume is not None and not node_matches(volume, self._labels):
+        if volume is not None and not node_matches(volume, self._node_labels):
             return f'pv "{volume["metadata"]["name"]}" node affinity doesn\'t match node "{self._node_name}"'
         return ""
 

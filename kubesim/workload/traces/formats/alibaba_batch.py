@@ -26,6 +26,8 @@ HEADER_2018 = ("task_name", "instance_num", "job_name", "task_type", "status", "
 MACHINES_2017 = ("time", "machine", "event", "detail", "cpu", "memory", "disk")
 MACHINES_2018 = ("machine", "time", "domain_1", "domain_2", "cpu", "memory", "status")
 STATUSES = ("Terminated", "Running", "Waiting", "Failed", "Ready", "Cancelled", "Interrupted")
+# Maps each column title to the field that it fills. ``headers_for`` takes a field, followed by the titles that it may have in a file.
+# The unit MACHINE means that an amount is a fraction of one machine.
 COLUMNS = {
     **headers_for("job", "job_id", "job_name"),
     **headers_for("task", "task_id", "task_name"),
@@ -38,17 +40,20 @@ COLUMNS = {
     **headers_for("disk"),
     **headers_for("memory", "memory", "plan_mem", unit=MACHINE),
     **ignored_headers(("task_type", "Unnamed: 0")),
-    "plan_cpu": Column("cpu", "m", 10),
+    "plan_cpu": Column("cpu", "m", 10),  # in percent of a core, so one unit is 10 millicores
 }
+# A file must have at least one field of each tuple.
 REQUIRED = (("job",), ("task",), ("arrival",), ("duration", "end"), ("cpu",), ("memory",))
 
 
 def _implied_header(content: Content) -> tuple[str, ...] | None:
     """Return the header for a file that starts with a data row of a known layout, or None."""
-    return _header_of(content.first_row()[1])
+    _, cells = content.first_row()
+    return _header_of(cells)
 
 
 def _header_of(cells: Sequence[str]) -> tuple[str, ...] | None:
+    """Return the 2017 or 2018 header if a data row has its number of cells and a task status in the right cell, or else None."""
     matching = (each for each in (HEADER_2017, HEADER_2018) if len(cells) == len(each) and cells[each.index("status")] in STATUSES)
     return next(matching, None)
 
@@ -58,7 +63,10 @@ def _grid(content: Content, context: ReadContext) -> Grid:
     if (header := _implied_header(content)) is not None:
         return content.headless_grid(header)
     grid = content.grid(COLUMNS)
-    if matches(content) or context.mapping.columns or (header := _header_of([column[0] for column in grid.columns])) is None:
+    if matches(content) or context.mapping.columns:  # the titles are known, or the user has mapped them to fields
+        return grid
+    header = _header_of([column[0] for column in grid.columns])
+    if header is None:
         return grid
     context.warn(f"{grid.source}:{grid.header_line}: the header is unknown; taking the columns as {', '.join(header)}")
     return grid._replace(header=header)
@@ -73,15 +81,15 @@ def matches(content: Content) -> bool:
 def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the tasks. A task without a submit time arrives at its start, and each instance runs as long as the whole task did."""
     grid = _grid(content, context)
+    # The 2018 trace, which has "task_name", gives memory in percent of a machine.
     columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE, 0.01)} if "task_name" in grid.header else COLUMNS
     frame = to_frame(grid, Layout(columns, REQUIRED), context.warn, context.mapping)
     if "end" in frame:
         _drop_incomplete(frame, context)
     frame.warn_about_rows(frame.numbers("disk") > 0, "disk requests are not modelled", context.warn)
     tasks = list(frame.cells["task"].texts())
-    frame.warn_about_rows(
-        np.array([bool(re.match(r"[A-Z]\d+_\d", task)) for task in tasks]), "the task's dependencies are not modelled", context.warn
-    )
+    has_dependencies = np.array([bool(re.match(r"[A-Z]\d+_\d", task)) for task in tasks])  # "M3_1_2" depends on tasks 1 and 2
+    frame.warn_about_rows(has_dependencies, "the task's dependencies are not modelled", context.warn)
     if "name" not in frame:
         names = (f"{job.removesuffix('.0')}-{task.removesuffix('.0')}".lower() for job, task in zip(frame.texts("job"), tasks))
         frame.set("name", [re.sub(r"[^a-z0-9]+", "-", name)[:63].strip("-") for name in names])
@@ -95,14 +103,17 @@ def _drop_incomplete(frame: Frame, context: ReadContext) -> None:
     end, memory = frame.numbers("end"), frame.numbers("memory")
     has_ended = (end > 0) & (end >= start) & ~np.isin(frame.texts("status"), ("Waiting", "Ready"))
     is_valid = (frame.numbers("cpu") >= 0) & (memory >= 0) & (frame.numbers("instances") >= 1)
-    is_valid &= (memory <= 1) | (frame.headers["memory"][1] != MACHINE)
-    frame.set("arrival", start, frame.headers["arrival"][1])  # a negative time is before the trace began
+    _, memory_unit = frame.headers["memory"]
+    is_valid &= (memory <= 1) | (memory_unit != MACHINE)
+    _, arrival_unit = frame.headers["arrival"]
+    frame.set("arrival", start, arrival_unit)  # a negative time is before the trace began
     frame.skip(~(has_ended & is_valid), "tasks without an end, instances or valid requests", context.warn)
 
 
 def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     """Return a Node for each machine. The file gives memory as a fraction of the largest machine's memory."""
-    is_2018 = not content.first_row()[1][0].isdecimal()
+    _, cells = content.first_row()
+    is_2018 = not cells[0].isdecimal()  # the 2017 file starts with a time, and the 2018 file with a machine's name
     header = MACHINES_2018 if is_2018 else MACHINES_2017
     frame = to_frame(content.headless_grid(header), Layout({each: Column(each) for each in header}), context.warn)
     memory = frame.numbers("memory") / (100 if is_2018 else 1) * context.size("memory", content.name, "memory is a fraction of a machine")

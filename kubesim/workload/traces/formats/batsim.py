@@ -1,4 +1,4 @@
-"""Read the JSON workloads of the Batsim simulator. Each job becomes a gang with one Pod for each machine that it requests.
+"""Read the JSON workloads of the Batsim simulator. Each job becomes a gang (Pods that start together), with one Pod per machine.
 
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
 have kubesim's standard field names, such as "arrival" and "cpu".
@@ -27,22 +27,28 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     jobs, profiles = content.json["jobs"], content.json["profiles"]
     if not (jobs and all(isinstance(job, dict) for job in jobs) and isinstance(profiles, dict)):
         raise ValueError(f'{content.name}: expected at least one object in "jobs", and an object "profiles"')
+    # kubesim's field name -> Batsim's key
     keys = {"name": "id", "arrival": "subtime", "instances": "res", "time_limit": "walltime", "owner": "user", "profile": "profile"}
     columns = {field: [job.get(key) for job in jobs] for field, key in keys.items()}
     frame = new_frame(content.name, lines_of(content.text, "subtime", len(jobs)), **columns)
-    frame.headers |= {field: (key, "") for field, key in keys.items()}
+    frame.headers |= {field: (key, "") for field, key in keys.items()}  # (title, unit), so that error messages use Batsim's keys
     frame.require("profile", np.array([name in profiles for name in frame.cells["profile"].texts()]), 'a name in "profiles"')
     frame.require("instances", frame.numbers("instances") > 0, "1 or more machines")
     seconds_by_profile: dict[str, float] = {}
     frame.set("duration", np.array([_seconds(profiles, name, seconds_by_profile) for name in frame.cells["profile"].texts()]))
     frame.skip(np.isnan(frame.numbers("duration")), "jobs whose profile models computation and has no fixed time", context.warn)
     frame.set("time_limit", np.maximum(frame.numbers("time_limit"), 0))
-    millicores = context.machine.get("cpu", 1000) if context.needs_nodes else context.size("cpu", content.name, "res counts machines")
+    # Each Pod requests all the CPUs of one machine.
+    if context.needs_nodes:  # the nodes are made from this file too
+        millicores = context.machine.get("cpu", 1000)
+    else:
+        millicores = context.size("cpu", content.name, "res counts machines")
     frame.set("cpu", millicores, "m")
     frame.set("gang", 1)
-    count = content.json.get("nb_res")
-    size = NodeSize(millicores, context.machine.get("memory", 0))
-    return ParsedJobs(frame, make_nodes({size: count}, content.name) if context.needs_nodes and isinstance(count, int) else ())
+    machine_count = content.json.get("nb_res")
+    node_size = NodeSize(millicores, context.machine.get("memory", 0))
+    nodes = make_nodes({node_size: machine_count}, content.name) if context.needs_nodes and isinstance(machine_count, int) else ()
+    return ParsedJobs(frame, nodes)
 
 
 def _seconds(profiles: Mapping[str, Any], name: str, seconds_by_profile: dict[str, float], depth: int = 0) -> float:

@@ -1,7 +1,9 @@
-"""Read the Standard Workload Format (SWF) of the Parallel Workloads Archive. Each job becomes a gang with one Pod for each processor.
+"""Read the Standard Workload Format (SWF) of the Parallel Workloads Archive.
+
+Each job becomes a gang (Pods that start together), with one Pod for each processor.
 
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
-have kubesim's standard field names, such as "arrival" and "cpu".
+have kubesim's standard field names, such as "arrival" and "cpu". ``frame.headers[field]`` is (the column's title, its unit).
 """
 
 import re
@@ -43,7 +45,8 @@ FIELDS = {  # SWF's 18 columns in order, and the field that each fills; None if 
 }
 LAYOUT = Layout({title: field and Column(field) for title, field in FIELDS.items()})  # type: ignore[misc]
 PARTIAL_RUNS = (2, 3, 4)  # the statuses of lines that describe one partial run of a preempted job
-COMPLETED, CANCELLED = 1, 5
+COMPLETED, CANCELLED = 1, 5  # two other statuses
+# Without a usable node count in the header, each processor becomes a node. If there would be too many nodes, they get more cores.
 SINGLE_CORE_NODES_MAX, CORES_PER_NODE = 4096, 64
 
 
@@ -55,6 +58,7 @@ def matches(content: Content) -> bool:
 
 
 def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:
+    """Yield (line number, cells) for each data line. SWF's -1, which means unknown, becomes an empty cell."""
     width = 0  # of the first line
     for number, line in enumerate(text_lines(content.text), 1):
         if cells := line.partition(";")[0].split():
@@ -97,8 +101,9 @@ def _merge_partial_runs(frame: Frame, warn: Warn) -> None:
     is_part = np.isin(frame.numbers("status"), PARTIAL_RUNS)
     if not is_part.any():
         return
-    job = frame.cells["name"].factorized[0]
+    job = frame.cells["name"].factorized[0]  # for each row, an integer that identifies its job
     frame.skip(is_part & np.isin(job, job[~is_part]), "partial runs of jobs that have a line of their own", warn, are_parts=True)
+    # The remaining partial runs belong to jobs without a summary line. ``firsts`` are the positions in ``parts`` of each job's first run.
     parts = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUNS))
     _, firsts, job = np.unique(frame.cells["name"].factorized[0][parts], return_index=True, return_inverse=True)
     duration = frame.numbers("duration").copy()
@@ -111,15 +116,17 @@ def _merge_partial_runs(frame: Frame, warn: Warn) -> None:
 def _nodes(text: str, frame: Frame, context: ReadContext) -> list[Object]:
     """Return nodes that together have the header's ``MaxProcs`` processors, or [] if the header gives no size."""
     found = (re.search(rf";\s*{key}:\s*(\d{{1,9}})", text) for key in ("MaxProcs", "MaxNodes"))
-    cores, count = (int(each[1]) if each else 0 for each in found)
-    cores = cores or count
+    cores, node_count = (int(match[1]) if match else 0 for match in found)
+    cores = cores or node_count
     if not cores:
         return []
-    if not 0 < count <= cores or count > SINGLE_CORE_NODES_MAX:  # a job takes any processors, so their grouping changes no wait
-        count = cores if cores <= SINGLE_CORE_NODES_MAX else -(-cores // CORES_PER_NODE)
+    # A job can use any processors, so how they are grouped into nodes does not affect its waiting time.
+    if not 0 < node_count <= cores or node_count > SINGLE_CORE_NODES_MAX:
+        node_count = cores if cores <= SINGLE_CORE_NODES_MAX else -(-cores // CORES_PER_NODE)  # rounded up
     bytes_per_core = 0 if frame.headers["memory"][1] == MACHINE else int(values.amounts(frame, "memory").max())
     if bytes_per_core and "memory" not in context.machine:
         context.warn(f"{frame.source}: the log does not tell the nodes' memory, so it is no limit (set it with --machine memory=SIZE)")
-    each, rest = divmod(cores, count)
-    sizes = Counter({each + 1: rest, each: count - rest})  # cores -> number of nodes; ``+sizes`` drops the zero counts
-    return make_nodes({NodeSize(1000 * n, context.machine.get("memory", n * bytes_per_core)): sizes[n] for n in +sizes}, frame.source)
+    cores_per_node, remainder = divmod(cores, node_count)
+    sizes = Counter({cores_per_node + 1: remainder, cores_per_node: node_count - remainder})  # cores -> number of nodes
+    sizes = +sizes  # drops the zero counts
+    return make_nodes({NodeSize(1000 * n, context.machine.get("memory", n * bytes_per_core)): sizes[n] for n in sizes}, frame.source)
