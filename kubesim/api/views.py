@@ -49,8 +49,9 @@ class View:
 
     @property
     def options(self) -> Object:
-        """The request options that tell the apiserver's handlers which API version the client wrote. May be empty."""
-        return {"apiVersion": self.kind.api_version} if self.is_renamed or not self.kind.is_custom else {}
+        """The request options that tell the apiserver's handlers which API version the client wrote."""
+        options = {"requestVersion": self.kind.api_version}
+        return {**options, "apiVersion": self.kind.api_version} if self.is_renamed or not self.kind.is_custom else options
 
     def accepts_patch(self, patch_type: str) -> bool:
         """Whether a patch for this version also applies to the stored object once its apiVersion is replaced."""
@@ -181,8 +182,8 @@ def _cpu_utilization(metric: Object, section: str) -> int | None:
 
 def _metric_to_v1(metric: Object) -> Object:
     """Convert a MetricSpec from autoscaling/v2 to the flat form in the metrics annotation of autoscaling/v1."""
-    metric_type = metric["type"]
-    key = metric_type[0].lower() + metric_type[1:]
+    metric_type = metric.get("type", "")  # mutating admission converts objects that are not validated yet
+    key = metric_type[:1].lower() + metric_type[1:]
     source = metric.get(key) or {}
     target = source.get("target") or {}
     converted: Object = {}
@@ -302,6 +303,12 @@ def _views() -> dict[tuple[str, str, str], View]:
             hpa_kind, "horizontalpodautoscalers.autoscaling", _hpa_to_v1, _hpa_to_v2, {}
         ),
     }
+
+
+@cache
+def view_of_stored(resource: str) -> View | None:
+    """Return the view of a stored built-in resource, or None if it is served in one version only."""
+    return next((view for view in _views().values() if view.resource == resource), None)
 
 
 def view_of(group: str, version: str, plural: str) -> View | None:

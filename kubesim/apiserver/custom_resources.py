@@ -13,7 +13,7 @@ from typing import Any
 
 from kubesim.api import conditions
 from kubesim.api.crd import conversion
-from kubesim.api.crd.custom_kind import kind_of, served_versions
+from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.crd.definitions import FINALIZER
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, webhook_request
@@ -88,12 +88,6 @@ class CustomResources:
             self._notify()
         for other in list(self.known.values()):  # a name may be free now
             self._on_definition(other)
-
-    def versions_of(self, resource: str) -> list[str]:
-        """The versions in which a custom resource is served."""
-        plural, _, group = resource.partition(".")
-        definition = self.served.get(f"{plural}.{group}")
-        return [] if definition is None else [version["name"] for version in served_versions(definition)]
 
     def convert(self, definition: Object, objects: Sequence[Object], api_version: str) -> Generator[Any, Any, list[Object]]:
         """Convert objects to another version through the CRD's webhook. Raises ApiError 500.

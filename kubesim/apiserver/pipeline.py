@@ -20,8 +20,9 @@ from kubesim.api.limits import POD_COUNTS, check_pod_count, check_size
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin
 from kubesim.apiserver.deletion import is_removable
-from kubesim.apiserver.dynamic.dispatcher import DynamicAdmission, Versions
+from kubesim.apiserver.dynamic.dispatcher import DynamicAdmission
 from kubesim.apiserver.dynamic.operation import Operation
+from kubesim.apiserver.dynamic.versions import VersionConverter
 from kubesim.apiserver.event_leases import EventLeases
 from kubesim.apiserver.managed_fields import FieldTracker
 from kubesim.apiserver.metadata import equal_except_version, has_type_change
@@ -66,12 +67,14 @@ class Strategy:
 class Pipeline:
     """The stages of a write, and the state that they need. Request handlers get this as ``api``, and reach storage through it."""
 
-    def __init__(self, storage: Storage, plugins: Sequence[Plugin], versions_of: Versions, service_cidr: str, track_fields: bool) -> None:
+    def __init__(
+        self, storage: Storage, plugins: Sequence[Plugin], converter: VersionConverter, service_cidr: str, track_fields: bool
+    ) -> None:
         kernel = storage.kernel
         self.storage = storage
         self.fields = FieldTracker(storage.now_text, track_fields)
         self.admission = AdmissionChain(plugins, storage)
-        self.dynamic = DynamicAdmission(storage, versions_of, self.admission)
+        self.dynamic = DynamicAdmission(storage, converter, self.admission)
         # By resource, the hooks that run around a commit. Those of Services allocate and release cluster IPs and node ports.
         self.extensions = {"services": ServiceExtension(kernel.rng(f"{storage.name}/service"), service_cidr)}
         self.name_stream = kernel.rng(f"{storage.name}/generated-name")  # the random numbers for ``generateName`` suffixes

@@ -23,6 +23,7 @@ from kubesim.apiserver.bootstrap import bootstrap_requests
 from kubesim.apiserver.compaction import INTERVAL_NS, Compactor
 from kubesim.apiserver.custom_resources import CustomResources
 from kubesim.apiserver.driver import Driver
+from kubesim.apiserver.dynamic.versions import VersionConverter
 from kubesim.apiserver.handlers import handlers
 from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
 from kubesim.apiserver.outbound import FunctionWebhooks, is_skipped
@@ -77,7 +78,8 @@ class ApiServer(Driver):
         self.custom_resources = CustomResources(self)
         self.api_services = ApiServices(self)
         self._service_cidr = service_cidr
-        api = self.pipeline = Pipeline(storage, choose_plugins(profile), self.custom_resources.versions_of, service_cidr, track_fields)
+        converter = VersionConverter(self.custom_resources.served, self.custom_resources.convert)
+        api = self.pipeline = Pipeline(storage, choose_plugins(profile), converter, service_cidr, track_fields)
         self.admission = api.admission  # the built-in admission plugins
         self.dynamic = api.dynamic  # dynamic admission: webhooks and admission policies
         self.fields = api.fields  # the management of ``managedFields``

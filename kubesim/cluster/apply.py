@@ -99,7 +99,11 @@ class Applier:
         """Build the request that applies an object: a create if the object is new, otherwise a three-way patch."""
         live = self._apiserver.peek(*decoded.key) if decoded.key[2] else None
         kind, given = decoded.version.stored, decoded.version.given
-        options = {"apiVersion": given.api_version} if kind.is_custom and given is not kind else {}
+        options: Object = {} if given is kind else {"requestVersion": given.api_version}
+        if kind.is_custom and given is not kind:
+            options["apiVersion"] = given.api_version
+        if decoded.version.skips_webhook:
+            options["skipsConversion"] = True
         if live is None:
             return Request("create", *decoded.key, self._last_applied.create_body(decoded.object), options=options, user=USER)
         body = self._last_applied.patch_body(decoded.object, live, "" if kind.is_custom else kind.schema)

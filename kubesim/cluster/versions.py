@@ -15,6 +15,7 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.problems import Problem
 from kubesim.api.views import view_of
 from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, webhook_request
+from kubesim.apiserver.outbound import OutboundRequest
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.bundled_crds import DEFINITIONS
 from kubesim.types import Object
@@ -28,12 +29,14 @@ class Version(NamedTuple):
         stored: The kind in the version that the apiserver stores.
         convert: Converts an object from ``given`` to ``stored``; None if they are the same.
         is_pending: Whether its CustomResourceDefinition is in the manifest and has not been applied yet.
+        skips_webhook: Whether ``convert`` needs a conversion webhook that no function or program serves, and so only renames the version.
     """
 
     given: Kind
     stored: Kind
     convert: Callable[[Object], Object] | None = None
     is_pending: bool = False
+    skips_webhook: bool = False
 
 
 class Versions:
@@ -79,7 +82,14 @@ class Versions:
         stored = kind_of(definition)
         if stored.version == version_name:
             return Version(stored, stored, None, is_pending)
-        return Version(kind_of(definition, version), stored, partial(self._convert, definition, stored), is_pending)
+        client = conversion.client_of(definition)
+        skips_webhook = client is not None and not self._has_handler(webhook_request(client, {}, conversion.TIMEOUT_SECONDS))
+        return Version(kind_of(definition, version), stored, partial(self._convert, definition, stored), is_pending, skips_webhook)
+
+    def _has_handler(self, request: OutboundRequest) -> bool:
+        """Whether a registered function or a program on this machine serves a webhook request."""
+        functions = self._apiserver.outside.functions
+        return functions.knows(request) or functions.simulated.has_program(request)
 
     def _convert(self, definition: Object, stored: Kind, obj: Object) -> Object:
         """Convert a custom resource to its stored version.
@@ -92,8 +102,7 @@ class Versions:
             review = conversion.review_of(definition, [obj], stored.api_version, "apply")
             request = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
             outbound = self._apiserver.outside  # the apiserver's client for webhook calls
-            has_handler = outbound.functions.knows(request) or outbound.functions.simulated.has_program(request)
-            reply = outbound.ask(request) if has_handler else None
+            reply = outbound.ask(request) if self._has_handler(request) else None
             if reply is not None:
                 try:
                     (converted,) = conversion.converted(review, document_of(request, reply))

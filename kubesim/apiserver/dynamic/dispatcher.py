@@ -12,13 +12,13 @@ Upstream: pkg/kubeapiserver/options/plugins.go (the order), apiserver/pkg/admiss
 from collections.abc import Callable, Generator, Sequence
 from typing import Any
 
-from kubesim.api import schema
 from kubesim.api.cel.authorizer import Authorizer, Decision
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.dynamic import mutating, validating, webhooks
 from kubesim.apiserver.dynamic.expressions import bindings_of
-from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compile_policies, invocations
+from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compile_policies, invocations, with_converted_objects
 from kubesim.apiserver.dynamic.operation import DELETE, Operation, user_of
+from kubesim.apiserver.dynamic.versions import VersionConverter
 from kubesim.apiserver.outbound import OutboundRequest
 from kubesim.apiserver.registry import ADMISSION_CONFIG
 from kubesim.apiserver.storage import Storage
@@ -35,17 +35,16 @@ PLUGINS = {
     VALIDATING_POLICIES: "ValidatingAdmissionPolicy",
 }
 NAMESPACE_FIELDS = ("metadata", "spec", "status")
-Versions = Callable[[str], Sequence[str]]
 
 
 class DynamicAdmission:
-    """The dynamic admission of one server. ``versions_of`` returns the served versions of a custom resource."""
+    """The dynamic admission of one server."""
 
-    def __init__(self, storage: Storage, versions_of: Versions, admission: AdmissionChain) -> None:
+    def __init__(self, storage: Storage, converter: VersionConverter, admission: AdmissionChain) -> None:
         self._admission = admission
         self.skips: Callable[[OutboundRequest], bool] = lambda call: False  # returns True for a webhook that is not to be called
         self._storage = storage
-        self._versions_of = versions_of
+        self._converter = converter
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
         self.is_on = False  # whether any policy or webhook may be configured
         # Backs the CEL variable ``authorizer``. It allows everything until the HTTP server installs its authorizer here.
@@ -105,13 +104,15 @@ class DynamicAdmission:
             self._refresh()
         if operation.resource.name in ADMISSION_CONFIG:  # policies, bindings and webhook configurations are themselves exempt
             return
-        versions = self._versions(operation)
+        versions = self._converter.versions_of(operation)
         if self._validating:
             policy_invocations = invocations(self._storage, self._validating, operation, versions)
+            for index, each in enumerate(policy_invocations):
+                policy_invocations[index] = yield from with_converted_objects(each, operation, self._converter)
             validating.validate(operation, policy_invocations, lambda invocation: self._cel_variables(operation, invocation))
         matching = []
         for hook in self._validating_hooks:
-            version = self._version_to_call(hook, operation, versions)
+            version = yield from self._version_to_call(hook, operation, versions)
             if version:
                 matching.append((hook, version))
         if matching:
@@ -129,33 +130,31 @@ class DynamicAdmission:
         self, operation: Operation, policy_state: mutating.ReinvocationState, hook_state: mutating.ReinvocationState, is_reinvocation: bool
     ) -> Generator[Any, Any, bool]:
         """Run one round of the mutating policies and then the mutating webhooks. Return whether the object has changed."""
-        versions = self._versions(operation)
+        versions = self._converter.versions_of(operation)
         is_changed = False
-        kind = operation.resource.kind
-
-        def normalize(obj: Object) -> Object:
-            if operation.body_kind is not None:
-                return schema.clean(obj, operation.body_kind.schema) if operation.body_kind.schema else obj
-            return kind.default(schema.clean(obj, kind.schema))
-
         if self._mutating:
             policy_invocations = invocations(self._storage, self._mutating, operation, versions)
-            is_changed = mutating.mutate(
-                operation, policy_invocations, lambda each: self._cel_variables(operation, each), normalize, policy_state, is_reinvocation
+            is_changed = yield from mutating.mutate(
+                operation,
+                policy_invocations,
+                lambda each: self._cel_variables(operation, each),
+                self._converter,
+                policy_state,
+                is_reinvocation,
             )
             if is_changed:
                 hook_state.note_change()
         for hook in self._mutating_hooks:
             if is_reinvocation and hook.identity not in hook_state.to_reinvoke:
                 continue
-            version = self._version_to_call(hook, operation, versions)
+            version = yield from self._version_to_call(hook, operation, versions)
             if not version:
                 continue
             verdict = yield from webhooks.call(hook, operation, version, self._uids.uuid())
             if verdict is not None and verdict.patch:
                 before = operation.obj
                 patched = webhooks.patched(hook, operation.external_form(before, version), verdict.patch)
-                operation.obj = normalize(patched if operation.body_kind is not None else {**patched, "apiVersion": before["apiVersion"]})
+                operation.obj = yield from self._converter.to_stored(operation, patched, version)
                 if operation.obj != before:
                     is_changed = True
                     hook_state.note_change()
@@ -164,24 +163,23 @@ class DynamicAdmission:
                 hook_state.invoked.add(hook.identity)
         return is_changed
 
-    def _versions(self, operation: Operation) -> Sequence[str]:
-        """Return the served API versions of the resource, starting with the one that the request uses."""
-        kind = operation.resource.kind
-        if not kind.is_custom:
-            return (kind.version,)
-        return (kind.version, *(each for each in self._versions_of(kind.resource) if each != kind.version))
-
-    def _version_to_call(self, hook: webhooks.Hook, operation: Operation, versions: Sequence[str]) -> str:
-        """Return the API version in which a webhook gets the object, or "" if it does not match or is skipped."""
-
-        def cel_variables(version: str) -> Object:
-            return bindings_of(
+    def _version_to_call(self, hook: webhooks.Hook, operation: Operation, versions: Sequence[str]) -> Generator[Any, Any, str]:
+        """Return the API version in which a webhook gets the objects, and convert them to it. Return "" if it is not to be called."""
+        version = webhooks.matching_version(hook, operation, versions, self._namespace)
+        if not version:
+            return ""
+        if hook.conditions:
+            yield from self._converter.prepare(operation, version)
+            bindings = bindings_of(
                 operation.external_form(operation.obj, version), operation.external_form(operation.old, version),
                 operation.admission_request(version), authorizer=self._authorizer(operation),
             )  # fmt: skip
-
-        version = webhooks.matching_version(hook, operation, versions, self._namespace, cel_variables)
-        return "" if version and self.skips(webhooks.http_request_of(hook, {})) else version
+            if not webhooks.meets_conditions(hook, operation, bindings):
+                return ""
+        if self.skips(webhooks.http_request_of(hook, {})):
+            return ""
+        yield from self._converter.prepare(operation, version)
+        return version
 
     def _namespace(self, name: str) -> Object | None:
         return self._storage.peek("namespaces", "", name)
@@ -197,10 +195,10 @@ class DynamicAdmission:
         )  # fmt: skip
 
     def _authorizer(self, operation: Operation) -> Authorizer:
-        kind = operation.resource.kind
+        requested = operation.resource_in(operation.request_version)
         attributes = {
-            "group": kind.group, "resource": kind.plural, "subresource": operation.subresource, "namespace": operation.namespace,
-            "name": operation.name,
+            "group": requested["group"], "resource": requested["resource"], "subresource": operation.subresource,
+            "namespace": operation.namespace, "name": operation.name,
         }  # fmt: skip
         return Authorizer(self.decide, user_of(operation.request), attributes)
 

@@ -6,7 +6,7 @@ A policy is evaluated once for each of its bindings and each parameter object of
 Upstream: apiserver/pkg/admission/plugin/policy/generic (policy_source.go, policy_matcher.go, policy_dispatcher.go: CollectParams).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kubesim.api import selectors
@@ -14,6 +14,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.dynamic.expressions import Expression, expression
 from kubesim.apiserver.dynamic.matching import matched_version
 from kubesim.apiserver.dynamic.operation import Operation
+from kubesim.apiserver.dynamic.versions import ConversionError, VersionConverter
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
@@ -109,6 +110,16 @@ def invocations(storage: Storage, policies: Sequence[Policy], operation: Operati
                 continue
             found += [Invocation(policy, binding, version, each) for each in params]
     return found
+
+
+def with_converted_objects(invocation: Invocation, operation: Operation, converter: VersionConverter) -> Generator[Any, Any, Invocation]:
+    """Convert the objects to the version that an invocation matches. Return the invocation, with a ``problem`` if that fails."""
+    if not invocation.problem:
+        try:
+            yield from converter.prepare(operation, invocation.version)
+        except ConversionError as error:
+            return invocation._replace(problem=f"failed to configure binding: failed to convert object version: {error.cause}")
+    return invocation
 
 
 class _BadParams(Exception):

@@ -23,13 +23,14 @@ def _contains_or_wildcard(values: Sequence[str], value: str) -> bool:
 
 
 def rule_matches(rule: Mapping[str, Any], operation: Operation, version: str) -> bool:
-    """Whether a rule matches the operation, for one version of the resource."""
+    """Whether a rule matches the operation, for one apiVersion of the resource."""
     kind = operation.resource.kind
+    group, _, version_name = version.rpartition("/")
     return (
         _scope_matches(rule.get("scope") or ALL, operation)
         and _contains_or_wildcard(rule.get("operations") or (), operation.operation)
-        and _contains_or_wildcard(rule.get("apiGroups") or (), kind.group)
-        and _contains_or_wildcard(rule.get("apiVersions") or (), version)
+        and _contains_or_wildcard(rule.get("apiGroups") or (), group)
+        and _contains_or_wildcard(rule.get("apiVersions") or (), version_name)
         and any(_resource_matches(each, kind.plural, operation.subresource) for each in rule.get("resources") or ())
         and (not rule.get("resourceNames") or operation.name in rule["resourceNames"])
     )
@@ -48,11 +49,17 @@ def _scope_matches(scope: str, operation: Operation) -> bool:
 
 
 def version_of(rules: Iterable[Mapping[str, Any]], operation: Operation, versions: Sequence[str]) -> str:
-    """Return the first of ``versions`` in which one of the rules matches the operation, or "" if there is none."""
+    """Return the version in which the rules match, or "".
+
+    ``versions`` starts with the request's own, which is preferred. Among the equivalent ones that follow, the earliest rule decides.
+    """
     rule_list = list(rules)
-    for version in versions:
-        if any(rule_matches(rule, operation, version) for rule in rule_list):
-            return version
+    if any(rule_matches(rule, operation, versions[0]) for rule in rule_list):
+        return versions[0]
+    for rule in rule_list:
+        for version in versions[1:]:
+            if rule_matches(rule, operation, version):
+                return version
     return ""
 
 

@@ -6,7 +6,7 @@ An ``Operation`` is the request under admission. An ``Invocation`` is one evalua
 Upstream: apiserver/pkg/admission/plugin/policy/mutating (dispatcher.go, patch/json_patch.go, patch/smd.go).
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from kubesim.api import cel
@@ -17,8 +17,9 @@ from kubesim.api.fields import typed
 from kubesim.api.patch import PatchFailed, apply_operations
 from kubesim.api.schema import Field
 from kubesim.apiserver.dynamic.expressions import Expression, expression, match_conditions, with_variables
-from kubesim.apiserver.dynamic.invocations import Invocation
+from kubesim.apiserver.dynamic.invocations import Invocation, with_converted_objects
 from kubesim.apiserver.dynamic.operation import Operation
+from kubesim.apiserver.dynamic.versions import ConversionError, VersionConverter
 from kubesim.types import Object
 
 APPLY, JSON = "ApplyConfiguration", "JSONPatch"
@@ -70,25 +71,25 @@ def mutations_of(spec: Mapping[str, Any]) -> Iterator[Mutation]:
 
 
 Bind = Callable[[Invocation], Object]  # returns the CEL variables of an invocation
-Normalize = Callable[[Object], Object]
 
 
 def mutate(
     operation: Operation,
     invocations: Iterable[Invocation],
     bind: Bind,
-    normalize: Normalize,
+    converter: VersionConverter,
     reinvocation: ReinvocationState,
     is_reinvocation: bool,
-) -> bool:
+) -> Generator[Any, Any, bool]:
     """Apply the policies to ``operation.obj``, and return whether it has changed. Raises ApiError if a policy fails.
 
-    ``normalize`` decodes and defaults the object after each mutation.
+    This is a generator that yields the HTTP requests to a conversion webhook.
     """
     errors: list[PolicyError] = []
     before = operation.obj
     for invocation in invocations:
         policy = invocation.policy
+        invocation = yield from with_converted_objects(invocation, operation, converter)
         if invocation.problem:
             errors.append(PolicyError(invocation, invocation.problem))
             continue
@@ -103,7 +104,11 @@ def mutate(
             if operation.obj is None:
                 continue
             try:
-                operation.obj = normalize(_mutated(operation, mutation, bind(invocation)))
+                yield from converter.prepare(operation, invocation.version)
+                mutated = _mutated(operation, mutation, bind(invocation), invocation.version, converter)
+                operation.obj = yield from converter.to_stored(operation, mutated, invocation.version)
+            except ConversionError:
+                raise  # an internal error, to which the failurePolicy does not apply
             except (cel.CelError, OutOfBudget, _MutationFailed, ApiError) as error:
                 errors.append(PolicyError(invocation, str(error), "Invalid"))
         if operation.obj != before_policy:
@@ -127,16 +132,17 @@ def _raise_errors(operation: Operation, errors: list[PolicyError]) -> None:
     raise ApiError(403, errors[0].reason or "Forbidden", texts[0], {**error.details, "causes": [{"message": text} for text in texts]})
 
 
-def _mutated(operation: Operation, mutation: Mutation, bindings: Mapping[str, Any]) -> Object:
+def _mutated(operation: Operation, mutation: Mutation, bindings: Mapping[str, Any], version: str, converter: VersionConverter) -> Object:
+    """Return the object in ``version``, after one mutation."""
     value = mutation.rule.evaluate(*with_variables(bindings))
-    obj: Object = operation.obj
+    obj: Any = operation.external_form(operation.obj, version) if operation.needs_conversion(version) else operation.obj
     if mutation.type == JSON:
         if not isinstance(value, list):
             raise _MutationFailed("type mismatch: JSONPatchType.expression should evaluate to array")
         return _json_patched(obj, value)
     if not isinstance(value, Struct) or value.type_name != OBJECT:
         raise _MutationFailed(f"unsupported return type from ApplyConfiguration expression: {cel.type_of(value)}")
-    schema = operation.resource.kind.schema if operation.body_kind is None else operation.body_kind.schema
+    schema = converter.schema_in(operation, version)
     if not schema:
         raise _MutationFailed(f"error applying patch: no schema is known of {obj['kind']}")
     return _merge_apply_configuration(obj, value, schema)

@@ -36,9 +36,14 @@ OPTION_NAMES = ("gracePeriodSeconds", "preconditions", "orphanDependents", "prop
 
 
 class Operation:
-    """One request under admission. ``obj`` is None for DELETE and ``old`` for CREATE. Mutating policies and webhooks replace ``obj``."""
+    """One request under admission. ``obj`` is None for DELETE and ``old`` for CREATE. Mutating policies and webhooks replace ``obj``.
 
-    __slots__ = ("_external_forms", "annotations", "name", "namespace", "obj", "old", "operation", "request", "resource", "subresource")
+    Both objects are in the stored version. A ``version`` argument is an apiVersion, such as ``autoscaling/v1``.
+    """
+
+    __slots__ = (
+        "_external_forms", "annotations", "converted", "name", "namespace", "obj", "old", "operation", "request", "resource", "subresource",
+    )  # fmt: skip
 
     def __init__(
         self, operation: str, resource: Resource, request: Request, obj: Object | None, old: Object | None, name: str | None = None
@@ -53,6 +58,17 @@ class Operation:
         self.old: Any = old
         self.annotations: dict[str, str] = {}  # the audit annotations that policies and webhooks add
         self._external_forms: dict[int, tuple[Object, Object]] = {}  # id(object) -> (the object, the same with Go's zero values filled in)
+        self.converted: dict[tuple[int, str], tuple[Object, Object]] = {}  # (id(object), version) -> (the object, the same in that version)
+
+    @property
+    def request_version(self) -> str:
+        """The apiVersion that the client has addressed."""
+        version: str = self.request.options.get("requestVersion") or self.resource.api_version
+        return version
+
+    def needs_conversion(self, version: str) -> bool:
+        """Whether the objects differ in ``version``. A body of another kind, such as a Scale, is the same in all versions."""
+        return version != self.resource.api_version and self.body_kind is None
 
     @property
     def body_kind(self) -> BodyKind | None:
@@ -75,9 +91,15 @@ class Operation:
         return self.resource.name == "namespaces"
 
     def external_form(self, obj: Object | None, version: str) -> Object | None:
-        """Return an object as CEL expressions and webhooks see it: with this ``version``, and with the empty fields that Go writes."""
+        """Return an object as CEL expressions and webhooks see it: in this ``version``, and with the empty fields that Go writes.
+
+        Call ``VersionConverter.prepare`` for that version first.
+        """
         if obj is None:
             return None
+        if self.needs_conversion(version):
+            _, converted = self.converted[id(obj), version]
+            return converted
         kind = self.resource.kind
         cached = self._external_forms.get(id(obj))
         if cached is not None:
@@ -85,8 +107,6 @@ class Operation:
         else:
             filled = complete(obj, kind.schema) if self.body_kind is None else obj
         self._external_forms[id(obj)] = (obj, filled)  # keeps the object alive, so that its id is not reused
-        if version != kind.version and self.body_kind is None:
-            return {**filled, "apiVersion": f"{kind.group}/{version}"}
         return filled
 
     def kind_in(self, version: str) -> Object:
@@ -94,17 +114,20 @@ class Operation:
         kind, body_kind = self.resource.kind, self.body_kind
         if body_kind is not None:
             return {"group": body_kind.group, "version": "v1", "kind": body_kind.kind}
-        return {"group": kind.group, "version": version, "kind": kind.kind}
+        group, _, name = version.rpartition("/")
+        return {"group": group, "version": name, "kind": kind.kind}
+
+    def resource_in(self, version: str) -> Object:
+        """The GroupVersionResource of a version of the resource."""
+        group, _, name = version.rpartition("/")
+        return {"group": group, "version": name, "resource": self.resource.kind.plural}
 
     def admission_request(self, version: str, uid: str = "", with_objects: bool = False) -> Object:
         """Build the AdmissionRequest. CEL expressions get it without the objects, and webhooks with them."""
-        kind = self.resource.kind
-        matched = {"group": kind.group, "version": version, "resource": kind.plural}
-        requested = {**matched, "version": kind.version}
-        result: Object = {"uid": uid, "kind": self.kind_in(version), "resource": matched}
+        result: Object = {"uid": uid, "kind": self.kind_in(version), "resource": self.resource_in(version)}
         if self.subresource:
             result["subResource"] = self.subresource
-        result |= {"requestKind": self.kind_in(kind.version), "requestResource": requested}
+        result |= {"requestKind": self.kind_in(self.request_version), "requestResource": self.resource_in(self.request_version)}
         if self.subresource:
             result["requestSubResource"] = self.subresource
         if self.name:
@@ -132,4 +155,3 @@ class Operation:
 def user_of(request: Request) -> Mapping[str, Any]:
     """The request's UserInfo. For a component in this process it is made from the component's name."""
     return request.options.get("userInfo") or {"username": request.user, "groups": ["system:authenticated"] if request.user else []}
-

@@ -85,11 +85,8 @@ def hooks_of(configurations: Iterable[Object], is_mutating: bool) -> tuple[Hook,
     return tuple(hooks)
 
 
-Bind = Callable[[str], Object]  # returns the CEL variables of the request in an API version
-
-
-def matching_version(hook: Hook, operation: Operation, versions: Sequence[str], namespaces: Namespaces, bind: Bind) -> str:
-    """Return the API version in which a webhook matches the request, or "" if it does not match. Raises ApiError 403 or 404.
+def matching_version(hook: Hook, operation: Operation, versions: Sequence[str], namespaces: Namespaces) -> str:
+    """Return the API version in which a webhook's rules and selectors match the request, or "" if they do not. Raises ApiError 404.
 
     ``versions`` are the equivalent versions of the resource, beginning with the one that the request uses.
     """
@@ -98,15 +95,15 @@ def matching_version(hook: Hook, operation: Operation, versions: Sequence[str], 
     version = version_of(config.get("rules") or (), operation, candidate_versions)
     if not version or not namespace_matches(config.get("namespaceSelector"), operation, namespaces):
         return ""
-    if not object_matches(config.get("objectSelector"), operation):
-        return ""
-    if hook.conditions:
-        matched = match_conditions(hook.conditions, bind(version), hook.ignores_failures)
-        if matched.error:
-            raise forbidden(operation.resource.name, operation.name or "Unknown", matched.error)
-        if not matched.matches:
-            return ""
-    return version
+    return version if object_matches(config.get("objectSelector"), operation) else ""
+
+
+def meets_conditions(hook: Hook, operation: Operation, bindings: Object) -> bool:
+    """Whether a webhook's match conditions are true for the CEL variables ``bindings``. Raises ApiError 403."""
+    matched = match_conditions(hook.conditions, bindings, hook.ignores_failures)
+    if matched.error:
+        raise forbidden(operation.resource.name, operation.name or "Unknown", matched.error)
+    return matched.matches
 
 
 def http_request_of(hook: Hook, review: Object) -> OutboundRequest:

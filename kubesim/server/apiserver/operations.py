@@ -234,6 +234,8 @@ class Operations:
         resource, view = self.resource_of(call)
         target = call.target
         options = self._delete_options(call)
+        if view is not None:
+            options["requestVersion"] = view.kind.api_version
         if target.verb == "deletecollection":
             options |= self._list_options(call, view)
             result = call.run_once(
