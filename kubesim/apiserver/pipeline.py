@@ -157,11 +157,15 @@ class Pipeline:
         resource, obj = write.resource, write.obj
         is_dry_run = bool(write.request.options.get("dryRun"))
         key = resource.key(write.namespace, write.name)
+        has_version = bool(obj["metadata"]["resourceVersion"])
+        if has_version and not is_dry_run:
+            obj = _without_sent_version(obj)
         extension = self.extensions.get(resource.name)
         if extension is not None:
             obj = yield from extension.before_create(self.storage, obj, is_dry_run)
         if is_dry_run:
-            del obj["metadata"]["resourceVersion"]
+            if not has_version:
+                del obj["metadata"]["resourceVersion"]
             return obj if (yield ("get", key)) is None else None
         lease = 0
         if resource.name == EVENTS:
@@ -229,6 +233,17 @@ def is_from_client(request: Request, new: Object, old: Object) -> bool:
 def with_version_of(obj: Object, old: Object) -> Object:
     """Return ``obj`` with the resourceVersion of ``old``, as the response to a write that was not stored."""
     return {**obj, "metadata": {**obj["metadata"], "resourceVersion": old["metadata"]["resourceVersion"]}}
+
+
+def _without_sent_version(obj: Object) -> Object:
+    """Clear the resourceVersion that a client has sent with a new object. Raise ApiError 500 if it is a revision, a uint64 above 0.
+
+    Upstream: apiserver/pkg/storage/etcd3/store.go (Create), which a dry run does not reach.
+    """
+    digits = str(obj["metadata"]["resourceVersion"]).lstrip("0")
+    if digits.isascii() and digits.isdigit() and len(digits) <= 20 and int(digits) < 1 << 64:
+        raise ApiError(500, "", "resourceVersion should not be set on objects to be created")
+    return {**obj, "metadata": {**obj["metadata"], "resourceVersion": ""}}
 
 
 def _in_request_version(resource: Resource, request: Request) -> Resource:

@@ -54,10 +54,34 @@ def test_a_long_base_leaves_room_for_the_suffix(api) -> None:
     assert len(made["metadata"]["name"]) == 63
 
 
+def test_a_dry_run_returns_the_resource_version_that_was_sent(api) -> None:
+    before = api.revision()
+    assert api(create("configmaps", "default", config_map(resourceVersion="5"), dryRun=True))["metadata"]["resourceVersion"] == "5"
+    assert api.revision() == before
+
+
+@pytest.mark.parametrize("version", ["0", "x", "-1", str(1 << 64)])
+def test_a_resource_version_that_is_no_revision_is_replaced(api, version) -> None:
+    assert api(create("configmaps", "default", config_map(resourceVersion=version)))["metadata"]["resourceVersion"] == str(api.revision())
+
+
 CREATE_REFUSED = [
     ("taken", "default", config_map("kept"), (409, 'configmaps "kept" already exists')),
     ("no name", "default", config_map(""), (422, f'ConfigMap "" is invalid: metadata.name: Required value: {NAME_REQUIRED}')),
     ("versioned", "default", config_map(resourceVersion="5"), (500, "resourceVersion should not be set on objects to be created")),
+    ("versioned, absent namespace", "nowhere", config_map(resourceVersion="5"), (404, 'namespaces "nowhere" not found')),
+    (
+        "versioned, no name",
+        "default",
+        config_map("", resourceVersion="5"),
+        (422, f'ConfigMap "" is invalid: metadata.name: Required value: {NAME_REQUIRED}'),
+    ),
+    (
+        "versioned, taken",
+        "default",
+        config_map("kept", resourceVersion="5"),
+        (500, "resourceVersion should not be set on objects to be created"),
+    ),
     (
         "other namespace",
         "default",

@@ -33,8 +33,6 @@ def _check_body(resource: Resource, request: Request, body: Object, metadata: Ob
         raise forbidden(resource.name, metadata.get("name") or "", resource.kind.refuses_create)
     if body.get("kind") != resource.kind.kind or body.get("apiVersion") != resource.api_version:
         meta.check_type(resource, body)
-    if metadata.get("resourceVersion"):
-        raise ApiError(500, "", "resourceVersion should not be set on objects to be created")
     if resource.namespaced and not request.namespace:
         raise bad_request("an empty namespace may not be set during creation")
     meta.check_namespace(request.namespace, metadata.get("namespace"))
@@ -57,6 +55,8 @@ def _before_create(api: Pipeline, resource: Resource, request: Request, new: Obj
     if name and not sent_metadata.get("name") and kind.generates_names:
         name = name[: meta.GENERATED_BASE_SIZE_MAX] + api.name_stream.suffix()  # a seeded random suffix
     metadata = meta.for_create(resource, sent_metadata, name, request.namespace, api.storage.uid_stream.uuid(), api.storage.now_text())
+    if sent_metadata.get("resourceVersion"):  # admission and a dry run see it; only the commit refuses it
+        metadata["resourceVersion"] = sent_metadata["resourceVersion"]
     obj = kind.prepare_create({**new, "metadata": metadata})
     if errors := create_errors(kind, obj):
         # Upstream's messages show the empty lists and maps that the client sent. Only the option "decoded" still has them.
