@@ -242,6 +242,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         """Close the cluster: it can still be read, but not run. Added controllers and operators stop."""
         self._closed = True
         self.supervisor.close()
+        self.supervisor.raise_failure()
 
     # -- objects --
 

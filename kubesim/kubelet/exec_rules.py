@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from kubesim.api.errors import ApiError
 from kubesim.callables import check_plain
 from kubesim.types import Object
 
@@ -48,6 +47,7 @@ class ExecRule:
 
     Attributes:
         calls: The commands to which this rule has responded, oldest first.
+        on_error: Called with an exception that ``respond`` has raised.
     """
 
     prefix: list[str]
@@ -57,6 +57,7 @@ class ExecRule:
     container: str = "*"
     reads_stdin: bool = False
     calls: list[ExecCall] = field(default_factory=list)
+    on_error: Callable[[BaseException], object] | None = field(default=None, repr=False, compare=False)
 
     def matches(self, call: ExecCall) -> bool:
         """Whether the rule applies to a call. If the rule names a program without a directory, it matches in any directory."""
@@ -68,14 +69,24 @@ class ExecRule:
         return words == self.prefix and all(fnmatchcase(name, pattern) for name, pattern in filters)
 
     def result(self, call: ExecCall) -> ExecResult | None:
-        """Return the result of ``respond``, or None if it has none. An exception in it becomes an ApiError 500 with the traceback."""
+        """Return the result of ``respond``, or None if it has none.
+
+        If it raises, the exception goes to ``on_error``, and the command exits with 1 and the traceback on standard error.
+        """
         try:
             result = self.respond(call)
             if result is not None and not isinstance(result, ExecResult):
                 result = ExecResult(result)
-        except Exception as error:
+        except KeyboardInterrupt:
+            raise
+        except BaseException as error:  # pytest.fail raises a BaseException
             details = "".join(traceback.format_exception(error, limit=-3))
-            raise ApiError(500, "InternalError", f"the function given to on_exec has failed:\n{details}") from None
+            error.add_note(
+                f"raised in the function given to on_exec, for `{shlex.join(call.command)}` in Pod {call.pod['metadata']['name']}"
+            )
+            if self.on_error is not None:
+                self.on_error(error)
+            return ExecResult(stderr=f"the function given to on_exec has failed:\n{details}", exit_code=1)
         if result is not None:
             self.calls.append(call)
         return result

@@ -156,9 +156,14 @@ class Embedded:
         return result
 
     def _check_operators(self) -> None:
-        """Raise if an operator has exited or hangs."""
+        """Raise if an operator has exited or hangs, or if a function given to ``on_exec`` has raised."""
+        self._raise_failure()
         for operator in [*self._operators]:
             operator.check()
+
+    def _raise_failure(self) -> None:
+        if "supervisor" in vars(self._process):
+            self._process.supervisor.raise_failure()
 
     def _forbid_in_server_thread(self, client: Any, method: str) -> None:
         """Make a client's method raise in the server's thread, which cannot respond while it waits."""
@@ -337,16 +342,19 @@ class Embedded:
         return self._thread.is_alive()
 
     def close(self) -> None:
-        """Stop the server and its thread. Can be called twice."""
+        """Stop the server and its thread. Can be called twice. Raises an unreported exception of an ``on_exec`` function."""
         for close in self._clients:
             close()
         self._clients = []
-        if self._thread.is_alive():
-            if self._has_controllers:
+        try:
+            if self._thread.is_alive() and self._has_controllers:
                 self.call(self._process.supervisor.close)
-            self._loop.call_soon_threadsafe(self._process.server.end)
-            self._thread.join()
-        self._remove_temporary_home()
+        finally:
+            if self._thread.is_alive():
+                self._loop.call_soon_threadsafe(self._process.server.end)
+                self._thread.join()
+            self._remove_temporary_home()
+        self._raise_failure()
 
     def _remove_temporary_home(self) -> None:
         if self._is_home_temporary:

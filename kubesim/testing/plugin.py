@@ -4,6 +4,7 @@ pytest imports this module at every start, so the rest of kubesim is imported on
 """
 
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from functools import partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -41,8 +42,9 @@ def kubesim_factory(tmp_path_factory: pytest.TempPathFactory, _kubesim_certifica
         return running[-1]
 
     yield start
-    for served in reversed(running):
-        served.close()
+    with ExitStack() as stack:  # closes all of them, newest first, even if one raises
+        for served in running:
+            stack.callback(served.close)
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.server.apiserver.exec.containers import Containers
-from kubesim.testing import ExecResult, builders
+from kubesim.testing import ExecResult, builders, explore
 
 kubernetes = pytest.importorskip("kubernetes")
 stream = pytest.importorskip("kubernetes.stream").stream
@@ -59,9 +59,56 @@ def test_mistakes_are_named(cluster):
     for command, result, message in ((5, "", "command is 5"), ("a", 5, "strings or bytes")):
         with pytest.raises(ValueError, match=message):
             cluster.on_exec(command, result)
-    cluster.on_exec("crash", lambda call: 1 / 0)
-    with pytest.raises(Exception, match=r"(?s)on_exec has failed.*ZeroDivisionError"):
-        run(cluster, "web", "crash")
+
+
+def wrong(call):
+    raise AssertionError("wrong argument")
+
+
+def call_tool():
+    with kubernetes.client.ApiClient() as client:
+        return execute(kubernetes.client.CoreV1Api(client), "db-0", "tool")
+
+
+def test_an_exception_outside_a_run_is_raised_at_the_end():
+    with pytest.raises(pytest.fail.Exception, match="no tool"), Cluster(nodes=1) as cluster:
+        cluster.apply(builders.pod("web"))
+        cluster.run_until_converged().on_exec("tool", lambda call: pytest.fail("no tool"))
+        assert run(cluster, "web", "tool")[2] == 1
+
+
+def test_an_exception_ends_the_run(cluster):
+    cluster.on_exec("tool", wrong)
+    start = cluster.now
+    cluster.spawn(call_tool)
+    with pytest.raises(AssertionError, match="wrong argument") as caught:
+        cluster.run_for("1h")
+    assert (cluster.now, caught.value.__notes__) == (start, ["raised in the function given to on_exec, for `tool` in Pod db-0"])
+    with pytest.raises(AssertionError, match="wrong argument"):
+        cluster.spawn(call_tool).join()
+
+
+def test_an_exception_is_a_finding_of_explore():
+    def scenario(cluster):
+        cluster.apply(builders.pod("db-0"))
+        cluster.run_until_converged().on_exec("tool", wrong)
+        cluster.spawn(call_tool).join()
+
+    with pytest.raises(AssertionError, match="wrong argument"):
+        explore(scenario, budget=0)
+
+
+def test_an_exception_in_a_served_cluster_reaches_the_client_and_the_test(kubesim):
+    kubesim.cluster.apply(builders.pod("db-0"))
+    kubesim.cluster.on_exec("tool", wrong)
+    kubesim.wait_for("Pod db-0 Running")
+    api = kubernetes.client.CoreV1Api(kubesim.api_client)
+    for next_call in (lambda: kubesim.cluster.advance("1s"), kubesim.close):
+        stdout, stderr, code = execute(api, "db-0", "tool")
+        assert (stdout, stderr.splitlines()[-1], code) == ("", "AssertionError: wrong argument", 1)
+        with pytest.raises(AssertionError, match="wrong argument"):
+            next_call()
+    assert not kubesim.is_running
 
 
 def test_the_official_client_gets_output_and_exit_status(kubesim):

@@ -149,7 +149,8 @@ class UserCodeMixin:
         Args:
             command: The start of the command, such as ``"redis-cli ping"``. With ``""`` the rule answers every command.
             result: Its standard output, or an ``ExecResult``. Or a function from an ``ExecCall`` to one of these; if that returns
-                None, earlier rules and then the built-in programs answer.
+                None, earlier rules and then the built-in programs answer. If it raises, the command exits with 1, and the exception
+                propagates from the current ``run_*`` call, or from the next call of a served cluster.
             pod: The Pod's name, or a pattern such as ``"db-*"``.
             container: The same for the container.
             namespace: The same for the namespace.
@@ -158,6 +159,6 @@ class UserCodeMixin:
         Returns:
             The rule. Its ``calls`` are the commands that it has answered.
         """
-        rule = ExecRule(command_prefix(command), responder(result), namespace, pod, container, reads_stdin)
+        rule = ExecRule(command_prefix(command), responder(result), namespace, pod, container, reads_stdin, on_error=self.supervisor.fail)
         self.supervisor.plane.kubelets.exec_rules.append(rule)
         return rule

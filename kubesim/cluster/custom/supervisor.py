@@ -43,6 +43,8 @@ class Supervisor:
         self._crash_counts: Counter[Controller] = Counter()  # the number of active crash faults of each controller
         self._timers_ignored_at_count = -1  # pending timers do not delay convergence while the count of changes has this value
         self._collected_before_lag = 0  # how many objects the garbage collector had deleted when no watch was last found lagging
+        self._failure: BaseException | None = None  # the exception given to ``fail``, until it is raised
+        self._is_driving = False  # whether ``drive`` is running the simulation
 
     def free_name(self, wanted: str | None, default: str) -> str:
         """Return an unused name for a new controller. Raises ValueError if ``wanted`` is taken or invalid."""
@@ -130,6 +132,26 @@ class Supervisor:
             self._collected_before_lag = self.progress.collected_count
         return lag_ns if self.progress.collected_count - self._collected_before_lag > GC_DELETIONS_MAX else 0
 
+    def fail(self, error: BaseException) -> None:
+        """Keep an exception of a user's function that ran while a request was handled, where raising it would not reach the test.
+
+        It ends the current ``drive`` call. Otherwise the next ``raise_failure`` raises it. Of several, only the first is kept.
+        """
+        if self._failure is None:
+            self._failure = error
+            if self._is_driving:
+                self.kernel.soon(self._interrupt_run)
+
+    def _interrupt_run(self) -> None:
+        if self._is_driving:  # a server also runs kernel events by itself, with no caller to get the exception
+            self.raise_failure()
+
+    def raise_failure(self) -> None:
+        """Raise the exception that was given to ``fail``, once."""
+        error, self._failure = self._failure, None
+        if error is not None:
+            raise error
+
     def errors(self) -> str:
         """The last error of each controller that had one, as lines to append to a message."""
         return "".join(f"\nlast error of {each.name}:\n{each.last_error}" for each in self.controllers.values() if each.last_error)
@@ -161,6 +183,15 @@ class Supervisor:
 
         Return the reason why the last call of ``run`` stopped, or "" if ``until_ns`` passed with such work left.
         """
+        self.raise_failure()
+        was_driving, self._is_driving = self._is_driving, True
+        try:
+            return self._drive(run, until_ns, predicate, **run_options)
+        finally:
+            self._is_driving = was_driving
+            self.raise_failure()  # it takes precedence over an exception that the failed request has caused in a client
+
+    def _drive(self, run: Callable[..., str], until_ns: int, predicate: Callable[[], bool] | None, **run_options: bool) -> str:
         for controller in self.controllers.values():
             controller.before_run(until_ns)
         if self.plane.hosts is None or not self.controllers:  # only controllers on a simulated network have blocking work

@@ -44,7 +44,7 @@ class Shell(Session):
         return any(rule.reads_stdin and rule.matches(self._exec_call(command)) for rule in self._rules)
 
     def run(self, command: Sequence[str], stdin: bytes = b"") -> CommandResult:
-        """Run a command, given as a list of arguments. Raises ApiError 500 if the function of an ``on_exec`` rule fails."""
+        """Run a command, given as a list of arguments."""
         if rule_result := first_result(self._rules, self._exec_call(command, stdin)):
             return CommandResult(_as_bytes(rule_result.stdout), _as_bytes(rule_result.stderr), rule_result.exit_code)
         name = command[0].rpartition("/")[2] if command else ""
