@@ -47,7 +47,7 @@ def write_file(path: str | Path, content: bytes) -> None:
 
 
 @contextmanager
-def filling(folder: Path, last: str) -> Iterator[Path]:
+def staged_folder(folder: Path, last: str) -> Iterator[Path]:
     """Yield a staging directory whose files are moved into ``folder`` when the block ends without an error.
 
     The file named ``last`` is moved last, so its presence shows that the folder is complete.

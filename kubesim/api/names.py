@@ -48,14 +48,14 @@ def _regex_message(message: str, pattern: str, *examples: str) -> str:
     return f"{message} (e.g. {shown}, regex used for validation is '{pattern}')"
 
 
-LABEL_WRONG = _regex_message(
+DNS_LABEL_MESSAGE = _regex_message(
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an "
     "alphanumeric character",
     _DNS_LABEL,
     "my-name",
     "123-abc",
 )
-SUBDOMAIN_WRONG = _regex_message(
+SUBDOMAIN_MESSAGE = _regex_message(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an "
     "alphanumeric character",
     _DNS_SUBDOMAIN,
@@ -78,21 +78,21 @@ WILDCARD_MESSAGE = _regex_message(
     _WILDCARD,
     "*.example.com",
 )
-LABEL_1035_WRONG = _regex_message(
+LABEL_1035_MESSAGE = _regex_message(
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an "
     "alphanumeric character",
     _DNS_1035,
     "my-name",
     "abc-123",
 )
-QUALIFIED_WRONG = _regex_message(
+QUALIFIED_MESSAGE = _regex_message(
     "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character",
     _QUALIFIED,
     "MyName",
     "my.name",
     "123-abc",
 )
-LABEL_VALUE_WRONG = _regex_message(
+LABEL_VALUE_MESSAGE = _regex_message(
     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an "
     "alphanumeric character",
     _LABEL_VALUE,
@@ -100,12 +100,12 @@ LABEL_VALUE_WRONG = _regex_message(
     "my_value",
     "12345",
 )
-CONFIG_KEY_WRONG = _regex_message(
+CONFIG_KEY_MESSAGE = _regex_message(
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'", _CONFIG_KEY, "key.name", "KEY_NAME", "key-name"
 )
-ENV_NAME_WRONG = "a valid environment variable name must consist only of printable ASCII characters other than '='"
+ENV_NAME_MESSAGE = "a valid environment variable name must consist only of printable ASCII characters other than '='"
 HEADER_NAME_MESSAGE = _regex_message("a valid HTTP header must consist of alphanumeric characters or '-'", "[-A-Za-z0-9]+", "X-Header-Name")
-PERCENT_WRONG = _regex_message("a valid percent string must be a numeric string followed by an ending '%'", _PERCENT, "1%", "93%")
+PERCENT_MESSAGE = _regex_message("a valid percent string must be a numeric string followed by an ending '%'", _PERCENT, "1%", "93%")
 CIDR_MESSAGE = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 HOST_BITS_MESSAGE = "must not have bits set beyond the prefix length"
 PORT_RANGE_MESSAGE = "must be between 1 and 65535, inclusive"
@@ -125,7 +125,7 @@ def check_dns_label(text: str) -> list[str]:
     problems = _length_errors(text, LABEL_SIZE_MAX)
     if _is_dns_label(text):
         return problems
-    return [*problems, "must not contain dots" if _is_dns_subdomain(text) else LABEL_WRONG]
+    return [*problems, "must not contain dots" if _is_dns_subdomain(text) else DNS_LABEL_MESSAGE]
 
 
 def check_dns_subdomain(text: str) -> list[str]:
@@ -133,7 +133,7 @@ def check_dns_subdomain(text: str) -> list[str]:
     if len(text) <= SUBDOMAIN_SIZE_MAX and _is_dns_subdomain(text):
         return []
     problems = _length_errors(text, SUBDOMAIN_SIZE_MAX)
-    return problems if _is_dns_subdomain(text) else [*problems, SUBDOMAIN_WRONG]
+    return problems if _is_dns_subdomain(text) else [*problems, SUBDOMAIN_MESSAGE]
 
 
 def check_subdomain_with_underscore(text: str) -> list[str]:
@@ -149,7 +149,7 @@ def check_wildcard_subdomain(text: str) -> list[str]:
 def check_dns_1035_label(text: str) -> list[str]:
     """A DNS-1035 label, which must start with a letter. Older Kubernetes versions require it for the names of Services."""
     problems = _length_errors(text, LABEL_SIZE_MAX)
-    return problems if _is_dns_1035(text) else [*problems, LABEL_1035_WRONG]
+    return problems if _is_dns_1035(text) else [*problems, LABEL_1035_MESSAGE]
 
 
 def check_path_segment(text: str) -> list[str]:
@@ -164,7 +164,7 @@ def _qualified_name_errors(text: str) -> tuple[str, ...]:
     parts = text.split("/")
     problems: list[str] = []
     if len(parts) > 2:
-        return (f"a qualified name {QUALIFIED_WRONG[:-1]}) with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')",)
+        return (f"a qualified name {QUALIFIED_MESSAGE[:-1]}) with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')",)
     if len(parts) == 2:
         if not parts[0]:
             problems.append("prefix part must be non-empty")
@@ -176,7 +176,7 @@ def _qualified_name_errors(text: str) -> tuple[str, ...]:
     else:
         problems += [f"name part {message}" for message in _byte_length_errors(name, LABEL_SIZE_MAX)]
     if not _is_qualified(name):
-        problems.append(f"name part {QUALIFIED_WRONG}")
+        problems.append(f"name part {QUALIFIED_MESSAGE}")
     return tuple(problems)
 
 
@@ -188,7 +188,7 @@ def check_qualified_name(text: str) -> list[str]:
 @lru_cache(_CACHE_SIZE)
 def _label_value_errors(text: str) -> tuple[str, ...]:
     problems = _byte_length_errors(text, LABEL_SIZE_MAX)
-    return tuple(problems if _is_label_value(text) else [*problems, LABEL_VALUE_WRONG])
+    return tuple(problems if _is_label_value(text) else [*problems, LABEL_VALUE_MESSAGE])
 
 
 def check_label_value(text: str) -> list[str]:
@@ -219,7 +219,7 @@ def check_port_number(number: int) -> list[str]:
 
 def check_env_name(text: str) -> list[str]:
     """An environment variable's name, as relaxed in v1.34: any printable ASCII except '='."""
-    return [] if _is_relaxed_env_name(text) else [ENV_NAME_WRONG]
+    return [] if _is_relaxed_env_name(text) else [ENV_NAME_MESSAGE]
 
 
 def check_header_name(text: str) -> list[str]:
@@ -231,7 +231,7 @@ def check_config_key(text: str) -> list[str]:
     """A key of a ConfigMap or a Secret."""
     problems = _length_errors(text, SUBDOMAIN_SIZE_MAX)
     if not _is_config_key(text):
-        problems.append(CONFIG_KEY_WRONG)
+        problems.append(CONFIG_KEY_MESSAGE)
     if text == ".":
         problems.append("must not be '.'")
     elif text == "..":
@@ -321,7 +321,7 @@ def _cidr_problem(text: str) -> str:
 
 def check_percent(text: str) -> list[str]:
     """A percentage such as "25%"."""
-    return [] if _is_percent(text) else [PERCENT_WRONG]
+    return [] if _is_percent(text) else [PERCENT_MESSAGE]
 
 
 def is_percent(text: str) -> bool:

@@ -20,7 +20,7 @@ TEMPORARY_TAINT_PREFIXES = (
     "ToBeDeletedByClusterAutoscaler", "DeletionCandidateOfClusterAutoscaler", "aws-node-termination-handler/", "weave.works/kured",
     "cloud.google.com/impending-node-termination", *(f"{each}-taint.cluster-autoscaler." for each in ("startup", "status", "ignore")),
 )  # fmt: skip
-KWOK = "kwok.x-k8s.io/node"  # a Node annotation; the value "fake" marks a node that kwok simulates
+KWOK_ANNOTATION = "kwok.x-k8s.io/node"  # a Node annotation; the value "fake" marks a node that kwok simulates
 OLD_LABELS = {"kubernetes.io/os": "beta.kubernetes.io/os", "kubernetes.io/arch": "beta.kubernetes.io/arch"}  # current key -> beta key
 KARPENTER_FINALIZER = "karpenter.sh/termination"  # Karpenter removes it from a Node when the machine is gone
 _ZONE_OR_REGION_KEY = re.compile(r"(^|[/.-])(zone|zone-?id|region)$", re.IGNORECASE)
@@ -41,7 +41,7 @@ def registered_labels(labels: Mapping[str, str]) -> dict[str, str]:
 
 def is_for_kwok(node: Object) -> bool:
     """Whether a Node is annotated to be simulated by kwok instead of having a kubelet."""
-    return annotations_of(node).get(KWOK) == "fake"
+    return annotations_of(node).get(KWOK_ANNOTATION) == "fake"
 
 
 def is_control_plane(node: Object) -> bool:

@@ -10,7 +10,7 @@ from kubesim.types import Object
 SPEC_AND_STATUS_FIELDS = (("containers", "containerStatuses"), ("initContainers", "initContainerStatuses"))
 
 
-def held_spec(pod: Object, counts_spec: bool = True) -> Object:
+def effective_pod_spec(pod: Object, counts_spec: bool = True) -> Object:
     """Return the Pod's spec with each container's requests replaced by what it effectively occupies on the Node.
 
     For each resource that is max(spec, status.resources, status.allocatedResources). The spec's CPU and memory are left out of the maximum

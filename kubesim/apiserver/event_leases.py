@@ -15,7 +15,7 @@ from kubesim.kernel.time import SECOND
 EVENT_TTL_SECONDS = 3_600
 REUSE_NS = 60 * SECOND
 REUSE_OBJECTS_MAX = 1_000
-LONGER_SECONDS = min(60, EVENT_TTL_SECONDS // 20)  # how much longer a lease lives than an Event
+LEASE_MARGIN_SECONDS = min(60, EVENT_TTL_SECONDS // 20)  # how much longer a lease lives than an Event
 
 
 class EventLeases(SharedLease):
@@ -35,7 +35,7 @@ class EventLeases(SharedLease):
 
     def grant(self) -> Generator[Any, Any, int]:
         """Grant a lease that outlives an Event written now, and return its ID. Concurrent requests may get the same lease."""
-        lease: int = yield ("grant", EVENT_TTL_SECONDS + LONGER_SECONDS)  # an etcd request, which the apiserver executes
+        lease: int = yield ("grant", EVENT_TTL_SECONDS + LEASE_MARGIN_SECONDS)  # an etcd request, which the apiserver executes
         if lease == self._newest_lease_id:
             self.current()  # count one more use
         else:

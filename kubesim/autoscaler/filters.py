@@ -53,17 +53,17 @@ class Filters:
         mask = self.rule_mask(pod)
         if mask is None:
             return None
-        existing_terms = self._table.index_of_pods.carriers  # the affinity and anti-affinity terms of the Pods on nodes
+        existing_terms = self._table.index_of_pods.counts_by_term  # the affinity and anti-affinity terms of the Pods on nodes
         return None if existing_terms and self._matches_existing_anti_affinity(pod) else mask
 
     def rule_mask(self, pod: Pod) -> NodeVerdicts | None:
         """Like ``plain_mask``, but ignore the anti-affinity of other Pods."""
-        mask: NodeVerdicts | None = pod.mask or self.give_mask(pod)
+        mask: NodeVerdicts | None = pod.mask or self.assign_mask(pod)
         if mask is not None and mask.position != self._table.node_log.end:  # nodes have changed since the mask was computed
             mask.refresh()
         return mask
 
-    def give_mask(self, pod: Pod) -> NodeVerdicts | None:
+    def assign_mask(self, pod: Pod) -> NodeVerdicts | None:
         """Set and return ``pod.mask``, and set ``pod.is_simple``. Return None if the Pod needs all filters."""
         facts = pod.facts
         if facts.features or facts.node_rules.selects_by_name or not self.has_plain_pods:

@@ -144,7 +144,7 @@ class Fleet:
     def _uncordon(self, node: Node) -> None:
         if node.name in self.starting:
             self.ready_ns[node.name] = self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns
-            self.history.took_effect()
+            self.history.record_node_ready()
             self.environment.update_node(node, cordoned=False)
 
     def has_started(self, obj: Object) -> bool:

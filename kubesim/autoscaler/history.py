@@ -79,7 +79,7 @@ class History:
         self._removal = ""  # describes the last removal, for the diagnosis
         self._has_effect = False  # whether a node became ready or was removed since the last launch
 
-    def took_effect(self) -> None:
+    def record_node_ready(self) -> None:
         """Record that a launched node became ready."""
         self._has_effect = self.has_acted = True
 
@@ -116,7 +116,7 @@ class History:
         else:
             self.restart()
 
-    def billed(self, states: Mapping[str, Sequence[NodeState]], origin_ns: int) -> dict[str, list[NodeState]]:
+    def states_for_billing(self, states: Mapping[str, Sequence[NodeState]], origin_ns: int) -> dict[str, list[NodeState]]:
         """Return a copy of ``states``, the recorded versions of each Node by name, completed for the computation of costs.
 
         A Node without a price annotation gets one. A launched machine gets a first state at its launch, because it is paid for before its

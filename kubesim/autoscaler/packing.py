@@ -42,7 +42,7 @@ def equivalence_groups(view: View, pods: Iterable[Pod]) -> list[list[Pod]]:
     return list(groups.values())
 
 
-def fitting(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate) -> list[list[Pod]]:
+def groups_that_fit(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate) -> list[list[Pod]]:
     """Return the equivalence groups of which one Pod fits on an otherwise empty new node."""
     mark = trial.mark()
     search = trial.search([trial.add_node(template)])

@@ -144,14 +144,14 @@ class Columns(ColumnsBase):
     price_N: Any
     is_spot_N: Any
     movable_count_N: Any
-    intricate_count_N: Any  # the number of its movable Pods for which ``is_simple`` is False
+    non_simple_count_N: Any  # the number of its movable Pods for which ``is_simple`` is False
     cost_N: Any  # the sum of its movable Pods' eviction costs
     changed_ns_N: Any  # when a movable Pod was last added or removed
     # Until this time the node is not considered for removal, because Cluster Autoscaler found it necessary or Karpenter nominated it.
     held_ns_N: Any
     DEFAULTS = (
         ("phase_N", ABSENT), ("group_N", -1), ("price_N", 0.0), ("movable_count_N", 0), ("cost_N", 0.0),
-        ("type_N", -1), ("is_spot_N", False), ("intricate_count_N", 0), ("changed_ns_N", LONG_AGO_NS), ("held_ns_N", LONG_AGO_NS),
+        ("type_N", -1), ("is_spot_N", False), ("non_simple_count_N", 0), ("changed_ns_N", LONG_AGO_NS), ("held_ns_N", LONG_AGO_NS),
     )  # fmt: skip
 
     def __init__(self, capacity: int) -> None:

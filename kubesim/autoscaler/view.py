@@ -174,11 +174,11 @@ class View(ViewBase):
         if pod.is_daemon:
             self.daemons.observe_pod(pod)
         elif pod.mask is None:
-            self.filters.give_mask(pod)  # caches in ``pod.mask`` which nodes the Pod may use
+            self.filters.assign_mask(pod)  # caches in ``pod.mask`` which nodes the Pod may use
         if DO_NOT_DISRUPT in pod.annotations:
             self.undisruptable.add(pod.uid)
 
-    def _drop_stand_in(self, pod: Pod, node: Node) -> None:
+    def _drop_placeholder_of(self, pod: Pod, node: Node) -> None:
         """Remove the placeholder of a Pod that has now arrived on its node. The base class calls this."""
         for info in [each for each in node.expected if (each.namespace, each.owner()) == (pod.info.namespace, pod.owner)]:
             node.expected.remove(info)

@@ -70,4 +70,4 @@ def _only_retries_remain(cluster: Cluster) -> bool:
             metadata = obj["metadata"]
             if worker.queue.retries(meta.key(metadata["namespace"], metadata["name"])) and "activeDeadlineSeconds" not in obj["spec"]:
                 retrying.add(metadata["uid"])
-    return cluster.kernel.pending_count - cluster.kernel.standing_count == len(retrying)
+    return cluster.kernel.pending_count - cluster.kernel.background_count == len(retrying)

@@ -37,7 +37,7 @@ ADDED = 2
 DELETED = 4  # the object was deleted
 FIRST_FIELD_BIT = 8  # each field that is declared with ``looks_at`` gets one bit, starting with this one
 EVERY_CHANGE = CHANGED | ADDED | DELETED
-# Keyed handlers may set this bit and higher ones to trigger other handlers; see ``told_by``.
+# Keyed handlers may set this bit and higher ones to trigger other handlers; see ``triggered_by``.
 FIRST_SIGNAL = FIRST_FIELD_BIT << TRACKED_FIELDS_MAX
 EMPTY: Mapping[str, Object] = {}
 # By resource, the fields that any of its handlers read. Informers share them, so that two versions of an object are compared only once.
@@ -80,7 +80,7 @@ def only_while_any(resource: str) -> Callable[[Function], Function]:
     return decorate
 
 
-def told_by(signal: int) -> Callable[[Function], Function]:
+def triggered_by(signal: int) -> Callable[[Function], Function]:
     """Declare that a handler is called only for changes whose mask, ``Informer.changed``, has a bit of ``signal``.
 
     ``signal`` is a bit such as ``DELETED``, or a custom bit from ``FIRST_SIGNAL`` on that a keyed handler sets.
@@ -88,7 +88,7 @@ def told_by(signal: int) -> Callable[[Function], Function]:
     """
 
     def decorate(function: Function) -> Function:
-        function.told_by = signal  # type: ignore[attr-defined]
+        function.triggered_by = signal  # type: ignore[attr-defined]
         return function
 
     return decorate

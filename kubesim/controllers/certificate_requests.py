@@ -1,6 +1,6 @@
 """Shared code of the CertificateSigningRequest (CSR) approver, signer and cleaner.
 
-X.509 parsing and signing are delegated to an ``Authority``, injected with ``give_authority``. Without one, no CSR is approved or signed.
+X.509 parsing and signing are delegated to an ``Authority``, injected with ``set_authority``. Without one, no CSR is approved or signed.
 
 Upstream: pkg/apis/certificates/helpers.go, pkg/controller/certificates/certificate_controller_utils.go.
 """
@@ -53,7 +53,7 @@ class CertificateController(ControllerBase):
     authority: Authority | None = None
 
 
-def give_authority(controllers: Iterable[Any], authority: Authority) -> None:
+def set_authority(controllers: Iterable[Any], authority: Authority) -> None:
     """Set the certificate authority on the CSR controllers among ``controllers``."""
     for controller in controllers:
         if isinstance(controller, CertificateController):

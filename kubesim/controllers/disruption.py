@@ -17,7 +17,7 @@ from kubesim.api.conditions import set_condition
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import as_go_prints
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import told_by
+from kubesim.client.informer import triggered_by
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers, Members
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View, enqueue_nothing, enqueue_own_key
 from kubesim.controllers.view import BUDGET_MEMBERS
@@ -34,7 +34,7 @@ SCALABLE_RESOURCES = {
 }
 
 
-@told_by(BUDGET_MEMBERS)  # called only for the Pod events that the index has flagged
+@triggered_by(BUDGET_MEMBERS)  # called only for the Pod events that the index has flagged
 def pod_to_budget(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Pod's PDB. If several match, enqueue the first, and the Pod too so that it gets a warning Event."""
     touched = view.derived(BudgetMembers).touched  # the keys of the PDBs that this event affects

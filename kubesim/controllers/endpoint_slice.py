@@ -11,7 +11,7 @@ from typing import Any
 
 from kubesim.api.meta import controller_reference
 from kubesim.apiserver.requests import Request, create, delete, update
-from kubesim.client.informer import told_by
+from kubesim.client.informer import triggered_by
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
 from kubesim.controllers.endpoint_plan import plan
 from kubesim.controllers.owned_pods import ready_condition
@@ -33,10 +33,10 @@ HEADLESS_LABEL = "service.kubernetes.io/headless"
 RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY, HEADLESS_LABEL))
 
 
-@told_by(SERVICE_ENDPOINTS)
+@triggered_by(SERVICE_ENDPOINTS)
 def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
-    # The index has already processed the event. Through ``told_by``, this function is called only if the index signals a change.
+    # The index has already processed the event. Through ``triggered_by``, this function is called only if the index signals a change.
     return view.derived(ServiceEndpoints).touched
 
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import create, delete, update
-from kubesim.client.informer import told_by
+from kubesim.client.informer import triggered_by
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
 from kubesim.controllers.endpoint_slice import HEADLESS_LABEL, TRIGGER_TIME
 from kubesim.controllers.owned_pods import ready_condition
@@ -33,7 +33,7 @@ Port = tuple[str, str, int, str]  # name, protocol, port, appProtocol
 AddressesByPorts = dict[PortsKey, tuple[list[Object], list[Object]]]  # ports -> (ready addresses, not-ready addresses)
 
 
-@told_by(SERVICE_ENDPOINTS)  # called only for the events that the ``ServiceEndpoints`` index has flagged
+@triggered_by(SERVICE_ENDPOINTS)  # called only for the events that the ``ServiceEndpoints`` index has flagged
 def enqueue_affected_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
     return view.derived(ServiceEndpoints).touched

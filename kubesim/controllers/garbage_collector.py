@@ -15,7 +15,7 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import make_room
 from kubesim.apiserver.requests import Request, delete, get, patch
-from kubesim.client.informer import told_by
+from kubesim.client.informer import triggered_by
 from kubesim.client.owners import release_request
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.controllers.owner_graph import (
@@ -32,7 +32,7 @@ from kubesim.types import Object
 ABSENT_CACHE_SIZE = 500
 
 
-@told_by(OWNER_GRAPH)
+@triggered_by(OWNER_GRAPH)
 def enqueue_graph_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Return the work queue keys that ``OwnerGraph``, the index of owners and dependents, found this event to affect."""
     return view.derived(OwnerGraph).touched

@@ -15,7 +15,7 @@ from typing import Any
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import delete, get
-from kubesim.client.informer import looks_at, told_by
+from kubesim.client.informer import looks_at, triggered_by
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import ENDED_MAX, PodsByNode
@@ -45,7 +45,7 @@ def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[
     return (f"node {name}",) if new is None or old is None else ()
 
 
-@told_by(PODS_BY_NODE)  # called only for the few Pod events that ``PodsByNode``, the index of Pods by node, flags as relevant
+@triggered_by(PODS_BY_NODE)  # called only for the few Pod events that ``PodsByNode``, the index of Pods by node, flags as relevant
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Return the work queue keys for a changed Pod.
 

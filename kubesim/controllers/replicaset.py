@@ -19,7 +19,7 @@ from kubesim.api.memo import make_room
 from kubesim.api.meta import controller_reference, key_of
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, get, update
-from kubesim.client.informer import IndexFunction, looks_at, told_by
+from kubesim.client.informer import IndexFunction, looks_at, triggered_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
 from kubesim.controllers.deletion_order import pods_to_delete
@@ -44,7 +44,7 @@ def by_controller(obj: Object) -> tuple[str, ...]:
 def pod_mapper(kind: str, resource: str, selector_of: SelectorOf) -> Mapper:
     """Return a Pod event handler that gives the keys to enqueue: the Pod's owner of ``kind``, or the owners that may adopt an orphan."""
 
-    @told_by(OWNED_PODS[kind])  # called only for the Pod events that ``OwnedPods`` has flagged as relevant to this kind of owner
+    @triggered_by(OWNED_PODS[kind])  # called only for the Pod events that ``OwnedPods`` has flagged as relevant to this kind of owner
     def to_owners(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         owned = view.derived(OwnedPods)
         keys = []

@@ -9,7 +9,7 @@ Upstream: pkg/controller/tainteviction/taint_eviction.go, component-helpers/sche
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from kubesim.client.informer import looks_at, only_while_any, told_by
+from kubesim.client.informer import looks_at, only_while_any, triggered_by
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import PodsByNode
@@ -35,7 +35,7 @@ def node_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable
     return list(view.derived(PodsByNode).on(new["metadata"]["name"]))
 
 
-@told_by(PODS_BY_NODE)
+@triggered_by(PODS_BY_NODE)
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Pod on a node with NoExecute taints when the Pod is added, changes its spec or is deleted.
 

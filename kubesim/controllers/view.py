@@ -14,8 +14,8 @@ from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, looks_at
 from kubesim.types import Object
 
 # Bit flags with which a derived view marks an informer event as relevant to controllers. Each is named after the view that sets it. An
-# event handler that is decorated with ``told_by(flag)`` runs only for the events that have this flag. ``FIRST_SIGNAL`` is the lowest bit
-# that informers do not use themselves.
+# event handler that is decorated with ``triggered_by(flag)`` runs only for the events that have this flag. ``FIRST_SIGNAL`` is the lowest
+# bit that informers do not use themselves.
 PODS_BY_NODE, OWNER_GRAPH, SERVICE_ENDPOINTS, BUDGET_MEMBERS, DAEMON_NODES = (FIRST_SIGNAL << shift for shift in range(5))
 # One flag per kind of Pod owner, so that a Pod event triggers only the handler of the controller that owns the Pod.
 OWNED_PODS = {

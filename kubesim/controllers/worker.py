@@ -18,7 +18,7 @@ from kubesim._core.support.delivery import KeyHandler
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
 from kubesim.client.expectations import Expectations
-from kubesim.client.informer import ADDED, DELETED, Informer, told_by
+from kubesim.client.informer import ADDED, DELETED, Informer, triggered_by
 from kubesim.client.workqueue import WorkQueue
 from kubesim.controllers.contract import Controller, Mapper
 from kubesim.controllers.discovery import Discovery
@@ -96,7 +96,7 @@ class Worker:
     def _add_activation_handler(self, informer: Informer) -> None:
         informer.add_keyed_handler(self._on_first_object)
 
-    @told_by(ADDED)  # called only when an object is added
+    @triggered_by(ADDED)  # called only when an object is added
     def _on_first_object(self, key: str, old: Object | None, new: Object | None) -> None:
         self._connect()
 
@@ -129,19 +129,19 @@ class Worker:
         caches, mapper = self.manager.caches, mappers[informer.resource]
         # Decorators store a mapper's filters as attributes of the function. The mapper is skipped:
         # - while the resource that ``only_while_any`` names has no objects;
-        # - for kinds of change other than ``told_by``;
+        # - for kinds of change other than ``triggered_by``;
         # - for objects that lack the spec field that ``only_for`` names.
         required_resource: str | None = getattr(mapper, "only_while_any", None)
         event_filter: object = mapper
         if informer.resource in self.controller.delete_only_watches:
-            event_filter = SimpleNamespace(told_by=DELETED, only_for=getattr(mapper, "only_for", None))
+            event_filter = SimpleNamespace(triggered_by=DELETED, only_for=getattr(mapper, "only_for", None))
         required_objects = None if required_resource is None else caches.informer(required_resource).objects
         informer.add_handler(KeyHandler(mapper, caches, add), required_objects, event_filter)
 
     def _add_deletion_handler(self, informer: Informer) -> None:
         informer.add_keyed_handler(self._forget_expectations)
 
-    @told_by(DELETED)  # called only when an object is deleted
+    @triggered_by(DELETED)  # called only when an object is deleted
     def _forget_expectations(self, key: str, old: Object | None, new: Object | None) -> None:
         """Drop the expectations of a deleted object of the controller's own resource."""
         self.expectations.forget(key)

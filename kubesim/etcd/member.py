@@ -455,12 +455,12 @@ class Member(MemberProcess):
         self._is_processing = True
         node = self.node
         while not self._is_writing and self.is_running and node.has_ready():
-            self._take(node.ready())
+            self._handle_ready(node.ready())
         self._is_processing = False
         if self.observer is not None:
             self.observer.stepped(self)
 
-    def _take(self, ready: Ready) -> None:
+    def _handle_ready(self, ready: Ready) -> None:
         """Handle one Ready: send a leader's messages, apply the committed entries, and start the disk write."""
         soft_state, hard_state, entries, snapshot, committed, outgoing, read_states, must_sync = ready
         self._is_writing = True

@@ -60,7 +60,7 @@ class Streams:
         self._is_progress_scheduled = False
         member.on_message["watch"] = self._open
         member.on_message["unwatch"] = self._close
-        member.on_state.append(self._move)
+        member.on_state.append(self._move_to_new_store)
         member.on_stop.append(self._on_stop)
         member.on_leader.append(self._monitor_leader)
 
@@ -137,7 +137,7 @@ class Streams:
         stream.is_idle = False
         self.member.send(stream.client, (kind, stream.stream_id, stream.message_count, payload, revision_or_error))
 
-    def _move(self) -> None:
+    def _move_to_new_store(self) -> None:
         """Move the streams to the member's new store after a snapshot has replaced it. Each continues from its next revision."""
         self._hub = None
         for stream in list(self._streams.values()):

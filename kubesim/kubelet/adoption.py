@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable
 from typing import Any
 
 from kubesim.api.meta import uid_of, with_annotations
-from kubesim.api.resizes import held_spec
+from kubesim.api.resizes import effective_pod_spec
 from kubesim.kubelet import recovery
 from kubesim.kubelet.interfaces.csi import SOURCES, CsiPlugin
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
@@ -84,7 +84,7 @@ class AdoptingAgent(NodeAgent):
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_frozen)
         # The Pod occupies the resources that its status reports. A resize in its spec has not been admitted yet.
-        worker.allocated = self.kubelets.spec_cache.of(held_spec(pod, counts_spec=False))
+        worker.allocated = self.kubelets.spec_cache.of(effective_pod_spec(pod, counts_spec=False))
         self.resources.allocate(worker.allocated)
         self.network.reserve(worker.uid, worker.state.ip)
         for container in worker.state.containers:

@@ -26,10 +26,10 @@ class CommandExit(NamedTuple):
     code: int
 
 
-def ending_of(words: Sequence[str]) -> CommandExit | None:
+def predict_exit(words: Sequence[str]) -> CommandExit | None:
     """Return when and with which code a command line exits, or None if that cannot be predicted.
 
-    >>> ending_of(["sh", "-c", "echo start; sleep 2 && exit 3"]), ending_of(["nginx"])
+    >>> predict_exit(["sh", "-c", "echo start; sleep 2 && exit 3"]), predict_exit(["nginx"])
     (CommandExit(after_ns=2000000000, code=3), None)
     """
     if not words:
@@ -68,7 +68,7 @@ def _script_exit(text: str, stops_on_error: bool) -> CommandExit | None:
                 status = "".join(words[1:]) or str(code)
                 return CommandExit(total_ns, int(status) & 255) if status.isdecimal() else None
             command = words[1:] if program == "exec" else words
-            result = CommandExit(0, 0) if program == "echo" else ending_of(command)
+            result = CommandExit(0, 0) if program == "echo" else predict_exit(command)
             if result is None:
                 return None
             total_ns += result.after_ns

@@ -1,8 +1,8 @@
 """Parses a Pod's spec into what the kubelet needs: requests, host ports, QoS class, referenced objects, probes and status templates.
 
-``ParsedPodSpec`` is the result for a Pod, and ``ContainerFacts`` for each of its containers. The result is cached and shared by all Pods of
-a template, so it contains nothing that is specific to one Pod. The Pods of a ReplicaSet share one ``containers`` list object, and binding a
-Pod does not copy it, so the identity of that list is the cache key.
+``ParsedPodSpec`` is the result for a Pod, and ``ParsedContainerSpec`` for each of its containers. The result is cached and shared by all
+Pods of a template, so it contains nothing that is specific to one Pod. The Pods of a ReplicaSet share one ``containers`` list object, and
+binding a Pod does not copy it, so the identity of that list is the cache key.
 
 Upstream: pkg/apis/core/v1/helper/qos, k8s.io/component-helpers/resource (PodRequests), pkg/kubelet/status.
 """
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from kubesim.api.memo import make_room
 from kubesim.api.resources import pod_requests, qos_class
 from kubesim.kernel.time import SECOND
-from kubesim.kubelet.commands import ending_of
+from kubesim.kubelet.commands import predict_exit
 from kubesim.kubelet.container_config import config_error
 from kubesim.kubelet.image_names import why_invalid
 from kubesim.types import Object
@@ -40,7 +40,7 @@ class ParsedProbe:
         self.period_ns = (probe.get("periodSeconds") or 10) * SECOND
         self.success_threshold: int = probe.get("successThreshold") or 1
         self.failure_threshold: int = probe.get("failureThreshold") or 3
-        predicted_exit = ending_of((probe.get("exec") or {}).get("command") or ())
+        predicted_exit = predict_exit((probe.get("exec") or {}).get("command") or ())
         self.exit_code = predicted_exit.code if predicted_exit else 0
         grace = probe.get("terminationGracePeriodSeconds")
         self.grace_ns: int | None = None if grace is None else grace * SECOND
@@ -64,7 +64,7 @@ class ObjectRef:
 _INITIALIZING, _CREATING = {"waiting": {"reason": "PodInitializing"}}, {"waiting": {"reason": "ContainerCreating"}}
 
 
-class ContainerFacts:
+class ParsedContainerSpec:
     """The parsed spec of one container.
 
     Attributes:
@@ -124,7 +124,7 @@ class ContainerFacts:
         self.has_pre_stop = bool(lifecycle.get("preStop"))
         self.pre_stop_sleep_ns = _sleep_ns(lifecycle["preStop"]) if self.has_pre_stop else 0
         self.env_refs = tuple(_env_refs(spec))
-        self.predicted_exit = ending_of([*(spec.get("command") or ()), *(spec.get("args") or ())])
+        self.predicted_exit = predict_exit([*(spec.get("command") or ()), *(spec.get("args") or ())])
         self.config_error = ""  # set by ``ParsedPodSpec``, because it depends on the Pod's securityContext
         self.image_error = why_invalid(self.image)
         self.creation_can_fail = bool(self.env_refs or self.image_error or self.pull_policy == "Never")
@@ -146,7 +146,7 @@ class RestartRule(NamedTuple):
 
 def _sleep_ns(hook: Object) -> int:
     """Return how long a lifecycle hook sleeps, by its ``sleep`` action or a command such as ``sleep 5``; otherwise 0."""
-    predicted_exit = ending_of((hook.get("exec") or {}).get("command") or ())
+    predicted_exit = predict_exit((hook.get("exec") or {}).get("command") or ())
     seconds: int = (hook.get("sleep") or {}).get("seconds") or 0
     return predicted_exit.after_ns if predicted_exit else seconds * SECOND
 
@@ -362,15 +362,15 @@ class ParsedPodSpec:
         )
 
 
-def _parse_containers(init: Any, regular: Any, ephemeral: Any, restart_policy: str) -> tuple[ContainerFacts, ...]:
-    containers: list[ContainerFacts] = []
+def _parse_containers(init: Any, regular: Any, ephemeral: Any, restart_policy: str) -> tuple[ParsedContainerSpec, ...]:
+    containers: list[ParsedContainerSpec] = []
     for spec in init:
         kind = SIDECAR if spec.get("restartPolicy") == "Always" else INIT
-        containers.append(ContainerFacts(len(containers), kind, spec, restart_policy, True))
+        containers.append(ParsedContainerSpec(len(containers), kind, spec, restart_policy, True))
     for spec in regular:
-        containers.append(ContainerFacts(len(containers), APP, spec, restart_policy, bool(init)))
+        containers.append(ParsedContainerSpec(len(containers), APP, spec, restart_policy, bool(init)))
     for spec in ephemeral:
-        containers.append(ContainerFacts(len(containers), EPHEMERAL, spec, restart_policy, False))
+        containers.append(ParsedContainerSpec(len(containers), EPHEMERAL, spec, restart_policy, False))
     return tuple(containers)
 
 

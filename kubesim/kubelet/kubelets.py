@@ -14,7 +14,7 @@ from typing import Any
 
 from kubesim.api.conditions import is_down, is_true
 from kubesim.api.meta import name_of, without_field
-from kubesim.api.node_labels import KWOK, is_for_kwok
+from kubesim.api.node_labels import KWOK_ANNOTATION, is_for_kwok
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import delete
 from kubesim.client.contract import Link
@@ -39,7 +39,7 @@ from kubesim.kubelet.stages.player import Stages
 from kubesim.types import Object
 
 NO_ADDRESS = "no IP address is left in the node's spec.podCIDR (a /24 holds 253 Pods)"
-NO_KUBELET = f'no simulated kubelet runs it, so Pods do not start there; give it the annotation {KWOK}: "fake" to get one'
+NO_KUBELET = f'no simulated kubelet runs it, so Pods do not start there; give it the annotation {KWOK_ANNOTATION}: "fake" to get one'
 KUBELET_WAIT_NS = SECOND  # ``Cluster.apply`` starts a kubelet just after it has created the Node
 CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 

@@ -23,7 +23,7 @@ from kubesim.client.events import EventRecorder
 from kubesim.kubelet.admission import NodeResources, Rejection, admit, tolerates
 from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.monitor import NodeMonitor
-from kubesim.kubelet.eviction.pressure import admit_under_pressure, condition_of
+from kubesim.kubelet.eviction.pressure import condition_of, pressure_rejection_message
 from kubesim.kubelet.facts import ParsedPodSpec
 from kubesim.kubelet.interfaces.cni import CniPlugin
 from kubesim.kubelet.interfaces.cri import PullOutcome
@@ -187,7 +187,7 @@ class NodeAgent:
             return None
         spec = worker.pod["spec"]
         tolerant = tolerates(spec, {"key": "node.kubernetes.io/memory-pressure", "effect": "NoSchedule"})
-        message = admit_under_pressure(conditions, parsed.qos, spec.get("priority") or 0, worker.is_static, tolerant)
+        message = pressure_rejection_message(conditions, parsed.qos, spec.get("priority") or 0, worker.is_static, tolerant)
         return ("Evicted", message) if message else None
 
     def ensure_monitor(self) -> NodeMonitor:

@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from kubesim.kernel.time import SECOND, format_duration, format_time
 from kubesim.kubelet import probing, restart_rules, termination
 from kubesim.kubelet.backoff import BACKOFF_NS_MAX, Backoff
-from kubesim.kubelet.facts import APP, EPHEMERAL, INIT, SIDECAR, ContainerFacts, ParsedPodSpec
+from kubesim.kubelet.facts import APP, EPHEMERAL, INIT, SIDECAR, ParsedContainerSpec, ParsedPodSpec
 from kubesim.kubelet.pod_state import (
     BECOME_READY,
     EXITED,
@@ -121,7 +121,7 @@ def _apply_new_spec(state: PodState, parsed: ParsedPodSpec, now_ns: int, calls: 
         _sync(state, now_ns, calls)
 
 
-def _restart_reason(old: ContainerFacts, new: ContainerFacts) -> str:
+def _restart_reason(old: ParsedContainerSpec, new: ParsedContainerSpec) -> str:
     if old.image != new.image:
         return "definition changed, will be restarted"
     return "resize requires restart" if must_restart(old, new) else ""

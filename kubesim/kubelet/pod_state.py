@@ -14,7 +14,7 @@ is set from a SYNC_POD call until its last SYNC event.
 from typing import Any
 
 from kubesim.kubelet.backoff import Backoff
-from kubesim.kubelet.facts import ContainerFacts, ParsedPodSpec, ParsedProbe
+from kubesim.kubelet.facts import ParsedContainerSpec, ParsedPodSpec, ParsedProbe
 from kubesim.types import Object
 
 NEVER_NS = 2**62  # later than every time a simulation reaches
@@ -56,7 +56,7 @@ Event = tuple[Any, ...]
 Call = tuple[Any, ...]
 
 WAITING, RUNNING, EXITED = 0, 1, 2  # the values of ``Container.status``
-PENDING, RUN, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "Failed"  # the values of ``PodState.phase``
+PENDING, PHASE_RUNNING, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "Failed"  # the values of ``PodState.phase``
 
 
 class Probe:
@@ -131,7 +131,7 @@ class Container:
         "status",
     )  # fmt: skip
 
-    def __init__(self, parsed: ContainerFacts) -> None:
+    def __init__(self, parsed: ParsedContainerSpec) -> None:
         self.parsed = parsed  # the container's parsed spec
         self.status = WAITING
         self.attempt = 0

@@ -11,7 +11,7 @@ Upstream: pkg/kubelet/prober/worker.go.
 """
 
 from kubesim.kubelet import termination
-from kubesim.kubelet.facts import LIVENESS, PROBE_NAMES, READINESS, SIDECAR, STARTUP, ContainerFacts
+from kubesim.kubelet.facts import LIVENESS, PROBE_NAMES, READINESS, SIDECAR, STARTUP, ParsedContainerSpec
 from kubesim.kubelet.pod_state import ASK_PROBE, RECORD, Call, Container, Event, PodState, Probe
 
 
@@ -103,7 +103,7 @@ def _apply_result(state: PodState, container: Container, kind: int, success: boo
     return True
 
 
-def _killing_message(parsed: ContainerFacts, probe: str) -> str:
+def _killing_message(parsed: ParsedContainerSpec, probe: str) -> str:
     """Return the message of the Killing Event. For a sidecar it does not say whether the container will be restarted."""
     if parsed.kind == SIDECAR:
         return f"Init container {parsed.name} failed {probe} probe"

@@ -10,7 +10,7 @@ from kubesim.kernel.time import parse_time
 from kubesim.kubelet import status
 from kubesim.kubelet.backoff import BACKOFF_FIRST_NS, BACKOFF_NS_MAX, Backoff
 from kubesim.kubelet.facts import APP
-from kubesim.kubelet.pod_state import EXITED, NEVER_NS, RUN, RUNNING, Container, History, PodState
+from kubesim.kubelet.pod_state import EXITED, NEVER_NS, PHASE_RUNNING, RUNNING, Container, History, PodState
 from kubesim.types import Object
 
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
@@ -28,7 +28,7 @@ def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
     state.ip = reported.get("podIP", "")
     statuses = {each["name"]: each for name in STATUS_LISTS for each in reported.get(name, ())}
     # In a Running Pod without container statuses, assume that the regular containers run and are ready.
-    assumed = {"state": {"running": {}}, "ready": True} if state.phase == RUN and not statuses else {}
+    assumed = {"state": {"running": {}}, "ready": True} if state.phase == PHASE_RUNNING and not statuses else {}
     for container in state.containers:
         default = assumed if container.parsed.kind == APP else {}  # APP is a regular container
         _recover_container(container, statuses.get(container.parsed.name, default), now_ns)
@@ -36,7 +36,7 @@ def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
             container.ensure_history().due_ns = NEVER_NS
     state.mounted = state.sandbox = bool(state.ip) or any(each.attempt for each in state.containers)
     conditions = {each["type"]: each for each in reported.get("conditions", ())}
-    state.initialized |= state.phase == RUN or conditions.get(status.INITIALIZED, {}).get("status") == "True"
+    state.initialized |= state.phase == PHASE_RUNNING or conditions.get(status.INITIALIZED, {}).get("status") == "True"
     unreported = {"status": "Unknown", "lastTransitionTime": state.started}
     condition_types = KUBELET_CONDITIONS if state.parsed.may_restart_all else KUBELET_CONDITIONS[:-1]  # without ALL_RESTARTING
     state.conditions = [{"type": name, **unreported, **conditions.get(name, {})} for name in condition_types]

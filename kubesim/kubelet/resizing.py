@@ -17,7 +17,7 @@ import orjson
 
 from kubesim.kernel.time import SECOND, format_time
 from kubesim.kubelet.admission import check_resources
-from kubesim.kubelet.facts import EPHEMERAL, ContainerFacts, ParsedPodSpec
+from kubesim.kubelet.facts import EPHEMERAL, ParsedContainerSpec, ParsedPodSpec
 from kubesim.kubelet.pod_state import RUNNING, UPDATE
 from kubesim.kubelet.restart_rules import must_restart
 from kubesim.kubelet.worker.context import PodContext, PodHost
@@ -121,7 +121,7 @@ def _condition(worker: PodContext, type_: str, reason: str, message: str) -> Obj
     return condition | ({"reason": reason} if reason else {}) | ({"message": message} if message else {})
 
 
-def _resources(parsed: ContainerFacts) -> Object:
+def _resources(parsed: ParsedContainerSpec) -> Object:
     resources: Object = parsed.spec.get("resources") or {}
     return resources
 

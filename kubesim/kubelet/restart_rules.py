@@ -3,14 +3,14 @@
 The action RestartAllContainers kills the Pod's running containers without a grace period. All containers then start again in the same
 sandbox, beginning with the init containers, without back-off.
 
-A ``Container`` is the kubelet's state for one container. Its ``parsed`` attribute, a ``ContainerFacts``, is the parsed spec, and its
+A ``Container`` is the kubelet's state for one container. Its ``parsed`` attribute, a ``ParsedContainerSpec``, is the parsed spec, and its
 ``history`` has the last exit code and the back-off.
 
 Upstream: pkg/api/v1/pod/util.go (ContainerShouldRestart), pkg/kubelet/container/helpers.go, kuberuntime_manager.go (getContainersToReset).
 """
 
 from kubesim.kubelet import termination
-from kubesim.kubelet.facts import EPHEMERAL, RESTART_ALL, ContainerFacts
+from kubesim.kubelet.facts import EPHEMERAL, RESTART_ALL, ParsedContainerSpec
 from kubesim.kubelet.pod_state import RUNNING, WAITING, Call, Container, PodState
 
 REASON = "RestartingAllContainers"
@@ -72,7 +72,7 @@ def _reset(container: Container) -> None:
         history.last = {"exitCode": 137, "reason": REASON, "message": MESSAGE}  # lastState.terminated; 137 means SIGKILL
 
 
-def must_restart(old: ContainerFacts, new: ContainerFacts) -> bool:
+def must_restart(old: ParsedContainerSpec, new: ParsedContainerSpec) -> bool:
     """Whether a container's ``resizePolicy`` requires a restart for this change of its resources."""
     before, after = old.spec.get("resources") or {}, new.spec.get("resources") or {}
     if before == after:

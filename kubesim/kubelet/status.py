@@ -7,7 +7,7 @@ A condition's ``lastTransitionTime`` changes only with its status. Conditions of
 listed before the kubelet's.
 
 A container's ``attempt`` counts its starts. Container kinds are ordered INIT < SIDECAR < APP (regular) < EPHEMERAL, so ``kind < APP``
-selects init containers and sidecars. ``RUN`` is the Pod phase "Running", whereas ``RUNNING`` is the state of a container.
+selects init containers and sidecars. ``PHASE_RUNNING`` is the Pod phase "Running", whereas ``RUNNING`` is the state of a container.
 
 Upstream: pkg/kubelet/status/generate.go, kubelet_pods.go (generateAPIPodStatus, getPhase, convertToAPIContainerStatuses).
 """
@@ -19,7 +19,7 @@ from kubesim.api.memo import make_room
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.facts import APP, EPHEMERAL, INIT
 from kubesim.kubelet.pod_machine import terminated_state
-from kubesim.kubelet.pod_state import EXITED, PENDING, RUN, RUNNING, WAITING, Container, PodState
+from kubesim.kubelet.pod_state import EXITED, PENDING, PHASE_RUNNING, RUNNING, WAITING, Container, PodState
 from kubesim.types import Object
 
 READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED = (
@@ -53,9 +53,9 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
         return _rejected_status(state, pod)
     stage = _common_stage(state)
     if stage == ALL_READY:
-        state.phase = RUN
+        state.phase = PHASE_RUNNING
     elif stage != NOT_STARTED and not state.done:
-        state.phase = RUN if _is_running(state) else PENDING
+        state.phase = PHASE_RUNNING if _is_running(state) else PENDING
     status: Object = {"observedGeneration": state.generation, "phase": state.phase}
     status["conditions"] = _conditions(state, pod, stage, now)
     if state.reason:

@@ -150,11 +150,16 @@ class Recorder(WriteObserver):
     def _node_written(self, time_ns: int, node: Object) -> None:
         states = self.nodes.setdefault(node["metadata"]["name"], [])
         ready = condition_is_true(node, "Ready")
-        if not states or states[-1].node is None or states[-1].ready != ready or traits(states[-1].node) != traits(node):
+        if (
+            not states
+            or states[-1].node is None
+            or states[-1].ready != ready
+            or recorded_node_fields(states[-1].node) != recorded_node_fields(node)
+        ):
             states.append(NodeState(time_ns, node, ready))
 
 
-def traits(node: Object) -> tuple[Any, ...]:
+def recorded_node_fields(node: Object) -> tuple[Any, ...]:
     """Return the node fields that results use: allocatable, labels and annotations."""
     metadata = node["metadata"]
     return (node.get("status") or {}).get("allocatable"), metadata.get("labels"), metadata.get("annotations")

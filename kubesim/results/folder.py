@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from kubesim.output import filling, is_staging, write_file
+from kubesim.output import is_staging, staged_folder, write_file
 from kubesim.results.table import Table, require
 from kubesim.version import VERSION
 
@@ -45,7 +45,7 @@ def creating(folder: Path, kind: str, **fields: Any) -> Iterator[Path]:
     """
     check_unused(folder)
     manifest = {"kind": kind, "format_version": FORMAT_VERSIONS.get(kind, FORMAT_VERSION), "kubesim_version": VERSION, **fields}
-    with filling(folder, MANIFEST) as staging:
+    with staged_folder(folder, MANIFEST) as staging:
         yield staging
         write_file(staging / MANIFEST, json.dumps(manifest, indent=2).encode() + b"\n")
         check_unused(folder)  # another process may have filled the folder meanwhile

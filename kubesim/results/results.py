@@ -103,7 +103,7 @@ class Results:
 
     def answer(self) -> str:
         """Summarize the run in a few sentences: first the Services, then the node autoscaler, then the Pods."""
-        parts = self.lead(), sections.scaling_answer(self.metrics), sections.answer(self.pods, self.nodes, self.metrics, self.jobs)
+        parts = self.lead(), sections.autoscaling_summary(self.metrics), sections.answer(self.pods, self.nodes, self.metrics, self.jobs)
         return " ".join(filter(None, parts))
 
     def _service_sections(self) -> list[Section]:

@@ -67,7 +67,7 @@ def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | 
     return ". ".join(sentences) + "."
 
 
-def scaling_answer(metrics: Mapping[str, Any]) -> str:
+def autoscaling_summary(metrics: Mapping[str, Any]) -> str:
     """Summarize what a node autoscaler did. Return "" if none ran."""
     if "nodes_launched" not in metrics:
         return ""

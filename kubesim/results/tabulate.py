@@ -43,7 +43,7 @@ Nodes = Mapping[str, Sequence[NodeState]]
 class Scaling(Protocol):
     """The data that a node autoscaler adds to the results. ``autoscaler.history.History`` implements it."""
 
-    def billed(self, states: Nodes, origin_ns: int) -> Nodes:
+    def states_for_billing(self, states: Nodes, origin_ns: int) -> Nodes:
         """Return the nodes with their prices, and with the time from their launch until they registered."""
 
     def metrics(self) -> Mapping[str, float | None]:
@@ -65,7 +65,7 @@ def tabulate(
     recorded = {
         name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in recorder.nodes.items()
     }
-    nodes = recorded if scaling is None else scaling.billed(recorded, start_ns)
+    nodes = recorded if scaling is None else scaling.states_for_billing(recorded, start_ns)
     pods = from_records(recorder.records(), list(nodes), start_ns, trace)
     return with_scaling(_build_results(pods, nodes, now_ns - start_ns, _faults_table(faults, start_ns), warnings, trace), scaling)
 

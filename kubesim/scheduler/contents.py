@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from kubesim.api.plain import Interner
-from kubesim.api.resizes import held_spec
+from kubesim.api.resizes import effective_pod_spec
 from kubesim.scheduler.placement.sampling import Sampler
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.undo import UndoRecorder, reserve_again
@@ -87,7 +87,7 @@ class EngineState:
         """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
         info = self.parse(pod)
         if "status" in info.obj:
-            effective_spec = held_spec(info.obj)  # the spec, with the requests that the Pod really occupies on its node
+            effective_spec = effective_pod_spec(info.obj)  # the spec, with the requests that the Pod really occupies on its node
             if effective_spec is not info.obj["spec"]:
                 info = PodInfo(info.obj, self.memo.facts(effective_spec))
         if self.open_trials:

@@ -110,11 +110,11 @@ class SchedulingEngine(EngineState):
         # Each profile's percentageOfNodesToScore.
         percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
         super().__init__(copies_input, samples_nodes=any(percentage != ALL for percentage in percentages.values()))
-        self.rooms = AvailabilityCache(self.table, self.nominator)  # the resources available on each node, by Pod priority
+        self.availability = AvailabilityCache(self.table, self.nominator)  # the resources available on each node, by Pod priority
         self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
         self._random_below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
         shared = (self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._random_below)
-        handle = Handle(*shared, gangs=self.gangs, waiting=self.waiting, rooms=self.rooms)
+        handle = Handle(*shared, gangs=self.gangs, waiting=self.waiting, availability=self.availability)
         custom_plugins = {plugin.name: plugin for plugin in plugins}
         extenders = [named_plugin(number, found)(found, transport, handle) for number, found in enumerate(self.config.extenders)]
         for profile in self.config.profiles:
@@ -125,7 +125,7 @@ class SchedulingEngine(EngineState):
         self._states = SignatureStateCache()
         self._nominations = Nominations(self.table, self.nominator)
         self.placers = {
-            name: Placer(framework, self.rooms, self._states, self._nominations, self._stream, self._sampler, percentages[name])
+            name: Placer(framework, self.availability, self._states, self._nominations, self._stream, self._sampler, percentages[name])
             for name, framework in self.frameworks.items()
         }
 

@@ -11,10 +11,10 @@ from functools import partial, reduce
 from operator import or_
 
 from kubesim._core.support.pod_refresher import PodRefresher
-from kubesim.api.resizes import held_spec
+from kubesim.api.resizes import effective_pod_spec
 from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
-from kubesim.client.informer import ADDED, DELETED, FIRST_SIGNAL, Informer, InformerFactory, looks_at, told_by
+from kubesim.client.informer import ADDED, DELETED, FIRST_SIGNAL, Informer, InformerFactory, looks_at, triggered_by
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, ClusterEvent, Plugin
@@ -124,7 +124,7 @@ class Scheduler(SchedulingLoop):
             self.queue.activate(self.engine.gangs.members(old["metadata"]["namespace"], old["metadata"]["name"]))
         self.bindings.on_object_changed(resource, key_of(resource, new or old or {}))
 
-    @told_by(RELEVANT_POD_CHANGE)
+    @triggered_by(RELEVANT_POD_CHANGE)
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
         """Dispatch a Pod change by whether the Pod occupied a node before it, and whether it does after it."""
         if new is not None and _occupies_node(new):
@@ -151,7 +151,7 @@ class Scheduler(SchedulingLoop):
             self.on_cluster_event(ASSIGNED_POD_ADD, None, pod)
 
     def _bound_info(self, pod: Object) -> PodInfo:
-        spec = held_spec(pod)  # differs from the Pod's spec only while a resize changes its effective requests
+        spec = effective_pod_spec(pod)  # differs from the Pod's spec only while a resize changes its effective requests
         if spec is not pod["spec"]:
             self._resizing[pod["metadata"]["uid"]] = spec
         return PodInfo(pod, self.engine.memo.facts(spec))

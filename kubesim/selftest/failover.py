@@ -85,7 +85,7 @@ class FaultOutcome(NamedTuple):
     return_ns: int  # the same, but measured from the end of the fault, when the host returns
 
 
-def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0, requests: int = 600) -> FaultOutcome:
+def measure_fault(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0, requests: int = 600) -> FaultOutcome:
     """Write steadily while ``fault`` (kill, pause or isolate) is injected into a host and ended, and count the outcomes."""
     prober = Prober(cluster)
     interval_ns = int(down_seconds * 1.5 * SECOND) // requests
@@ -116,7 +116,7 @@ def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0
 def print_table(seed: int = 0) -> int:
     """Print the outcome of each fault on each host of a three-node control plane. Return how many writes were lost."""
     hosts = ("master-1", "master-2", "master-3", "lb-1", "lb-2")
-    rows = [kill_row(Cluster(nodes=2, control_planes=3, seed=seed), fault, host) for fault in RECOVERY_METHODS for host in hosts]
+    rows = [measure_fault(Cluster(nodes=2, control_planes=3, seed=seed), fault, host) for fault in RECOVERY_METHODS for host in hosts]
     columns = ("fault", "host", "down s", "tried", "acked", "failed", "retried", "lost", "recovered", "after return")
     # The last two fields of a row are times.
     cells = [(*row[:8], *(f"{time_ns / SECOND:.3f} s" for time_ns in row[8:])) for row in rows]

@@ -57,7 +57,7 @@ class Lab:
         resource = f"{request.resource}/{request.subresource}" if request.subresource else request.resource
         self.writes.append((request.verb, resource, obj))
 
-    def made(self, resource: str) -> int:
+    def count_created(self, resource: str) -> int:
         """Return how many objects of ``resource`` have been created, including those deleted since."""
         return sum(1 for verb, written, _ in self.writes if (verb, written) == ("create", resource))
 
@@ -117,7 +117,7 @@ class Lab:
         items: list[Object] = self.call(list_(resource, "default", **options))["items"]
         return items
 
-    def living(self) -> list[Object]:
+    def active_pods(self) -> list[Object]:
         """Return the active Pods: those that have not finished and are not being deleted."""
         return [
             pod

@@ -64,7 +64,7 @@ class InterceptedLink:
         if revision:  # a stale read: list at this old revision
             options = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}
             self._inner.send(Request("list", resource, options=options), lambda listed: watch.on_list(listed["items"], revision))
-            watch.hold(UNTIL_RELEASED_NS)
+            watch.delay_delivery(UNTIL_RELEASED_NS)
         self._inner.subscribe(resource, watch, **selection)
 
     def release(self) -> None:

@@ -11,7 +11,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.schema import Field
 from kubesim.kernel.time import MILLISECOND
-from kubesim.kubelet.commands import ending_of
+from kubesim.kubelet.commands import predict_exit
 from kubesim.snapshot import allowed
 from kubesim.snapshot.collecting import OBJECT_META
 from kubesim.types import Object
@@ -108,7 +108,7 @@ def _allowed_annotations(values: Any) -> Object:
 
 def _redact_command(words: list[str]) -> list[str]:
     """Return a harmless command that exits like the original in a simulation."""
-    ending = ending_of(words)  # when and with which code the simulated kubelet lets the command exit; None if it cannot tell
+    ending = predict_exit(words)  # when and with which code the simulated kubelet lets the command exit; None if it cannot tell
     if ending is None:
         return [PLACEHOLDER]
     return ["sh", "-c", f"sleep {ending.after_ns // MILLISECOND / 1000:.3f}; exit {ending.code}"] if len(words) > 2 else words

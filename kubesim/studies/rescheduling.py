@@ -18,7 +18,7 @@ NOTE = "the dump is rescheduled: except for DaemonSet and static Pods, terminati
 GATE = {"name": "kubesim.dev/reschedule"}
 
 
-def unbound(snapshot: Snapshot, kept_nodes: Collection[str]) -> Snapshot:
+def with_pods_pending(snapshot: Snapshot, kept_nodes: Collection[str]) -> Snapshot:
     """Return the snapshot with only the nodes in ``kept_nodes``, and with its Pods pending.
 
     Finished, DaemonSet and static Pods are kept unchanged if their node is kept, and dropped otherwise. Other terminating Pods are dropped.
@@ -52,7 +52,7 @@ def _without_volumes(node: Object) -> Object:
 
 
 def release(cluster: Cluster) -> None:
-    """Remove the scheduling gate that ``unbound`` added from every Pod."""
+    """Remove the scheduling gate that ``with_pods_pending`` added from every Pod."""
     for pod in list(cluster.objects("pods")):
         if GATE in (gates := pod["spec"].get("schedulingGates", ())):
             body = {"spec": {"schedulingGates": [gate for gate in gates if gate != GATE] or None}}

@@ -28,7 +28,7 @@ from kubesim.studies.replay.direct.player import DirectPlayer
 from kubesim.studies.replay.dispatch import Queues, ReplayConfig
 from kubesim.studies.replay.modes import AUTO, CLUSTER, DIRECT, choose_mode, cluster_requirements
 from kubesim.studies.replay.player import Player
-from kubesim.studies.replay.saturation import saturating
+from kubesim.studies.replay.saturation import saturating_trace
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.node_sources import make_nodes
@@ -154,7 +154,7 @@ class Workload(ClusterContents):
                 if uses_input_nodes:
                     kept = variant.node_subset(snapshot.all("nodes"), nodes)
                     nodes = 0
-                snapshot = rescheduling.unbound(snapshot, set(map(name_of, kept)))
+                snapshot = rescheduling.with_pods_pending(snapshot, set(map(name_of, kept)))
             return {"nodes": 0 if nodes is None else nodes, "snapshot": snapshot, "start_ns": snapshot.now_ns}
         if has_pools and (nodes is None or (uses_input_nodes and not nodes)):  # the node pools define the initial nodes
             return {"nodes": 0}
@@ -192,7 +192,7 @@ class Workload(ClusterContents):
         config = replace(config, seed=seed)
         trace = self.trace
         if trace is not None and self.saturate is not None:
-            trace = saturating(trace, nodes, self.saturate, seed)
+            trace = saturating_trace(trace, nodes, self.saturate, seed)
         if trace is not None and mode == DIRECT:
             warnings = [*self.warnings, *map(str, config.all_warnings())]
             return Run(None, self.until_ns, DirectPlayer(config, trace), warnings, mode, reason)
@@ -208,7 +208,7 @@ class Workload(ClusterContents):
             config = replace(config, kubelet=KubeletConfig(report_images=False))
         cluster = Cluster(config=config)
         if self.reschedule:
-            rescheduling.release(cluster)  # removes the scheduling gates that ``rescheduling.unbound`` added
+            rescheduling.release(cluster)  # removes the scheduling gates that ``rescheduling.with_pods_pending`` added
         self.apply(cluster, nodes)
         return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, CLUSTER, reason)
 

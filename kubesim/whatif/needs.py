@@ -14,7 +14,7 @@ import orjson
 from kubesim.api.meta import labels_of, name_of
 from kubesim.kubelet.admission import matches_node, tolerates
 from kubesim.types import Object
-from kubesim.whatif.pods import demand_of, node_of
+from kubesim.whatif.pods import node_of, total_requests
 from kubesim.whatif.search import Need
 
 
@@ -44,7 +44,7 @@ def needs_of(pods: Iterable[Object], options: Sequence[Supply], fixed: Sequence[
         current_nodes = set(map(node_of, group))  # a running Pod may stay on a node that no longer matches it
         sample = group[0]
         usable = frozenset(index for index, each in enumerate(supplies) if name_of(each.node) in current_nodes or each.admits(sample))
-        demands[usable] += demand_of(group)
+        demands[usable] += total_requests(group)
     needs = []
     all_usable = frozenset[int]().union(*demands)
     for usable in dict.fromkeys([*demands, all_usable]):

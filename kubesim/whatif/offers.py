@@ -13,7 +13,7 @@ from kubesim.api.node_template import NodeTemplate, NodeTemplates
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
 from kubesim.whatif.needs import Supply
-from kubesim.whatif.pods import demand_of
+from kubesim.whatif.pods import total_requests
 from kubesim.whatif.search import Counts
 from kubesim.whatif.spare import EPSILON, Shortage
 from kubesim.workload.pools import Pool, name_prefix
@@ -69,7 +69,7 @@ def outcome_of(placed: Sequence[tuple[str, Object]], pending: Sequence[tuple[str
         pending=Counter(name for name, _, _ in pending),
         reasons={name: why for name, _, why in pending},
         samples={name: pod for name, pod, _ in pending},
-        used=demand_of(pod for _, pod in placed),
+        used=total_requests(pod for _, pod in placed),
         shortage=shortage,
     )
 
@@ -110,7 +110,7 @@ class GreedyNodeChooser:
     def _step_for_pods(self, counts: Counts, step_min: int) -> Counts | None:
         """Return the step that places the most pending Pods for its price, or None if none places any."""
         before = self._outcome(counts)
-        pending_requests = demand_of(before.samples[name] for name in before.pending.elements())
+        pending_requests = total_requests(before.samples[name] for name in before.pending.elements())
 
         def gain(after: Outcome) -> float:
             """Return the fraction of the pending requests that is now placed, summed over the resources."""
@@ -135,6 +135,7 @@ class GreedyNodeChooser:
 
     def _best_step(self, counts: Counts, steps: Iterable[Counts], gain: Callable[[Outcome], float]) -> Counts | None:
         """Return the step with the highest ``gain`` per added price, or None if it gains nothing."""
+
         def gain_per_price(step: Counts) -> float:
             added_price = sum(offer.pool.price * (new - old) for offer, new, old in zip(self._offers, step, counts))
             return gain(self._outcome(step)) / added_price
@@ -146,9 +147,9 @@ class GreedyNodeChooser:
         """Return, for each offer that can take some of the pending Pods, how many of its nodes those Pods would fill."""
         node_counts = {}
         for index, supply in enumerate(self._supplies):
-            fitting = {name for name, pod in before.samples.items() if supply.admits(pod) and demand_of([pod]) <= supply.free}
+            fitting = {name for name, pod in before.samples.items() if supply.admits(pod) and total_requests([pod]) <= supply.free}
             fitting_pods = (before.samples[name] for name in before.pending.elements() if name in fitting)
-            demand = +demand_of(fitting_pods)  # the unary plus drops zero amounts
+            demand = +total_requests(fitting_pods)  # the unary plus drops zero amounts
             if demand:
                 node_counts[index] = max(amount // supply.free[name] for name, amount in demand.items())
         return node_counts

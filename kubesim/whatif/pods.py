@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 from kubesim.api.conditions import get_condition
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of
-from kubesim.api.resizes import held_spec
+from kubesim.api.resizes import effective_pod_spec
 from kubesim.api.resources import node_amounts, pod_requests
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import stays_with_node
@@ -71,11 +71,11 @@ def without_preemption(message: str) -> str:
     return message.partition(" preemption:")[0].removesuffix(" no new claims to deallocate,")
 
 
-def demand_of(pods: Iterable[Object]) -> Counter[str]:
+def total_requests(pods: Iterable[Object]) -> Counter[str]:
     """Return the total requests of Pods: CPU in millicores, other resources in their base units, and the Pod count as ``pods``."""
     total: Counter[str] = Counter()
     for pod in pods:
-        total.update(pod_requests(held_spec(pod)))
+        total.update(pod_requests(effective_pod_spec(pod)))
         total["pods"] += 1
     return total
 
@@ -87,6 +87,6 @@ def free_resources(cluster: Cluster, pods: Iterable[Object]) -> dict[str, Counte
         if not is_terminal(pod):
             placed.setdefault(node_of(pod), []).append(pod)
     return {
-        name_of(node): Counter(node_amounts(node["status"].get("allocatable", {}))) - demand_of(placed.get(name_of(node), ()))
+        name_of(node): Counter(node_amounts(node["status"].get("allocatable", {}))) - total_requests(placed.get(name_of(node), ()))
         for node in cluster.objects("nodes")
     }

@@ -24,7 +24,7 @@ from kubesim.whatif.impact import ImpactTracker
 from kubesim.whatif.isolation import SimulationRunner, run_until_idle
 from kubesim.whatif.keeping import must_stay
 from kubesim.whatif.needs import Supply, needs_of
-from kubesim.whatif.pods import demand_of, free_resources, is_replaceable, node_of, workload_of
+from kubesim.whatif.pods import free_resources, is_replaceable, node_of, total_requests, workload_of
 from kubesim.whatif.search import Counts, Need, Search, forecast_budget
 from kubesim.whatif.spare import SpareCapacity
 from kubesim.workload.pools import Pool
@@ -52,7 +52,7 @@ class NodeRemovalSearch:
 
         def requested_cpu_per_price(member: tuple[str, Pool]) -> float:
             name, pool = member
-            return (demand_of(self.movable[name])["cpu"] + 1) / pool.price
+            return (total_requests(self.movable[name])["cpu"] + 1) / pool.price
 
         members = [(name, pool) for pool in pools for name, node in nodes.items() if pool.has(node)]
         members.sort(key=requested_cpu_per_price)
@@ -219,7 +219,7 @@ class NodeRemovalSearch:
     def _resource_needs(self) -> list[Need]:
         """Return the resource totals that the kept candidates must supply, so that the Pods of all candidates can still run."""
         free = free_resources(self._cluster, self._cluster.objects("pods"))
-        options = [Supply(self._nodes[name], free[name] + demand_of(self.movable[name])) for name in self.candidates]
+        options = [Supply(self._nodes[name], free[name] + total_requests(self.movable[name])) for name in self.candidates]
         fixed = [Supply(node, free[name]) for name, node in self._nodes.items() if name not in self.candidates]
         return needs_of((pod for name in self.candidates for pod in self.movable[name]), options, fixed)
 

@@ -7,7 +7,7 @@ import pytest
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.certificatesigningrequest import approval_errors, with_condition_timestamps
 from kubesim.api.kinds.parts.validation import status_errors
-from kubesim.api.names import LABEL_WRONG
+from kubesim.api.names import DNS_LABEL_MESSAGE
 from tests.api.specimens import Object, create_errors, created, spoiled
 
 REQUESTS = "certificatesigningrequests.certificates.k8s.io"
@@ -25,7 +25,7 @@ APPROVED, DENIED, FAILED = ({"type": name, "status": "True", "reason": "R"} for 
         (
             {"spec.signerName": "X/y"},
             [
-                f'{SIGNER}: "X": validating label "X": {LABEL_WRONG}',
+                f'{SIGNER}: "X": validating label "X": {DNS_LABEL_MESSAGE}',
                 f'{SIGNER}: "X": should be a domain with at least two segments separated by dots',
             ],
         ),

@@ -137,7 +137,7 @@ def test_karpenters_screen_changes_no_decision(seed):
     options = {"node-pools": node_pool(disruption={"budgets": [{"nodes": "50%"}], "consolidateAfter": rng.choice(["0s", "2m"])})}
     screened = kubesim.replay(trace, autoscaler=KARPENTER, pools=pools, autoscaler_options=options)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("kubesim.autoscaler.karpenter.consolidation.make_screen", lambda *arguments: None)
+        patch.setattr("kubesim.autoscaler.karpenter.consolidation.make_precheck", lambda *arguments: None)
         plain = kubesim.replay(trace, autoscaler=KARPENTER, pools=pools, autoscaler_options=options)
     assert outcome(screened)[:2] == outcome(plain)[:2] and plain.metrics["nodes_removed"] > 0
 

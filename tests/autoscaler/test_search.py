@@ -105,7 +105,7 @@ def test_the_columns_follow_the_pods_of_each_node():
         for node in view.nodes.values():
             pods = [each for each in view.pods.values() if each.obj["spec"]["nodeName"] == node.name]
             assert view.columns.movable_count_N[node.row] == view.columns.cost_N[node.row] == view.table.pod_count_N[node.row] == len(pods)
-            assert view.columns.intricate_count_N[node.row] == sum(not each.is_simple for each in pods)
+            assert view.columns.non_simple_count_N[node.row] == sum(not each.is_simple for each in pods)
     view.table.check()
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim.cluster.conditions import holds, parse_condition
+from kubesim.cluster.conditions import is_in_state, parse_condition
 
 
 def deployment(generation: int = 1, observed: int = 1, **counts: int) -> dict:
@@ -35,7 +35,7 @@ CASES = [
 
 @pytest.mark.parametrize(("state", "obj", "expected"), CASES)
 def test_a_state(state: str, obj: dict | None, expected: bool) -> None:
-    assert holds(state, obj) is expected
+    assert is_in_state(state, obj) is expected
 
 
 def test_a_condition_is_three_words() -> None:

@@ -8,7 +8,7 @@ from kubesim.client.informer import Informer
 from kubesim.client.network_link import NetworkLink
 from kubesim.cluster.ha import ComponentAddress
 from kubesim.kernel.time import MILLISECOND, SECOND, parse_time
-from kubesim.selftest.failover import Prober, kill_row
+from kubesim.selftest.failover import Prober, measure_fault
 from kubesim.testing.builders import config_map, deployment, service
 
 
@@ -137,7 +137,7 @@ KILLS = [  # what is done, to which host
 
 @pytest.mark.parametrize(("fault", "host"), KILLS)
 def test_a_fault_of_one_host_loses_nothing(cluster: Cluster, fault: str, host: str) -> None:
-    row = kill_row(cluster, fault, host, down_seconds=20.0, requests=300)
+    row = measure_fault(cluster, fault, host, down_seconds=20.0, requests=300)
     assert row.lost == 0
     assert row.acknowledged > 100
     assert row.recovery_ns < 10 * SECOND

@@ -148,7 +148,7 @@ def test_a_parallel_job_is_not_counted_twice_when_its_controller_restarts() -> N
         lab.restart_controllers()
     lab.run(60)
     assert lab.get("jobs.batch", "work")["status"]["succeeded"] == 6
-    assert lab.made("pods") == 6
+    assert lab.count_created("pods") == 6
 
 
 def test_more_pods_have_succeeded_than_a_job_wants() -> None:
@@ -257,7 +257,7 @@ def test_an_update_goes_one_by_one_where_the_gate_of_max_unavailable_is_off() ->
     lab.create(workload("StatefulSet", "db", replicas=4, serviceName="db", podManagementPolicy="Parallel", updateStrategy=strategy))
     lab.run(10)
     most = [0]
-    lab.server.audit.append(lambda *_: most.__setitem__(0, max(most[0], 4 - len(lab.living()))))
+    lab.server.audit.append(lambda *_: most.__setitem__(0, max(most[0], 4 - len(lab.active_pods()))))
     lab.merge("statefulsets.apps", "db", {"spec": {"template": {"metadata": {"labels": {"app": "db", "v": "2"}}}}})
     lab.run(60)
     assert lab.get("statefulsets.apps", "db")["status"]["updatedReplicas"] == 4
@@ -362,7 +362,7 @@ def test_a_set_that_is_being_deleted_does_not_fight_for_its_revision() -> None:
     lab.delete("statefulsets.apps", "db", propagationPolicy="Foreground")
     lab.run(20)
     assert lab.all("statefulsets.apps") == []
-    assert lab.made("controllerrevisions.apps") < 5
+    assert lab.count_created("controllerrevisions.apps") < 5
 
 
 def _said(lab: Lab) -> set[tuple[str, str]]:
@@ -375,7 +375,7 @@ def test_ordinals_start_where_they_are_told_to() -> None:
     lab = Lab()
     lab.create(workload("StatefulSet", "db", replicas=2, serviceName="db", ordinals={"start": 5}))
     lab.run(10)
-    assert sorted(pod["metadata"]["name"] for pod in lab.living()) == ["db-5", "db-6"]
+    assert sorted(pod["metadata"]["name"] for pod in lab.active_pods()) == ["db-5", "db-6"]
 
 
 # DaemonSets: pkg/controller/daemon/daemon_controller_test.go
@@ -385,19 +385,19 @@ def test_daemons_follow_labels_and_taints_of_nodes() -> None:
     spec = {**template("agent")["spec"], "nodeSelector": {"disk": "ssd"}}
     lab.create(workload("DaemonSet", "agent", template={"metadata": {"labels": {"app": "agent"}}, "spec": spec}))
     lab.run(2)
-    assert lab.living() == []
+    assert lab.active_pods() == []
     for name in ("node-1", "node-2"):
         lab.call(_node_patch(name, {"metadata": {"labels": {"disk": "ssd"}}}))
     lab.run(5)
-    assert sorted(pod["spec"]["nodeName"] for pod in lab.living()) == ["node-1", "node-2"]
+    assert sorted(pod["spec"]["nodeName"] for pod in lab.active_pods()) == ["node-1", "node-2"]
     lab.call(_node_patch("node-1", {"spec": {"taints": [{"key": "k", "effect": "NoExecute"}]}}))
     lab.run(5)
-    assert [pod["spec"]["nodeName"] for pod in lab.living()] == ["node-2"]
+    assert [pod["spec"]["nodeName"] for pod in lab.active_pods()] == ["node-2"]
 
 
 def _updated_pods(lab: Lab) -> list[str]:
     """The nodes whose daemon is of the second template."""
-    return sorted(pod["spec"].get("nodeName", "") for pod in lab.living() if pod["spec"]["containers"][0]["image"] == "new")
+    return sorted(pod["spec"].get("nodeName", "") for pod in lab.active_pods() if pod["spec"]["containers"][0]["image"] == "new")
 
 
 def _new_image(annotations: dict[str, str]) -> Any:
@@ -425,10 +425,10 @@ def test_an_update_ends_daemons_where_no_new_one_may_run(strategy: Any) -> None:
     node = lab.all("nodes")[0]["metadata"]["name"]
     lab.merge("nodes", node, {"spec": {"taints": [{"key": "off", "effect": "NoSchedule"}]}})
     lab.run(5)
-    assert len(lab.living()) == 3
+    assert len(lab.active_pods()) == 3
     lab.merge("daemonsets.apps", "agent", _new_image({}))
     lab.run(20)
-    assert len(lab.living()) == 2
+    assert len(lab.active_pods()) == 2
     assert node not in _updated_pods(lab)
 
 
@@ -438,7 +438,7 @@ def test_a_surging_daemon_is_replaced_while_it_goes() -> None:
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}}
     lab.create(workload("DaemonSet", "agent", template=template("agent", {"fake/stop-delay": "5"}), updateStrategy=strategy))
     lab.run(5)
-    lab.delete("pods", lab.living()[0]["metadata"]["name"])
+    lab.delete("pods", lab.active_pods()[0]["metadata"]["name"])
     lab.run(2)
     assert len(lab.all("pods")) == 4
 

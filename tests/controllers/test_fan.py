@@ -6,7 +6,7 @@ import pytest
 
 from kubesim._core.support.delivery import KeyHandler
 from kubesim.apiserver.requests import WatchEvent
-from kubesim.client.informer import DELETED, FIRST_SIGNAL, Informer, looks_at, only_for, told_by
+from kubesim.client.informer import DELETED, FIRST_SIGNAL, Informer, looks_at, only_for, triggered_by
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.view import OWNED_PODS, Caches
 
@@ -47,8 +47,8 @@ def test_who_is_asked_about_a_pod(name: str, old: Any, new: Any, asked: list[str
     caches = Caches(lambda resource: informer)
     OwnedPods(caches)
     informer.on_list([old] if old is not None else [], 1)
-    of_kinds = [told_by(OWNED_PODS[kind])(mapper(kind)) for kind in (SETS, JOBS, COUNTS)]
-    for declared in (*of_kinds, mapper(ALL), told_by(DELETED)(mapper(ENDED))):
+    of_kinds = [triggered_by(OWNED_PODS[kind])(mapper(kind)) for kind in (SETS, JOBS, COUNTS)]
+    for declared in (*of_kinds, mapper(ALL), triggered_by(DELETED)(mapper(ENDED))):
         informer.add_handler(KeyHandler(declared, caches, calls.append), declared=declared)
     for _ in range(2):
         calls.clear()
@@ -94,7 +94,8 @@ def test_a_mapper_is_asked_about_what_it_looks_at(name: str, old: Any, new: Any,
 
     informer.add_keyed_handler(signal)
     for declared in (
-        looks_at("metadata.labels")(mapper("labels")), looks_at()(mapper("nothing")), told_by(FIRST_SIGNAL)(mapper("told")), mapper("all"),
+        looks_at("metadata.labels")(mapper("labels")), looks_at()(mapper("nothing")),
+        triggered_by(FIRST_SIGNAL)(mapper("told")), mapper("all"),
     ):  # fmt: skip
         informer.add_handler(KeyHandler(declared, Caches(lambda resource: informer), calls.append), declared=declared)
     deliver(informer, old, new)

@@ -21,7 +21,7 @@ class ReferenceAgenda:
         return len(self._calls)
 
     @property
-    def standing_count(self) -> int:
+    def background_count(self) -> int:
         return sum(priority >= 1000 for _, priority, sequence in self._heap if sequence in self._calls)
 
     def schedule(self, time_ns: int, priority: int, function: Callable[..., Any], arguments: tuple[Any, ...]) -> int:

@@ -80,9 +80,9 @@ class AgendaMachine(RuleBasedStateMachine):
         agenda, twin = self.agendas
         agenda.check()
         assert self.seen[0] == self.seen[1]
-        for name in ("now_ns", "pending_count", "standing_count", "dispatched_count", "cancelled_count"):
+        for name in ("now_ns", "pending_count", "background_count", "dispatched_count", "cancelled_count"):
             assert getattr(agenda, name) == getattr(twin, name)
-        assert agenda.is_idle == (twin.pending_count == twin.standing_count)
+        assert agenda.is_idle == (twin.pending_count == twin.background_count)
         assert agenda.next_time() == twin.next_time()
 
 

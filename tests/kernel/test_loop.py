@@ -87,5 +87,5 @@ def test_a_kernel_is_quiet_when_only_standing_events_are_left() -> None:
     assert virtual.run(kernel, predicate=lambda: kernel.is_idle) == virtual.PREDICATE
     assert seen == ["work"]
     kernel.check()
-    assert kernel.cancel(standing) and kernel.is_idle and kernel.standing_count == 0
+    assert kernel.cancel(standing) and kernel.is_idle and kernel.background_count == 0
     kernel.check()

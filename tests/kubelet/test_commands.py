@@ -4,7 +4,7 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.kernel.time import SECOND
-from kubesim.kubelet.commands import ending_of
+from kubesim.kubelet.commands import predict_exit
 
 FALSE = {"exec": {"command": ["/bin/false"]}}
 
@@ -27,12 +27,12 @@ def status(cluster):
     [("exit 3", 0, 3), ("echo 'a; b'\nsleep 1m;false", 60, 1), ("false && sleep 9 || exit", 0, 1), ("exec sleep 0.5; false", 0.5, 0)],
 )
 def test_obvious_scripts(script, seconds, code):
-    assert ending_of(["/bin/sh", "-c", script]) == (seconds * SECOND, code)
+    assert predict_exit(["/bin/sh", "-c", script]) == (seconds * SECOND, code)
 
 
 @pytest.mark.parametrize("script", ["sleep 5; nginx", "while true; do sleep 1; done", "sleep $N", "sleep 9 &", "check || exit 1", "echo '"])
 def test_other_scripts_decide_nothing(script):
-    assert ending_of(["sh", "-c", script]) is None
+    assert predict_exit(["sh", "-c", script]) is None
 
 
 @pytest.mark.parametrize(

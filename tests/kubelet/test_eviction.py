@@ -9,7 +9,7 @@ from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.eviction import images, ranking, thresholds
 from kubesim.kubelet.eviction.images import UnusedImage
 from kubesim.kubelet.eviction.limits import oom_score_adjust
-from kubesim.kubelet.eviction.pressure import admit_under_pressure
+from kubesim.kubelet.eviction.pressure import pressure_rejection_message
 from kubesim.kubelet.eviction.ranking import Candidate, Usage
 from kubesim.kubelet.eviction.thresholds import Amount, Observation, Threshold, parse_thresholds
 from kubesim.kubelet.models.contract import Image
@@ -196,7 +196,7 @@ def test_a_node_without_memory_kills_by_score() -> None:
 def test_admission_under_pressure(
     rule: str, conditions: tuple[str, ...], qos: str, priority: int, static: bool, tolerates: bool, admitted: bool
 ) -> None:
-    assert (admit_under_pressure(conditions, qos, priority, static, tolerates) == "") == admitted, rule
+    assert (pressure_rejection_message(conditions, qos, priority, static, tolerates) == "") == admitted, rule
 
 
 @pytest.mark.parametrize(

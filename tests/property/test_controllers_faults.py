@@ -90,7 +90,7 @@ class Trial(Disturbed):
             self.release()
         elif kind == "kill":
             tally.fault(kind)
-            pods = lab.living()
+            pods = lab.active_pods()
             if pods:
                 lab.delete("pods", pods[arguments[0] % len(pods)]["metadata"]["name"])
         elif kind == "scale":
@@ -111,7 +111,7 @@ class Trial(Disturbed):
     def broken(self) -> list[str]:
         """What is not as it was asked for."""
         lab, found = self.lab, []
-        pods = lab.living()
+        pods = lab.active_pods()
         count: Counter[str] = Counter(pod["metadata"]["labels"]["app"] for pod in pods if pod["metadata"]["labels"]["app"] != "work")
         nodes = len(lab.server.peek_all("nodes"))
         for name, wanted in {**self.wanted, "agent": nodes}.items():

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim.controllers.deployment.rolling import step
-from kubesim.controllers.deployment.rollout import Rollout, fenceposts, max_surge, max_unavailable, replicas_of
+from kubesim.controllers.deployment.rollout import Rollout, max_surge, max_unavailable, replicas_of, resolve_fenceposts
 from kubesim.controllers.deployment.scaling import proportional_sizes
 from kubesim.types import Object
 
@@ -39,7 +39,7 @@ def exact(value: Any, total: int, round_up: bool) -> int:
 def test_fenceposts(replicas: int, surge: Any, unavailable: Any) -> None:
     deployment = make_deployment(replicas, surge, unavailable)
     expected = (exact(surge, replicas, True), exact(unavailable, replicas, False))
-    assert fenceposts(deployment) == (expected if any(expected) else (0, 1))
+    assert resolve_fenceposts(deployment) == (expected if any(expected) else (0, 1))
     assert 0 <= max_unavailable(deployment) <= replicas
 
 

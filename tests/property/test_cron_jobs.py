@@ -56,9 +56,9 @@ def test_cron_jobs_keep_their_word(seed: int, seconds: int, schedule: list[tuple
     for policy in POLICIES:
         lab.merge("cronjobs.batch", policy.lower(), {"spec": {"suspend": True}})
     lab.run(1)
-    before = lab.made("jobs.batch")
+    before = lab.count_created("jobs.batch")
     lab.run(600)
-    assert lab.made("jobs.batch") == before, "E9: a Job of a suspended CronJob"
+    assert lab.count_created("jobs.batch") == before, "E9: a Job of a suspended CronJob"
     assert [cron["status"].get("active") for cron in lab.all("cronjobs.batch")] == [None] * 3
     tally.passed(lab.kernel.now_ns - EPOCH_NS)
     assert lab.kernel.now_ns > EPOCH_NS + 10 * MINUTE

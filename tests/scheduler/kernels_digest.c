@@ -68,7 +68,7 @@ static void run_round(const Kernels *kernels, int is_pair) {
     draw_nodes(is_pair);
     Query query = draw_query(is_pair);
     kernels->base(&query, base, 0, ROWS);
-    if (is_usual(&query)) {
+    if (is_common_case(&query)) {
         Search search = {{used_percent[0], used_percent[1]}, {unit_percent[0], unit_percent[1]}, bounds, {rejected}, 1, 1};
         kernels->search(&query, &search, totals, maxima, ROWS);
         absorb((double[]){best_total()}, 1);

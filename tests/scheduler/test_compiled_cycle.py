@@ -170,4 +170,4 @@ def test_counts_of_finished_jobs_are_dropped_and_made_again(is_spread, monkeypat
         template = pod("p", labels=labels, **(spread if is_spread else {"affinity": {"podAntiAffinity": {REQUIRED: [term]}}}))
         assert [engine.schedule(named(template, name)).node_name for name in "ab"] == ["n1", ""]
         engine.remove_pod(named(template, "a"))
-        assert len(engine.table.index_of_pods._counters) + len(engine.table.index_of_pods.carriers) <= 10
+        assert len(engine.table.index_of_pods._counters) + len(engine.table.index_of_pods.counts_by_term) <= 10

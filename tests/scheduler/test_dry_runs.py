@@ -38,6 +38,6 @@ def described(found):
 def test_candidates_victims_and_messages_equal_the_reference(seed, monkeypatch):
     compiled = decisions(seed)
     for module in ("dry_runs", "nominations"):
-        monkeypatch.setattr(f"kubesim.scheduler.preemption.{module}.entangled_rows", lambda *_: None)
+        monkeypatch.setattr(f"kubesim.scheduler.preemption.{module}.interfering_rows", lambda *_: None)
     assert compiled == decisions(seed)
     assert sum(bool(candidates) for *_, candidates in compiled) > 20

@@ -8,7 +8,7 @@ import pytest
 from kubesim._core.kernel.random import Stream
 from kubesim._core.support.pod_refresher import PodRefresher
 from kubesim.apiserver.requests import WatchEvent
-from kubesim.client.informer import ADDED, DELETED, FIRST_SIGNAL, Informer, told_by
+from kubesim.client.informer import ADDED, DELETED, FIRST_SIGNAL, Informer, triggered_by
 from kubesim.types import Object
 
 
@@ -36,7 +36,7 @@ def kept(seed: int, is_twin: bool) -> list[Any]:
             starts.append(records[uid].row)
         records[uid].obj = new
 
-    @told_by(FIRST_SIGNAL)
+    @triggered_by(FIRST_SIGNAL)
     def on_told(old: Object | None, new: Object | None) -> None:
         told.append((old, new))
 

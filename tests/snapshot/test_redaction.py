@@ -9,7 +9,7 @@ import pytest
 from kubesim import Cluster, whatif
 from kubesim.api import schema
 from kubesim.api.kinds import KINDS
-from kubesim.kubelet.commands import ending_of
+from kubesim.kubelet.commands import predict_exit
 from kubesim.snapshot.redaction import redact
 from tests.api.specimens import GOOD
 from tests.snapshot.objects import obj
@@ -65,7 +65,7 @@ def test_a_redacted_pod_is_valid_and_keeps_what_scheduling_reads():
     cluster.apply(redacted(obj("v1", "Pod", "a", spec=SPEC)))
     spec = cluster.get("Pod", "a")["spec"]
     assert spec["tolerations"][0] == SPEC["tolerations"][0] and spec["containers"][0]["resources"] == CONTAINER["resources"]
-    assert ending_of(spec["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]) == (5 * 10**9, 0)
+    assert predict_exit(spec["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]) == (5 * 10**9, 0)
 
 
 def test_a_custom_workload_keeps_its_size_and_template():

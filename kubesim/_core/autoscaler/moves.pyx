@@ -19,7 +19,7 @@ cdef class Moves:
 
     cdef UndoLog log
     cdef ChangeLog node_log  # the changes to Nodes; a cached mask is up to date if it has read this log to its end
-    cdef object filters, index_of_pods  # ``index_of_pods.carriers`` is empty if no Pod on a node has affinity terms
+    cdef object filters, index_of_pods  # ``index_of_pods.counts_by_term`` is empty if no Pod on a node has affinity terms
     cdef object add_in_full, remove_in_full  # the undo log calls these to complete a deferred move
 
     def __init__(self, table, filters):
@@ -58,7 +58,7 @@ cdef class Moves:
         if pod is None or search is None:
             raise TypeError("expected a Pod and a search")
         # Fast path: the Pod's cached mask of allowed rows is up to date, and no Pod on a node has affinity terms.
-        if pod.mask is not None and pod.mask.position == self.node_log.end and not self.index_of_pods.carriers:
+        if pod.mask is not None and pod.mask.position == self.node_log.end and not self.index_of_pods.counts_by_term:
             return search.first(pod, pod.mask, pod.demand)
         mask = self.filters.plain_mask(pod)  # None unless only resources, selectors and taints decide where the Pod fits
         if mask is not None:

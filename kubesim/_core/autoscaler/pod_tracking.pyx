@@ -14,7 +14,7 @@ from kubesim._core.autoscaler.records cimport DELETING, NodeBase, PodBase, Colum
 cdef class ViewBase:
     """Tracks the node of each Pod. The subclass ``View`` is the autoscaler's model of the cluster.
 
-    The subclass defines ``_examine`` and ``_drop_stand_in``, which are called from here.
+    The subclass defines ``_examine`` and ``_drop_placeholder_of``, which are called from here.
     """
 
     def __init__(self, table, ColumnsBase columns not None, int64_t priority_min, bint counts_nominated):
@@ -75,7 +75,7 @@ cdef class ViewBase:
         """Record that a Pod is on a node, and count its requests there."""
         # A newly launched node has placeholders for its ``expected`` DaemonSet and static Pods. The real Pod replaces its placeholder.
         if not pod.moves and node.expected:
-            self._drop_stand_in(pod, node)
+            self._drop_placeholder_of(pod, node)
         pod.node = node
         node.pods[pod.uid] = pod
         if has_only_amounts(pod):

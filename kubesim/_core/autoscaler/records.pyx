@@ -65,7 +65,7 @@ cdef class ColumnsBase:
         self.price = self.price_N
         self.cost = self.cost_N  # the sum of the movable Pods' eviction costs
         self.movable_count = self.movable_count_N
-        self.non_simple_count = self.intricate_count_N  # the movable Pods that need the scheduler's full filters to be placed
+        self.non_simple_count = self.non_simple_count_N  # the movable Pods that need the scheduler's full filters to be placed
         self.changed_ns = self.changed_ns_N  # when a movable Pod was last added or removed
         self.held_ns = self.held_ns_N  # the time until which the node is not considered for removal
         self.is_spot = self.is_spot_N

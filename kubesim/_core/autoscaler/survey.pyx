@@ -94,7 +94,7 @@ cdef class Survey:
                 self.empty.append(row)
         self.counts = [(counts[2 * group], counts[2 * group + 1]) for group in range(group_count)]
 
-    def settled(self, Search search not None):
+    def without_recently_changed(self, Search search not None):
         """Return a copy of a search (the destination nodes for Pods) without the nodes whose consolidateAfter has not elapsed."""
         cdef Search other = search.copy()
         for row in self.waiting:

@@ -29,7 +29,7 @@ cdef class EventQueue:
     cdef bint stop_requested
     cdef readonly int64_t now_ns
     cdef readonly int64_t pending_count
-    cdef readonly int64_t standing_count    # pending background events, which idle detection ignores
+    cdef readonly int64_t background_count    # pending background events, which idle detection ignores
     cdef readonly int64_t dispatched_count
     cdef readonly int64_t cancelled_count
 

@@ -137,7 +137,7 @@ cdef void rebuild(EventQueue queue) noexcept:
 cdef inline int release_slot(EventQueue queue, uint64_t index) except -1:
     # Free a slot. The caller must keep references to its function and arguments, because deallocating them here could run any code.
     # While a slot is in use, ``next_free`` is 1 for a background event and 0 for any other.
-    queue.standing_count -= <int64_t>queue.slots[index].next_free
+    queue.background_count -= <int64_t>queue.slots[index].next_free
     queue.slots[index].sequence = 0
     queue.slots[index].next_free = queue.free_head
     queue.free_head = index
@@ -255,7 +255,7 @@ cdef class EventQueue:
         self.sequence += 1
         self.slots[index].sequence = self.sequence
         self.slots[index].next_free = 1 if priority >= BACKGROUND_PRIORITY_MIN else 0
-        self.standing_count += priority >= BACKGROUND_PRIORITY_MIN
+        self.background_count += priority >= BACKGROUND_PRIORITY_MIN
         entry = &self.heap[self.heap_count]
         entry.time_ns = time_ns if time_ns > self.now_ns else self.now_ns
         entry.tie = tie_of(self, self.sequence)
@@ -310,7 +310,7 @@ cdef class EventQueue:
     @property
     def is_idle(self):
         """Whether the simulation is idle: only background events are left. O(1)."""
-        return self.pending_count == self.standing_count
+        return self.pending_count == self.background_count
 
     def stop(self):
         """Make ``run_due`` or ``drain`` return after the current event. They run no more events until ``stopped()`` clears the request."""
@@ -330,7 +330,7 @@ cdef class EventQueue:
         self.is_running = True
         try:
             while count != event_max and not self.stop_requested and drop_cancelled(self) and self.heap[0].time_ns <= time_ns:
-                if until_idle and self.pending_count == self.standing_count and self.heap[0].time_ns > self.now_ns:
+                if until_idle and self.pending_count == self.background_count and self.heap[0].time_ns > self.now_ns:
                     break
                 self.now_ns = self.heap[0].time_ns
                 index = self.heap[0].slot
@@ -362,7 +362,7 @@ cdef class EventQueue:
                 background += self.heap[index].priority >= BACKGROUND_PRIORITY_MIN
                 assert self.heap[index].time_ns >= self.now_ns, f"an event at {self.heap[index].time_ns} is before now, {self.now_ns}"
         assert <int64_t>live == self.pending_count, f"{live} live entries, {self.pending_count} pending"
-        assert <int64_t>background == self.standing_count, f"{background} standing entries, {self.standing_count} counted"
+        assert <int64_t>background == self.background_count, f"{background} standing entries, {self.background_count} counted"
         assert self.heap_count <= 2 * live + CANCELLED_MIN, f"{self.heap_count} entries for {live} pending events"
         assert <size_t>len(self.calls) == 2 * self.slot_count, f"{len(self.calls)} references for {self.slot_count} slots"
         while free_slot != FREE_END:

@@ -56,14 +56,14 @@ cdef class SchedulerWatcher:
         """Confirm the binding of an assumed Pod."""
         self.cache.assumed.pop(info.uid, None)
         if self.plugins_read_objects and info._obj is not None:
-            self.loop.show_bound(info)
+            self.loop.record_binding_in_object(info)
         return self.notify_queue(self.assigned_add, None, info)
 
     cdef int started(self, PodInfo info, int64_t seconds) except -1:
         """Record a Pod's start time, in seconds since 1970, and clear its nominated node."""
         info.started, info.nominated = seconds, None
         if self.plugins_read_objects and info._obj is not None:
-            self.loop.show_started(info)
+            self.loop.record_start_in_object(info)
         return self.start_log.append(info.row)
 
     cdef int on_ended(self, PodInfo info, bint is_bound) except -1:

@@ -102,7 +102,7 @@ cdef class Backlog:
         if self.fits_anywhere(slot):
             # Resources and the mask do not explain the failure. The affinity terms of other Pods may, if there are any.
             self.release(slot)
-            return self.screen.admit(pod, rejected_by, copies, key) if self.availability.table.index_of_pods.carriers else EMPTY
+            return self.screen.admit(pod, rejected_by, copies, key) if self.availability.table.index_of_pods.counts_by_term else EMPTY
         self.record_no_fit(facts, copies, gpu_need)
         return slot
 

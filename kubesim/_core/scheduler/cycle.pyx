@@ -124,7 +124,7 @@ cdef class CompiledCycle:
 
     def __init__(self, source, AvailabilityCache availability not None, objects, bint filters_gpus):
         self.source, self.availability, self.table, self.objects = source, availability, availability.table, objects
-        self.pod_terms, self.node_log = self.table.index_of_pods.carriers, self.table.node_log
+        self.pod_terms, self.node_log = self.table.index_of_pods.counts_by_term, self.table.node_log
         self.rule_sets = {}
         if filters_gpus:
             self.gpus = availability.gpus = self.table.gpus
@@ -198,7 +198,7 @@ cdef class CompiledCycle:
         if fits is None or fits.feasible_count:
             return None
         if rules.messages is None:
-            rules.messages = self.source.wording(info)
+            rules.messages = self.source.failure_messages(info)
         if not rules.messages.node_count:  # the cluster has no nodes
             return None
         cdef Failure failure = Failure.__new__(Failure)

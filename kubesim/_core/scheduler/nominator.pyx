@@ -71,7 +71,7 @@ cdef class Nominator(dict):
         """Iterate over the names of the nodes that have a nominated Pod."""
         return iter(list(self.by_node))
 
-    def before(self, PodInfo info not None, node_name):
+    def nominated_ahead_of(self, PodInfo info not None, node_name):
         """Return the other Pods that are nominated to a node and have at least the priority of ``info``."""
         cdef PodInfo other
         cdef int64_t priority = info.facts.priority

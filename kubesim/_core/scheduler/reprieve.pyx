@@ -158,32 +158,32 @@ cdef class VictimSelector:
         check_width(node_pods, available_W.shape[0])
         return self.victims_in(node_pods, &available_W[0])
 
-    def measure(self, list pods_by_node not None, const int64_t[:, :] room_KW not None):
+    def measure(self, list pods_by_node not None, const int64_t[:, :] available_KW not None):
         """Return the five fields of ``VictimStats`` for each node, as int64 (K, 5).
 
-        ``room_KW`` has the resources that each node has available without its Pods of lower priority.
+        ``available_KW`` has the resources that each node has available without its Pods of lower priority.
 
         A victim count of 0 means that the node is not a candidate. The first field is then -1 if the node has no Pod of lower priority, and
         otherwise has a bit set for each resource that would still be insufficient.
         """
         cdef Py_ssize_t k
         cdef EvictablePods node_pods
-        if room_KW.shape[0] != len(pods_by_node) or room_KW.strides[1] != sizeof(int64_t):
-            raise ValueError("room_KW: expected a contiguous row for each lineup")
+        if available_KW.shape[0] != len(pods_by_node) or available_KW.strides[1] != sizeof(int64_t):
+            raise ValueError("available_KW: expected a contiguous row for each node")
         stats = np.zeros((len(pods_by_node), sizeof(VictimStats) // sizeof(int64_t)), np.int64)
         cdef int64_t[:, ::1] stats_K5 = stats
         for k in range(len(pods_by_node)):
             node_pods = <EvictablePods?> pods_by_node[k]
-            check_width(node_pods, room_KW.shape[1])
-            stats_K5[k, 0] = shortage_bits(self.demand, &room_KW[k, 0], node_pods.width) if node_pods.pods else -1
+            check_width(node_pods, available_KW.shape[1])
+            stats_K5[k, 0] = shortage_bits(self.demand, &available_KW[k, 0], node_pods.width) if node_pods.pods else -1
             if not stats_K5[k, 0]:
-                self.select(node_pods, &room_KW[k, 0], <VictimStats *> &stats_K5[k, 0], None)
+                self.select(node_pods, &available_KW[k, 0], <VictimStats *> &stats_K5[k, 0], None)
         return stats
 
 
 cdef int check_width(EvictablePods node_pods, Py_ssize_t width) except -1:
     if node_pods.width != width:
-        raise ValueError(f"the room has {width} columns; expected {node_pods.width}")
+        raise ValueError(f"the available resources have {width} columns; expected {node_pods.width}")
     return 0
 
 

@@ -262,7 +262,7 @@ cdef class Cache:
         ``declared`` if it is given, and otherwise from the handler:
 
         - ``looks_at``: the paths of the fields that the handler reads.
-        - ``told_by``: the bits of the change mask that trigger the handler. This overrides ``looks_at``.
+        - ``triggered_by``: the bits of the change mask that trigger the handler. This overrides ``looks_at``.
         - ``only_for``: a field that the object's spec must have.
 
         If ``while_any`` is given, the handler is called only while that dict is not empty.
@@ -285,7 +285,7 @@ cdef class Cache:
                 handler(key, None, obj)
 
     cdef FilteredHandler wrap_handler(self, object function, object declared, dict required_nonempty):
-        mask = getattr(declared, "told_by", None)
+        mask = getattr(declared, "triggered_by", None)
         if mask is None:
             paths = getattr(declared, "looks_at", None)
             mask = CHANGE | ADDED | DELETED if paths is None else self.tracked_fields.mask(tuple(paths))

@@ -2,7 +2,7 @@
 
 
 class CelError(ValueError):
-    """A runtime error with cel-go's message, such as "no such key: x" or "divide by zero"."""
+    """A runtime error with cel-go's message, such as "no such key: x" or "division by zero"."""
 
 
 class CompileError(ValueError):

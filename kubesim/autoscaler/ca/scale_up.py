@@ -18,7 +18,7 @@ from kubesim.autoscaler.ca.groups import Group
 from kubesim.autoscaler.ca.similarity import difference
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.options import UNLIMITED, CaOptions
-from kubesim.autoscaler.packing import equivalence_groups, fit_anywhere, fitting, pack
+from kubesim.autoscaler.packing import equivalence_groups, fit_anywhere, groups_that_fit, pack
 from kubesim.autoscaler.records import DELETING, READY, UNREADY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
@@ -120,7 +120,7 @@ class ScaleUpPlanner:
     def options(self, trial: Trial, pods: Sequence[Pod], stream: Stream) -> list[Option]:
         """Return a bin-packing estimate for each group that can grow and can take at least one of the Pods."""
         pod_groups = equivalence_groups(self._view, pods)
-        fits = {group: fitting(trial, pod_groups, group.offering.template) for group in self._groups if not self.obstacle(group)}
+        fits = {group: groups_that_fit(trial, pod_groups, group.offering.template) for group in self._groups if not self.obstacle(group)}
         self._fitting_samples = {group: {pods[0] for pods in fitting_pod_groups} for group, fitting_pod_groups in fits.items()}
         self._pod_counts = {group: sum(map(len, fitting_pod_groups)) for group, fitting_pod_groups in fits.items()}
         options = []

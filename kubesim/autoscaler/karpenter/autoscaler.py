@@ -79,7 +79,7 @@ class Karpenter(Autoscaler):
         node = self.view.nodes[name_of(obj)]
         if was_starting and node.name not in self.fleet.starting:
             self.occupancy_changed(self.kernel.now_ns)
-        self.state.note_taints(node)
+        self.state.update_soft_taints(node)
         self._remove_startup_taints(node)
 
     def _remove_startup_taints(self, node: Node) -> None:

@@ -177,7 +177,7 @@ class Catalogue:
         return [(offering, key, self._free_on(offering.template)) for offering, key in by_price]
 
     @cached_property
-    def padded(self) -> list[tuple[int, str, FreeResources]]:
+    def with_excess_daemons(self) -> list[tuple[int, str, FreeResources]]:
         """The choices that reserve resources for a DaemonSet which would not run on them (see ``_with_daemons_of_type``).
 
         Each entry is (the choice's index, the key of the largest such DaemonSet, the resources that would really be free).

@@ -23,7 +23,7 @@ from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, UNDERUTILIZED, WHEN_EMPTY
 from kubesim.autoscaler.karpenter.reasons import cheapest_excluded, why_failed
-from kubesim.autoscaler.karpenter.screen import make_screen
+from kubesim.autoscaler.karpenter.screen import make_precheck
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.options import SPOT_TO_SPOT
 from kubesim.autoscaler.records import DO_NOT_DISRUPT, UPCOMING, Node
@@ -79,11 +79,11 @@ class Consolidation:
         The first excludes the nodes whose ``consolidateAfter`` has not passed.
         """
         everywhere = self._state.destinations()
-        return self.survey.settled(everywhere), everywhere
+        return self.survey.without_recently_changed(everywhere), everywhere
 
     def _precheck(self) -> RemovalPrecheck | None:
         if not self._precheck_cache:
-            self._precheck_cache.append(make_screen(self._state, *self._searches()))
+            self._precheck_cache.append(make_precheck(self._state, *self._searches()))
         return self._precheck_cache[0]
 
     # ---- candidates ----------------------------------------------------------------------------------------------------------

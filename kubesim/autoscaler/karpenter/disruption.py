@@ -225,7 +225,7 @@ class Disruption:
             nodes = list(view.at.values())  # ``view.at`` maps each row to its node
         for node in sorted((each for each in nodes if each not in self._expiry_timers), key=attrgetter("row")):
             if view.columns.group_N[node.row] >= 0 and self._pool(node).expire_after_ns < NEVER_NS:
-                is_from_user_pool = self._state.has_given_pools and NODE_POOL_LABEL in labels_of(node.obj)
+                is_from_user_pool = self._state.has_node_pool_objects and NODE_POOL_LABEL in labels_of(node.obj)
                 age_origin_ns = node.created_ns if is_from_user_pool else max(node.created_ns, self._autoscaler.start_ns)
                 due_ns = whole_tick(max(age_origin_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
                 self._expiry_timers[node] = self._kernel.at(due_ns, partial(self._expire, node), priority=PRIORITY_BACKGROUND)

@@ -12,7 +12,7 @@ from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.records import Node
 
 
-def make_screen(state: State, destinations: Search, everywhere: Search) -> RemovalPrecheck | None:
+def make_precheck(state: State, destinations: Search, everywhere: Search) -> RemovalPrecheck | None:
     """Return the precheck for the current state, or None if the scheduler's configuration does not enforce all resource requests.
 
     ``destinations`` lists the nodes that may take the Pods of a removed node. ``everywhere`` lists those that may take the competing Pods:
@@ -23,7 +23,7 @@ def make_screen(state: State, destinations: Search, everywhere: Search) -> Remov
     if not view.filters.amounts_must_fit:
         return None
     competing_pods += state.displaced_pods()
-    has_pod_affinity = bool(view.table.index_of_pods.carriers)  # whether Pod affinity or anti-affinity terms are in use
+    has_pod_affinity = bool(view.table.index_of_pods.counts_by_term)  # whether Pod affinity or anti-affinity terms are in use
     # ``soft_taints`` are PreferNoSchedule taints. A simple Pod has only the constraints that the module docstring lists.
     # ``plain_mask`` returns None for a Pod that has other constraints, or that another Pod's anti-affinity selects.
     can_be_exact = not state.soft_taints and all(

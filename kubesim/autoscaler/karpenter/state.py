@@ -65,7 +65,7 @@ class State:
     ) -> None:
         self.view, self.options, self._fleet, self._warn, self.make_stream = fleet.view, options, fleet, warn, make_stream
         self.node_pools: dict[str, NodePool] = {}
-        self.has_given_pools = False  # set by the first NodePool; the default NodePool is never used after that
+        self.has_node_pool_objects = False  # set by the first NodePool; the default NodePool is never used after that
         self.catalogues: list[Catalogue] = []
         self.planned: dict[str, Node] = {}
         self.unplaceable_uids: set[str] = set()
@@ -89,7 +89,7 @@ class State:
     def set_node_pool(self, name: str, pool: NodePool | None) -> None:
         """Add, replace or remove a NodePool."""
         self.node_pools = {key: each for key, each in {**self.node_pools, name: pool}.items() if each is not None}
-        self.has_given_pools, self._catalogues_version, self._open_keys = True, None, open_keys(list(self.node_pools.values()))
+        self.has_node_pool_objects, self._catalogues_version, self._open_keys = True, None, open_keys(list(self.node_pools.values()))
 
     def group_of(self, node: Node) -> int:
         """Return the index in ``catalogues`` of the NodePool that manages a node, or -1 if there is none.
@@ -97,7 +97,7 @@ class State:
         The default NodePool manages every node that has an offering. An initial node, which was created from a pool's ``count`` and has no
         NodePool label, is assigned to the first NodePool that could have launched it.
         """
-        if not self.has_given_pools:
+        if not self.has_node_pool_objects:
             return 0 if node.offering else -1
         labels = labels_of(node.obj)
         name = labels.get(NODE_POOL_LABEL)
@@ -116,7 +116,7 @@ class State:
             self._fleet_version = -1
             self._replacement_nodes = None
             self._offering_availability = None
-            pools = list(self.node_pools.values()) if self.has_given_pools else [DEFAULT_NODE_POOL]
+            pools = list(self.node_pools.values()) if self.has_node_pool_objects else [DEFAULT_NODE_POOL]
             self._build_catalogues(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
         if self._fleet_version != self._fleet.version or self.unavailable_until_ns:
             self._fleet_version = self._fleet.version
@@ -170,7 +170,7 @@ class State:
     def _build_catalogues(self, pools: Sequence[NodePool], now_ns: int) -> None:
         for catalogue in self.catalogues:
             catalogue.close()
-        starts_with_default_pool = not (self.has_given_pools or self.catalogues)
+        starts_with_default_pool = not (self.has_node_pool_objects or self.catalogues)
         if starts_with_default_pool and any(NODE_POOL_LABEL in labels_of(node.obj) for node in self.view.nodes.values()):
             self._warn("the nodes name NodePools, but none is given; a default one without limits or requirements stands in", "karpenter")
         offerings = self._fleet.cloud.offerings
@@ -194,7 +194,7 @@ class State:
                 _add_capacity(remaining, self.view.at[row], -1)
         return remaining
 
-    def note_taints(self, node: Node) -> None:
+    def update_soft_taints(self, node: Node) -> None:
         """Update ``soft_taints`` for a node."""
         self.soft_taints.pop(node.row, None)
         if taints := taints_of((node.obj.get("spec") or {}).get("taints"), PREFER_NO_SCHEDULE):
@@ -212,7 +212,7 @@ class State:
         index = bisect_left(self._names, name)
         self._names.insert(index, name)
         self._rows.insert(index, node.row)
-        self.note_taints(node)
+        self.update_soft_taints(node)
 
     # ---- the inputs of a batch -----------------------------------------------------------------------------------------------
 
@@ -233,7 +233,7 @@ class State:
 
     def _topology(self, pods: Sequence[Pod], leaving: Sequence[Node]) -> Topology | None:
         """Return the spread and Pod affinity constraints for a batch, or None if neither its Pods nor existing Pods have any."""
-        if not self.view.table.index_of_pods.carriers and not any(pod.facts.features & TOPOLOGY for pod in pods if not pod.is_simple):
+        if not self.view.table.index_of_pods.counts_by_term and not any(pod.facts.features & TOPOLOGY for pod in pods if not pod.is_simple):
             return None
         topology = Topology(self.view, pods, self._relaxations, self.catalogues, (node.row for node in leaving), self.make_stream)
         return None if topology.is_empty else topology

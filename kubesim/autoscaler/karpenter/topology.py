@@ -226,7 +226,7 @@ class Topology:
         """
         index, objects = self._view.table.index_of_pods, self._view.engine.objects
         terms: dict[AffinityTerm, list[Pod]] = {}
-        if index.carriers:  # for each affinity term in the cluster, the per-node counts of the Pods that have it
+        if index.counts_by_term:  # for each affinity term in the cluster, the per-node counts of the Pods that have it
             for namespace, labels, _ in self._pods_by_key:
                 term_counts = index.terms_selecting(namespace, dict(labels), objects.namespace_labels(namespace))
                 terms |= {each.term: [] for each in term_counts if each.size and each.term.kind == REQUIRED_ANTI}
@@ -237,7 +237,7 @@ class Topology:
 
     def _inverse_group(self, term: AffinityTerm, owners: list[Pod]) -> Group:
         rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), as_incoming_term(term, self._view.engine.objects).selector)
-        term_counts = self._view.table.index_of_pods.carriers.get(term)
+        term_counts = self._view.table.index_of_pods.counts_by_term.get(term)
         with_term_N = np.zeros(self._row_count, np.int64) if term_counts is None else term_counts.dense(self._row_count)
         count_N = self._subtract_pods(with_term_N, owners)
         tolerations = owners[0].facts.node_rules.tolerations if owners else None

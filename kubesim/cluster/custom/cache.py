@@ -44,13 +44,13 @@ class Cache:
                     continue
                 # DELAY_EVENT and COALESCE have a duration. Any other fault ends the watch, so events are late by the time to reconnect.
                 delay_ns = fault.delay_ns if fault.kind in (DELAY_EVENT, COALESCE) else RECONNECT_NS
-                self.hold(delay_ns, MILLISECOND if fault.kind == DELAY_EVENT else 0)
+                self.delay_delivery(delay_ns, MILLISECOND if fault.kind == DELAY_EVENT else 0)
             if self._timer is None:
                 self.informer.on_event(event)
             else:
                 self._backlog.append(event)
 
-    def hold(self, delay_ns: int, interval_ns: int = 0) -> None:
+    def delay_delivery(self, delay_ns: int, interval_ns: int = 0) -> None:
         """Deliver nothing for ``delay_ns``, then one event every ``interval_ns`` until the cache has caught up."""
         self._timer = self._kernel.after(delay_ns, self._release, interval_ns)
 
@@ -65,7 +65,7 @@ class Cache:
             else:
                 self.informer.on_event(item)
             if interval_ns and self._backlog:
-                self.hold(interval_ns, interval_ns)
+                self.delay_delivery(interval_ns, interval_ns)
 
     def close(self) -> None:
         """Cancel the delivery of the backlog."""

@@ -33,6 +33,7 @@ class Connection:
         delivered_count: How many changes have reached the caches. A controller's write that changes only timestamps is not counted,
             unless a real change has followed it.
     """
+
     def __init__(self, supervisor: Supervisor, user: str, life: int) -> None:
         self.plane = supervisor.plane
         self.is_remote = self.plane.hosts is not None
@@ -60,7 +61,7 @@ class Connection:
         cache.on_list(listing["items"], int(listing["metadata"]["resourceVersion"]))
         _, lag_ns = self._faults.lag_of(self.user)
         if lag_ns:  # a fault has connected the controller to a lagging apiserver, so its watch events are delayed
-            cache.hold(lag_ns)
+            cache.delay_delivery(lag_ns)
         cache.informer.add_handler(self._count_delivery)
         self._client.subscribe(resource, cache)
         return cache

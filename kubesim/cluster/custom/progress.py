@@ -12,7 +12,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.types import Object
 
 # The resources whose writes never count as a change.
-NOISE = frozenset(("events", "events.events.k8s.io", "leases.coordination.k8s.io"))
+NOISY_RESOURCES = frozenset(("events", "events.events.k8s.io", "leases.coordination.k8s.io"))
 IGNORED_METADATA = ("resourceVersion", "generation", "managedFields")
 TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
 OBJECTS_MAX = 100_000  # the cache of content hashes is cleared at this size
@@ -42,7 +42,7 @@ class Progress:
 
     def __call__(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Observe one write."""
-        if request.resource in NOISE:
+        if request.resource in NOISY_RESOURCES:
             return
         if request.user == "garbage-collector-controller":
             self.collected_count += 1

@@ -34,7 +34,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, get, update
-from kubesim.client.informer import IndexFunction, only_while_any, told_by
+from kubesim.client.informer import IndexFunction, only_while_any, triggered_by
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import (
     DONE,
@@ -94,7 +94,7 @@ def selector_of(daemon_set: Object) -> Selector:
 
 # The decorators skip this function while there are no DaemonSets, and for Node events that ``state.py`` has not flagged as relevant.
 @only_while_any(RESOURCE)
-@told_by(DAEMON_NODES)
+@triggered_by(DAEMON_NODES)
 def node_to_sets(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue every DaemonSet when a node is added, deleted, or changes its labels or taints."""
     return [key_of(daemon_set) for daemon_set in view.list(RESOURCE)]

@@ -5,7 +5,7 @@ maxUnavailable. As upstream, a reconcile takes one step: it scales up if it can,
 old Pods.
 
 A ``Rollout`` is a Deployment with its new and old ReplicaSets. ``spec_sum`` adds up the ``spec.replicas`` of ReplicaSets, and
-``fenceposts`` (upstream's name) returns maxSurge and maxUnavailable as numbers of Pods.
+``resolve_fenceposts`` (upstream's name) returns maxSurge and maxUnavailable as numbers of Pods.
 
 Upstream: pkg/controller/deployment/rolling.go, util (NewRSNewReplicas).
 """
@@ -15,10 +15,10 @@ from kubesim.controllers.deployment.rollout import (
     Rollout,
     active,
     by_age,
-    fenceposts,
     is_rolling,
     max_unavailable,
     replicas_of,
+    resolve_fenceposts,
     spec_sum,
     status_of,
 )
@@ -31,7 +31,7 @@ def new_size(deployment: Object, all_replicas: int, new_replicas: int) -> int:
     desired = replicas_of(deployment)
     if not is_rolling(deployment):
         return desired
-    max_surge, _ = fenceposts(deployment)
+    max_surge, _ = resolve_fenceposts(deployment)
     headroom = desired + max_surge - all_replicas
     return new_replicas if headroom <= 0 else new_replicas + min(headroom, desired - new_replicas)
 

@@ -69,7 +69,7 @@ def scaled_value(value: Any, total: int, round_up: bool) -> int:
     return int(value or 0)
 
 
-def fenceposts(deployment: Object) -> tuple[int, int]:
+def resolve_fenceposts(deployment: Object) -> tuple[int, int]:
     """Return (maxSurge, maxUnavailable) as Pod counts, like upstream's ResolveFenceposts.
 
     maxSurge rounds up and maxUnavailable rounds down. If both are 0, maxUnavailable becomes 1.
@@ -87,7 +87,7 @@ def _fenceposts(surge_max: int | str, unavailable_max: int | str, desired: int) 
 
 def max_surge(deployment: Object) -> int:
     """Return how many Pods may exist above the desired number, or 0 unless the strategy is RollingUpdate."""
-    return fenceposts(deployment)[0] if is_rolling(deployment) else 0
+    return resolve_fenceposts(deployment)[0] if is_rolling(deployment) else 0
 
 
 def max_unavailable(deployment: Object) -> int:
@@ -95,7 +95,7 @@ def max_unavailable(deployment: Object) -> int:
     desired = replicas_of(deployment)
     if not is_rolling(deployment) or desired == 0:
         return 0
-    return min(fenceposts(deployment)[1], desired)
+    return min(resolve_fenceposts(deployment)[1], desired)
 
 
 def progress_deadline_seconds(deployment: Object) -> int | None:

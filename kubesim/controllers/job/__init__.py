@@ -4,7 +4,7 @@ Pod events are batched for one second, as upstream. A work queue key is either a
 deleted or finished and whose tracking finalizer must be removed. Jobs that name another controller in ``spec.managedBy`` are ignored.
 
 The functions that map watch events to keys have a decorator that filters the events: ``@looks_at`` passes updates only if the named fields
-change, and ``@told_by(OWNED_PODS["Job"])`` passes the Pod events that may concern a Job. ``OwnedPods`` is an index that groups Pods by
+change, and ``@triggered_by(OWNED_PODS["Job"])`` passes the Pod events that may concern a Job. ``OwnedPods`` is an index that groups Pods by
 their controller. A Pod ``is_tracked`` while it has the tracking finalizer.
 
 Upstream: pkg/controller/job/job_controller.go; the sync itself is in ``sync.py``.
@@ -17,7 +17,7 @@ from kubesim._core.support.pod_counts import state_of
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import get, patch
-from kubesim.client.informer import looks_at, told_by
+from kubesim.client.informer import looks_at, triggered_by
 from kubesim.client.owners import adopt_request, release_request
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
 from kubesim.controllers.job.pod_index import PodIndex
@@ -37,7 +37,7 @@ def is_managed_here(job: Object) -> bool:
     return job["spec"].get("managedBy") in (None, MANAGER)
 
 
-@told_by(OWNED_PODS["Job"])
+@triggered_by(OWNED_PODS["Job"])
 def pod_to_jobs(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a changed Pod's unfinished Job, the Jobs that may adopt it, and an orphan key if its finalizer is left over."""
     owned = view.derived(OwnedPods)

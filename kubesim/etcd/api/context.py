@@ -81,10 +81,10 @@ class Context:
         self._last_leader_id = NONE
         self._request_number = 0
         self._pending_proposals: dict[int, Future] = {}
-        member.on_state.append(self._take_state)
+        member.on_state.append(self._configure_new_state)
         member.on_leader.append(self._count_leader_change)
 
-    def _take_state(self) -> None:
+    def _configure_new_state(self) -> None:
         """Apply the API's settings to the member's new state, and create a watch hub for its store."""
         state = self.member.state
         state.backend.quota_bytes = self.settings.quota_bytes

@@ -52,7 +52,7 @@ def has_limits(worker: Worker) -> bool:
     return any(limit_of(container.spec, DISK) for container in worker.state.parsed.containers)
 
 
-def over_limit(worker: Worker, tracked: list[TrackedContainer], time_ns: int) -> str:
+def exceeded_limit_message(worker: Worker, tracked: list[TrackedContainer], time_ns: int) -> str:
     """Return the eviction message for the first ephemeral-storage limit that a Pod exceeds at ``time_ns``, or "" if it exceeds none.
 
     ``tracked`` are the Pod's running containers that have a simulated usage. The order is upstream's: emptyDir volumes, the Pod,

@@ -15,8 +15,8 @@ from kubesim.kernel.time import SECOND
 from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.eviction import images as image_gc
 from kubesim.kubelet.eviction import ranking, thresholds
-from kubesim.kubelet.eviction.limits import has_limits, oom_score_adjust, over_limit, request_of
-from kubesim.kubelet.eviction.pressure import REPORTS, condition_of
+from kubesim.kubelet.eviction.limits import exceeded_limit_message, has_limits, oom_score_adjust, request_of
+from kubesim.kubelet.eviction.pressure import PRESSURE_MESSAGES, condition_of
 from kubesim.kubelet.eviction.ranking import Candidate, Usage
 from kubesim.kubelet.eviction.thresholds import RESOURCES, Observation, Threshold
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, NodeUsage, TrackedContainer
@@ -187,13 +187,13 @@ class NodeMonitor:
         self._last_observed_ns = {
             name: last_ns for name, last_ns in self._last_observed_ns.items() if name in observed or now_ns - last_ns < period_ns
         }
-        active = tuple(name for name in REPORTS if name in self._last_observed_ns)
-        changed = [name for name in REPORTS if (name in active) != (name in self.conditions)]
+        active = tuple(name for name in PRESSURE_MESSAGES if name in self._last_observed_ns)
+        changed = [name for name in PRESSURE_MESSAGES if (name in active) != (name in self.conditions)]
         self.conditions = active
         self.ever_true_conditions.update(active)
         if changed and self.agent.connected:
             for name in changed:
-                when_true, when_false = REPORTS[name]  # each ends with the reason of the Event to record
+                when_true, when_false = PRESSURE_MESSAGES[name]  # each ends with the reason of the Event to record
                 _, _, event = when_true if name in active else when_false
                 self.agent.recorder.event(self.agent.node, "Normal", event, f"Node {self.agent.name} status is now: {event}")
             self.agent.write_conditions({name: condition_of(name, name in active, now_ns) for name in changed})
@@ -243,7 +243,7 @@ class NodeMonitor:
         for uid in self._tracked_pod_uids():
             running = self.usage.of_pod(uid)
             worker = running[0].worker
-            text = "" if worker.state.terminating or worker.is_static else over_limit(worker, running, now_ns)
+            text = "" if worker.state.terminating or worker.is_static else exceeded_limit_message(worker, running, now_ns)
             if text:
                 worker.evict(text, HARD_GRACE_NS, "")
                 return worker
@@ -257,7 +257,7 @@ class NodeMonitor:
             return NEVER_NS
         breaks = self.usage.breaks(DISK, now_ns)
         # Search for the first time at which the test, as 0 or 1, reaches 1. ``breaks`` are the times at which a curve changes its slope.
-        return first_at_least(lambda time_ns: int(bool(over_limit(worker, running, time_ns))), breaks, now_ns, 1)
+        return first_at_least(lambda time_ns: int(bool(exceeded_limit_message(worker, running, time_ns))), breaks, now_ns, 1)
 
     # Images
 

@@ -9,7 +9,7 @@ Upstream: k8s.io/cri-api/pkg/apis/runtime/v1 (RuntimeService, ImageService).
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
-from kubesim.kubelet.facts import ContainerFacts
+from kubesim.kubelet.facts import ParsedContainerSpec
 from kubesim.types import Object
 
 # The outcomes are plain tuples for speed: each container start makes one or two.
@@ -36,10 +36,10 @@ class RuntimeService(Protocol):
     def stop_pod_sandbox(self, uid: str) -> None:
         """Disconnect and remove a Pod's sandbox, if it has one."""
 
-    def start_container(self, uid: str, pod: Object, container: ContainerFacts, attempt: int) -> StartOutcome:
+    def start_container(self, uid: str, pod: Object, container: ParsedContainerSpec, attempt: int) -> StartOutcome:
         """Create and start a container, including its postStart hook. ``container`` is its parsed spec, and ``uid`` is the Pod's."""
 
-    def stop_container(self, uid: str, pod: Object, container: ContainerFacts, grace_ns: int) -> StopOutcome:
+    def stop_container(self, uid: str, pod: Object, container: ParsedContainerSpec, grace_ns: int) -> StopOutcome:
         """Run the preStop hook, send TERM, and KILL when ``grace_ns`` is over."""
 
 

@@ -14,7 +14,7 @@ from hashlib import blake2b
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.eviction.images import UnusedImage
-from kubesim.kubelet.facts import ContainerFacts
+from kubesim.kubelet.facts import ParsedContainerSpec
 from kubesim.kubelet.interfaces.cni import CniPlugin
 from kubesim.kubelet.interfaces.cri import ImageRecord, PullOutcome, SandboxOutcome, StartOutcome, StopOutcome
 from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR
@@ -178,14 +178,14 @@ class SimulatedRuntime:
         """Free the sandbox's IP."""
         self._network.delete(uid)
 
-    def start_container(self, uid: str, pod: Object, container: ContainerFacts, attempt: int) -> StartOutcome:
+    def start_container(self, uid: str, pod: Object, container: ParsedContainerSpec, attempt: int) -> StartOutcome:
         """Start a container, and return (container ID, waiting reason, error, duration in ns). It never fails in this runtime."""
         behaviour = self.behaviours[uid].of(container.name) if uid in self.behaviours else DEFAULT_BEHAVIOUR.default
         duration_ns = round(self._model.start_ns(self._stream, behaviour, container) * self.slowness)
         identity = blake2b(f"{uid}/{container.name}/{attempt}".encode(), digest_size=32).hexdigest()
         return f"{RUNTIME_NAME}://{identity}", "", "", duration_ns
 
-    def stop_container(self, uid: str, pod: Object, container: ContainerFacts, grace_ns: int) -> StopOutcome:
+    def stop_container(self, uid: str, pod: Object, container: ParsedContainerSpec, grace_ns: int) -> StopOutcome:
         """Stop a container, and return (exit code, reason, duration in ns).
 
         The preStop hook runs first, and then SIGTERM is sent. SIGKILL follows after the rest of the grace period, but at least 2 s later.

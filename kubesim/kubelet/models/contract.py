@@ -1,15 +1,15 @@
 """The ``Model`` interface, which decides how long operations on a simulated node take and how its containers behave.
 
 Simulated containers execute nothing. The kubelet asks the model instead when a container exits, what its probes return, and so on. A
-``PodBehaviour`` describes how one Pod's containers act, and is parsed from its ``kubesim.dev/...`` annotations. ``ContainerFacts`` is the
-parsed spec of a container, and a ``Stream`` is a seeded random number generator. Durations are nanoseconds.
+``PodBehaviour`` describes how one Pod's containers act, and is parsed from its ``kubesim.dev/...`` annotations. ``ParsedContainerSpec``
+is the parsed spec of a container, and a ``Stream`` is a seeded random number generator. Durations are nanoseconds.
 """
 
 from typing import Any, NamedTuple, Protocol
 
 from kubesim.api.curve import Curve
 from kubesim.kernel.rng import Stream
-from kubesim.kubelet.facts import ContainerFacts
+from kubesim.kubelet.facts import ParsedContainerSpec
 from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution
 from kubesim.types import Object
 
@@ -127,7 +127,7 @@ class Model(Protocol):
     def sandbox_ns(self, stream: Stream) -> int:
         """Return the time to create a sandbox and its network."""
 
-    def start_ns(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> int:
+    def start_ns(self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec) -> int:
         """Return the time to create and start a container."""
 
     def image(self, image: str) -> Image:
@@ -137,15 +137,15 @@ class Model(Protocol):
         """Return the time to pull an image, without queueing. If ``is_present``, the node only has to resolve the tag."""
 
     def run(
-        self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
+        self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
         """Return (run time, exit code) for a container that starts, or None if it keeps running.
 
         ``restarts`` is its restart count. ``stays`` is true for a container that is meant to run indefinitely rather than to completion.
         """
 
-    def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> tuple[int, int, int]:
+    def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec) -> tuple[int, int, int]:
         """Return (duration of the preStop hook, time from SIGTERM to exit, exit code) for a container that is stopped."""
 
-    def probe(self, behaviour: ContainerBehaviour, container: ContainerFacts, kind: int, started_ns: int, now_ns: int) -> Answer:
+    def probe(self, behaviour: ContainerBehaviour, container: ParsedContainerSpec, kind: int, started_ns: int, now_ns: int) -> Answer:
         """Return a probe's result. ``kind`` is ``STARTUP``, ``READINESS`` or ``LIVENESS`` of ``kubesim.kubelet.facts``."""

@@ -17,7 +17,7 @@ from kubesim.api.memo import IdentityMemo
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kubelet.commands import FOR_EVER_NS
-from kubesim.kubelet.facts import INIT, LIVENESS, ContainerFacts
+from kubesim.kubelet.facts import INIT, LIVENESS, ParsedContainerSpec
 from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR, behaviour_of
 from kubesim.kubelet.models.contract import Answer, ContainerBehaviour, Image, PodBehaviour
 from kubesim.kubelet.models.distribution import Distribution, sample_value
@@ -97,7 +97,7 @@ class DefaultModel:
         low, high = self.latencies.sandbox_ns
         return stream.between(low, high)
 
-    def start_ns(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> int:
+    def start_ns(self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec) -> int:
         """Draw from ``latencies.start_ns``, and add ``start-delay`` and any postStart hook."""
         low, high = self.latencies.start_ns
         delay_ns = stream.between(low, high) + behaviour.start_delay_ns
@@ -125,7 +125,7 @@ class DefaultModel:
         return resolve_ns + image.size_bytes * SECOND // self.latencies.bandwidth_bytes
 
     def run(
-        self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
+        self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
         """Return (run time, exit code), or None if the container keeps running. ``stays`` is true if it is expected to keep running.
 
@@ -151,7 +151,7 @@ class DefaultModel:
             return stream.between(*self.latencies.work_run_ns), code
         return None if stays else (stream.between(*self.latencies.work_run_ns), code)
 
-    def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> tuple[int, int, int]:
+    def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec) -> tuple[int, int, int]:
         """Return (duration of the preStop hook, time from SIGTERM to exit, exit code) for a container that is stopped.
 
         It exits shortly after SIGTERM with 0, or with 143 if ``run-for`` is set. ``stop-delay`` and ``stop-exit-code`` override this.
@@ -161,7 +161,7 @@ class DefaultModel:
         code = 0 if behaviour.run_for_ns is None else 128 + SIGTERM
         return hook_ns, delay_ns, code if behaviour.stop_exit_code is None else behaviour.stop_exit_code
 
-    def probe(self, behaviour: ContainerBehaviour, container: ContainerFacts, kind: int, started_ns: int, now_ns: int) -> Answer:
+    def probe(self, behaviour: ContainerBehaviour, container: ParsedContainerSpec, kind: int, started_ns: int, now_ns: int) -> Answer:
         """Return a probe's result. The annotation ``live-for`` decides liveness probes, and ``ready-after`` decides the others.
 
         Without the annotation, a probe fails only if its exec command is predicted to fail. An ``Answer`` is (success, message, the time

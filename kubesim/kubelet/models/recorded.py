@@ -13,7 +13,7 @@ The recordings were made with fake kubelets, which this model imitates. Every op
 from dataclasses import dataclass
 
 from kubesim.kernel.rng import Stream
-from kubesim.kubelet.facts import INIT, ContainerFacts
+from kubesim.kubelet.facts import INIT, ParsedContainerSpec
 from kubesim.kubelet.interfaces.volumes import NEVER_NS
 from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR
 from kubesim.kubelet.models.contract import ContainerBehaviour, Image, PodBehaviour
@@ -60,7 +60,7 @@ class RecordedModel(DefaultModel):
         return Image(0)
 
     def run(
-        self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
+        self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
         """Return (run time, exit code), or None if the container runs forever, as all but init containers do without ``fake/run-for``."""
         if behaviour.run_for_ns is None and container.kind != INIT:

@@ -36,7 +36,7 @@ class BacklogScreen:
         self._table, self._nominator, self._memo = engine.table, engine.nominator, engine.memo
         self._handle = Handle(engine.table, engine.objects, engine.nominator)
         self._frameworks = engine.frameworks
-        self.backlog = Backlog(engine.rooms, self, GpuDevices.name)
+        self.backlog = Backlog(engine.availability, self, GpuDevices.name)
         self.backlog.events.update((ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN))
         self._classes = PodClasses(engine.table, self.backlog)
 
@@ -55,13 +55,13 @@ class BacklogScreen:
         backlog = self.backlog
         filters = self._filters[pod.facts.scheduler_name]
         # The rejecting plugins that a mask does not cover, which must be called for each node. None if that would not be enough.
-        per_node_plugins = filters.local(pod, rejected_by)
+        per_node_plugins = filters.unmodelled_plugins(pod, rejected_by)
         nominated_row = self._nominated_row(pod)
         if per_node_plugins is None or nominated_row is None or filters.has_custom_post_filter or pod.facts.features & DEVICES:
             return NO_SLOT
         preempts = filters.preempts and pod.facts.preemption_policy != "Never" and nominated_row < 0
         base_class = PodClass(pod.copy(), filters, preempts, per_node_plugins)
-        checked_requests = filters.fitted(pod)  # the requests that NodeResourcesFit does not ignore
+        checked_requests = filters.checked_requests(pod)  # the requests that NodeResourcesFit does not ignore
         gpu_milli = 0 if filters.gpu_devices is None else backlog.gpu_need(pod, rejected_by)
         slot = backlog.new_slot(checked_requests, copies, gpu_milli)
         class_index = self._classes.join(replace(base_class)).number  # joins with a copy, because ``base_class`` may be changed below
@@ -98,7 +98,7 @@ class BacklogScreen:
         Such masks are expensive to keep current, so this is tried only for Pods that seem to fit without them.
         """
         # There is nothing to gain unless this Pod has such constraints, or a Pod on some node has affinity terms.
-        if not (pod.facts.features & (SPREAD | POD_TERMS) or self._table.index_of_pods.carriers):
+        if not (pod.facts.features & (SPREAD | POD_TERMS) or self._table.index_of_pods.counts_by_term):
             return False
         if self._on_nomination not in self._nominator.listeners:
             self._nominator.listeners.append(self._on_nomination)

@@ -195,7 +195,7 @@ class Handle:
     gangs: Gangs = field(default_factory=Gangs)  # the groups of Pods that must be scheduled together
     extenders: list[Any] = field(default_factory=list)  # the HTTP extenders, wrapped as plugins (extender.py)
     waiting: WaitingPods = field(default_factory=WaitingPods)  # the Pods that a Permit holds back
-    rooms: AvailabilityCache | None = None  # the resources available on each node to Pods of each priority, for preemption
+    availability: AvailabilityCache | None = None  # the resources available on each node to Pods of each priority, for preemption
 
 
 class Plugin:

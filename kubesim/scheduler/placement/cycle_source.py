@@ -81,7 +81,7 @@ class CycleSource:
         assert self._resources_fit_plugin is not None
         return self._resources_fit_plugin.without_ignored(self._framework.table.demand(pod.facts))
 
-    def wording(self, pod: PodInfo) -> FailureMessages:
+    def failure_messages(self, pod: PodInfo) -> FailureMessages:
         """Return the object that builds a Pod's FailedScheduling message. ``mask(pod)`` must not be None."""
         rejections = list(self._framework.verdicts.of(pod).rejections())
         histogram = histogram_of((rejection, count) for _, rejection, count in rejections)

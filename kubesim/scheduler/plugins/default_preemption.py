@@ -58,7 +58,9 @@ class DefaultPreemption(Plugin):
         self.percentage: int = 100 if handle.tries_all_nodes else percentage
         self.absolute: int = ABSOLUTE_DEFAULT if absolute is None else absolute
         self._nominator = Nominator(self.table) if handle.nominated is None else handle.nominated
-        self.evictable = EvictablePodsCache(handle.rooms or AvailabilityCache(self.table, self._nominator), DisruptionBudgets(self.objects))
+        self.evictable = EvictablePodsCache(
+            handle.availability or AvailabilityCache(self.table, self._nominator), DisruptionBudgets(self.objects)
+        )
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis, state: Any) -> PostFilterResult:
         reason = self._ineligibility_reason(pod, diagnosis)

@@ -2,7 +2,7 @@
 
 Both the terms of the Pod being scheduled (the *incoming* Pod) and the terms of *existing* Pods apply. The scheduler's node table keeps two
 kinds of count per *row* (a node's index in the table). A ``Counter`` counts the Pods that a term selects. A ``TermCounts`` counts the Pods
-that have a term in their spec; the table's Pod index calls it the term's ``carrier``. ``pod.facts`` is a Pod's parsed spec.
+that have a term in their spec. ``pod.facts`` is a Pod's parsed spec.
 
 There are three implementations with equal results:
 
@@ -152,7 +152,7 @@ class InterPodAffinity(Plugin):
         affinity, anti, preferred = [], [], []
         for own_term in pod.facts.terms(pod.namespace):
             # Register the term now, so that the steps cached for this Pod stay valid for the next Pod of its template.
-            self.table.index_of_pods.carrier(own_term)
+            self.table.index_of_pods.counts_of_term(own_term)
             term = as_incoming_term(own_term, self.objects)
             if own_term.kind == REQUIRED_AFFINITY:
                 affinity.append(term)
@@ -166,7 +166,7 @@ class InterPodAffinity(Plugin):
     def _existing_terms_for(self, pod: PodInfo) -> list[TermCounts]:
         """Return the terms of existing Pods that select this one."""
         index = self.table.index_of_pods
-        if not index.carriers:
+        if not index.counts_by_term:
             return []
         version = (index.term_epoch, self.objects.signature_version)
         last_obj, last_version, terms = self._last_existing_terms

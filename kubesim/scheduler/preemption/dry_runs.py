@@ -24,7 +24,7 @@ from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.reprieve import EvictablePods, EvictablePodsCache, VictimSelector
 from kubesim.scheduler.framework.contract import ERROR, Rejection, Scope
 from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate, importance, reprieve_order
-from kubesim.scheduler.preemption.node_check import NodeCheck, entangled_rows
+from kubesim.scheduler.preemption.node_check import NodeCheck, interfering_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.affinity_terms import REQUIRED_AFFINITY
 from kubesim.scheduler.state.arrays import Bools, Ints
@@ -75,7 +75,7 @@ class DryRuns:
         has_required_affinity = any(term.kind == REQUIRED_AFFINITY for term in pod.facts.terms(pod.namespace))
         is_compiled = len(demands) == len(state.filter_kernels) == 1 and not has_required_affinity
         # The rows that need ``try_on_table`` because of the Pods nominated to them. None means that every row needs it.
-        self._rows_needing_node_check = entangled_rows(state, pod, self._nominator) if is_compiled else None
+        self._rows_needing_node_check = interfering_rows(state, pod, self._nominator) if is_compiled else None
 
     def search(self, wanted: int) -> Preemption | None:
         """Try rows until ``wanted`` candidates are found and one violates no PodDisruptionBudget. Return None if there is no candidate."""

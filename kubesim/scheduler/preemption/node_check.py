@@ -33,7 +33,9 @@ class NodeCheck:
         self._row = row
         self._rows = np.array([row], np.int64)
         self._name: str = state.table.names[row] or ""
-        self._nominated = nominator.before(pod, self._name) if len(nominator) else []  # the Pods of at least this Pod's priority
+        self._nominated = (
+            nominator.nominated_ahead_of(pod, self._name) if len(nominator) else []
+        )  # the Pods of at least this Pod's priority
         # A filter with the scope CLUSTER also depends on other nodes. It needs the row's original counts to compute the effect of a change.
         self._counts_before: list[Any] = [
             plugin.row_counts(plugin_state, row) if plugin.filter_scope is Scope.CLUSTER else None for plugin, plugin_state in state.filters
@@ -74,7 +76,7 @@ class NodeCheck:
         return None
 
 
-def entangled_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) -> list[int] | None:
+def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) -> list[int] | None:
     """Return the rows with a nominated Pod that may affect this Pod's filters other than through its resource requests.
 
     Such rows need a ``NodeCheck``. Return None, meaning that any row may be affected, if a filter reads other Pods in a way that this

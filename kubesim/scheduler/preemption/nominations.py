@@ -19,7 +19,7 @@ import numpy as np
 from kubesim._core.scheduler.placement import Rows
 from kubesim.api.memo import make_room
 from kubesim.scheduler.framework.diagnosis import EXCLUDED, Diagnosis
-from kubesim.scheduler.preemption.node_check import NodeCheck, entangled_rows
+from kubesim.scheduler.preemption.node_check import NodeCheck, interfering_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.arrays import Floats, Ints
 from kubesim.scheduler.state.node_table import NodeTable
@@ -70,7 +70,7 @@ class Nominations:
 
     def _needing_node_check(self, state: SignatureState, pod: PodInfo, rows: Ints) -> Ints:
         """Return those of ``rows`` that need a ``NodeCheck``, because more than the nominated Pods' requests matters."""
-        interfering = entangled_rows(state, pod, self.nominator)
+        interfering = interfering_rows(state, pod, self.nominator)
         return rows if interfering is None else rows[np.isin(rows, interfering)]
 
     def fits(self, state: SignatureState, pod: PodInfo, node_name: str) -> bool:
@@ -79,7 +79,7 @@ class Nominations:
         if row < 0 or state.pre_filter is not None:
             return False
         # The cached result is valid if only resources matter and no nominated Pod on this node takes precedence.
-        if state.is_decided_by_kernels(row) and not self.nominator.before(pod, node_name):
+        if state.is_decided_by_kernels(row) and not self.nominator.nominated_ahead_of(pod, node_name):
             _, reason_code = state.verdict(row)
             return not reason_code
         return not self._run_node_checks(state, pod, np.array([row]))

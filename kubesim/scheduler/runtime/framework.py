@@ -118,7 +118,7 @@ class Framework:
         features = pod.facts.features
         if pod.node_name:
             features |= NODE_NAME
-        if self.table.index_of_pods.carriers:  # other Pods have affinity terms, which may select this one
+        if self.table.index_of_pods.counts_by_term:  # other Pods have affinity terms, which may select this one
             features |= POD_TERMS
         if self.objects.signature_version:  # a Service or an owner may exist, which would give the Pod default spread constraints
             features |= SPREAD

@@ -49,7 +49,7 @@ class ProfileFilters:
         self._modelled_names = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, GPU_DEVICES, *STATIC}
         self._node_local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
 
-    def local(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:
+    def unmodelled_plugins(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:
         """Return the plugins in ``rejected_by`` that the screen does not model itself, and must therefore call for each node.
 
         Return None if the screen cannot predict one of them. That is the case if the plugin reads more than one node and its Pods, if it
@@ -60,7 +60,7 @@ class ProfileFilters:
             return None
         return tuple(self._node_local[name] for name in names)
 
-    def fitted(self, pod: PodInfo) -> Demand | None:
+    def checked_requests(self, pod: PodInfo) -> Demand | None:
         """Return those of the Pod's resource requests that NodeResourcesFit checks, or None if that plugin is disabled."""
         return None if self.fit is None else self.fit.without_ignored(self.fit.table.demand(pod.facts))
 

@@ -4,7 +4,7 @@ There are three kinds of count, each with one value per row (a node's index in t
 
 - A ``PodGroup`` counts the Pods with the same namespace, labels and terminating state. It is unrelated to the PodGroup API object.
 - A ``Counter`` counts the Pods that match a ``PodQuery``. Each group lists the counters whose query it matches.
-- A ``TermCounts`` counts the Pods that have one affinity or anti-affinity term. ``PodIndex.carriers`` maps each term to these counts.
+- A ``TermCounts`` counts the Pods that have one affinity or anti-affinity term. ``PodIndex.counts_by_term`` maps each term to these counts.
 
 Counts are sparse (``_core/scheduler/counts``). They equal those that upstream computes in each PreFilter.
 """
@@ -82,11 +82,11 @@ class PodIndex:
     """
 
     def __init__(self) -> None:
-        self.term_epoch = 0  # grows when ``carriers`` changes
+        self.term_epoch = 0  # grows when ``counts_by_term`` changes
         self.generation = 0  # grows when ``sweep`` drops counts; code that keeps a reference to one must then look it up again
         self.has_counters = False  # while this is false, compiled code (residents.pyx) updates ``groups`` without calling ``add``
         self._sweep_threshold = SWEEP_MIN
-        self.carriers: dict[AffinityTerm, TermCounts] = {}
+        self.counts_by_term: dict[AffinityTerm, TermCounts] = {}
         self.groups: dict[GroupKey, PodGroup] = {}
         self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # label -> value -> groups; only for queried labels
         self._counters: dict[PodQuery, Counter] = {}
@@ -100,7 +100,7 @@ class PodIndex:
         for counter in group.counters:
             counter.add(row, sign)
         for term in terms:
-            self.carrier(term).add(row, sign)
+            self.counts_of_term(term).add(row, sign)
         if not group.size:
             self._drop_group(key)
 
@@ -136,11 +136,11 @@ class PodIndex:
                     by_value.setdefault(group_value, {})[key] = group
         return by_value.get(value, {})
 
-    def carrier(self, term: AffinityTerm) -> TermCounts:
+    def counts_of_term(self, term: AffinityTerm) -> TermCounts:
         """Return the counts of the Pods that have this term, creating empty counts for a new term."""
-        counts = self.carriers.get(term)
+        counts = self.counts_by_term.get(term)
         if counts is None:
-            counts = self.carriers[term] = TermCounts(term)
+            counts = self.counts_by_term[term] = TermCounts(term)
             namespaces = term.namespaces if term.namespace_requirements is None else None
             self._term_counts_by_selector.set(counts, selector_of(term.requirements), namespaces)
             self.term_epoch += 1
@@ -173,19 +173,19 @@ class PodIndex:
 
     def sweep(self) -> None:
         """Drop the empty counters and term counts if they are the majority. Call it before a scheduling cycle. Amortized O(1)."""
-        total = len(self._counters) + len(self.carriers)
+        total = len(self._counters) + len(self.counts_by_term)
         if total < self._sweep_threshold:
             return
         queries = [query for query, counter in self._counters.items() if not counter.size]
-        terms = [term for term, counts in self.carriers.items() if not counts.size]
+        terms = [term for term, counts in self.counts_by_term.items() if not counts.size]
         if 2 * (len(queries) + len(terms)) > total:
             for query in queries:
                 self._counters_by_selector.remove(self._counters.pop(query))
             for term in terms:
-                self._term_counts_by_selector.remove(self.carriers.pop(term))
+                self._term_counts_by_selector.remove(self.counts_by_term.pop(term))
             self.generation += 1
             self.term_epoch += 1
-        self._sweep_threshold = max(SWEEP_MIN, 2 * (len(self._counters) + len(self.carriers)))
+        self._sweep_threshold = max(SWEEP_MIN, 2 * (len(self._counters) + len(self.counts_by_term)))
 
     def check(self, pods_by_row: list[Any]) -> None:
         """Compare every count with one rebuilt from ``pods_by_row``, which has each Pod's (group key, terms). Raises AssertionError."""
@@ -193,6 +193,6 @@ class PodIndex:
         for query, counter in self._counters.items():
             counts = [sum(query.matches(key) for key, _ in pods) for pods in pods_by_row]
             assert counter.dense(len(counts)).tolist() == counts, query
-        for term, term_counts in self.carriers.items():
+        for term, term_counts in self.counts_by_term.items():
             counts = [sum(terms.count(term) for _, terms in pods) for pods in pods_by_row]
             assert term_counts.dense(len(counts)).tolist() == counts, term

@@ -44,7 +44,7 @@ def swallowed_timeout(faulty: bool) -> list[str]:
     lab.inject("lost-request", verb="create", resource="pods", times=1)
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))
     lab.run(60)
-    count = len(lab.living())
+    count = len(lab.active_pods())
     return [f"StatefulSet db wants 1 Pod and has {count} a minute later"] if count != 1 else []
 
 
@@ -56,7 +56,7 @@ def rejected_for_ever(faulty: bool) -> list[str]:
     spec = {"containers": [{"name": "main", "image": "registry.example/app:1", "resources": resources}], "nodeName": "node-1"}
     lab.create(workload("ReplicaSet", "web", replicas=1, template={"metadata": {"labels": {"app": "web"}}, "spec": spec}))
     lab.run(3)
-    created_count = lab.made("pods")
+    created_count = lab.count_created("pods")
     return [f"ReplicaSet web wants 1 Pod and made {created_count} in 3 s"] if created_count > 5 else []
 
 
@@ -89,7 +89,7 @@ def nameless_daemons(faulty: bool) -> list[str]:
     gated = {"metadata": {"labels": {"app": "agent"}}, "spec": {**spec, "schedulingGates": [{"name": "example.com/wait"}]}}
     lab.create(workload("DaemonSet", "agent", template=gated))
     lab.run(2)
-    created_count = lab.made("pods")
+    created_count = lab.count_created("pods")
     return [f"DaemonSet agent has 3 nodes and made {created_count} Pods"] if created_count > 3 else []
 
 
@@ -203,13 +203,13 @@ def stuck_on_a_dead_node(faulty: bool) -> list[str]:
     lab = Lab()
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))
     lab.run(10)
-    (pod,) = lab.living()
+    (pod,) = lab.active_pods()
     lab.cluster.fail_node(pod["spec"]["nodeName"])
     lab.run(8 * 60)
     if not faulty:  # fencing: an administrator deletes the node
         lab.kubelets.remove(pod["spec"]["nodeName"])
         lab.run(3 * 60)
-    ready = [each for each in lab.living() if each.get("status", {}).get("phase") == "Running"]
+    ready = [each for each in lab.active_pods() if each.get("status", {}).get("phase") == "Running"]
     return ["StatefulSet db wants 1 Pod and has none, minutes after its node died"] if not ready else []
 
 
@@ -221,13 +221,13 @@ def waits_for_the_gone(faulty: bool) -> list[str]:
     lab.run(10)
     if faulty:
         lab.hold("pods")  # the event of the deletion never comes
-    for pod in lab.living()[:1]:
+    for pod in lab.active_pods()[:1]:
         lab.delete("pods", pod["metadata"]["name"], gracePeriodSeconds=0)
     lab.merge("replicasets.apps", "web", {"spec": {"replicas": 1}})
     lab.run(60)
     lab.merge("replicasets.apps", "web", {"spec": {"replicas": 3}})
     lab.run(60)
-    count = len(lab.living())
+    count = len(lab.active_pods())
     return [f"ReplicaSet web wants 3 Pods and has {count}"] if count != 3 else []
 
 
@@ -264,7 +264,7 @@ def out_of_order(faulty: bool) -> list[str]:
     violations: list[str] = []
     for _ in range(12):
         lab.run(0.5)
-        pods = {pod["metadata"]["name"]: pod for pod in lab.living()}
+        pods = {pod["metadata"]["name"]: pod for pod in lab.active_pods()}
         for ordinal in (1, 2):
             predecessor = pods.get(f"db-{ordinal - 1}")
             if f"db-{ordinal}" in pods and not (predecessor is not None and _is_ready(predecessor)):

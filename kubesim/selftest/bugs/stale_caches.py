@@ -2,7 +2,7 @@
 
 Before Kubernetes v1.36, a controller could act before its cache showed its own writes. Since then it waits for them. Each scenario runs on
 a ``Lab``, a small test cluster, and returns the violations that it observed. ``lab.hold`` stalls the controllers' watch of a resource, and
-``lab.living`` lists the active Pods. ``lab.run`` takes seconds of virtual time.
+``lab.active_pods`` lists the active Pods. ``lab.run`` takes seconds of virtual time.
 
 A scenario must find a violation if ``faulty`` is true, and none otherwise. The arguments of ``@scenario`` are an id (usually a Kubernetes
 issue), a title, the invariant that the bug violates, and the cause: "pre-1.36" (older Kubernetes) or "design" (upstream still behaves so).
@@ -27,7 +27,7 @@ def expired_expectations(faulty: bool) -> list[str]:
     lab.run(5 * 60 + 5)
     lab.merge("replicasets.apps", "web", {"metadata": {"annotations": {"touched": "yes"}}})
     lab.run(5)
-    count = len(lab.living())
+    count = len(lab.active_pods())
     return [f"ReplicaSet web wants 3 Pods and has {count}"] if count > 3 else []
 
 
@@ -59,7 +59,7 @@ def job_makes_one_more(faulty: bool) -> list[str]:
     for pod in lab.all("pods"):
         lab.delete("pods", pod["metadata"]["name"])
     lab.run(30)
-    created_count = lab.made("pods")
+    created_count = lab.count_created("pods")
     return [f"Job once needs 1 Pod and made {created_count}"] if created_count > 1 else []
 
 
@@ -84,6 +84,6 @@ def daemons_twice(faulty: bool) -> list[str]:
     lab.run(3)
     lab.restart_controllers()
     lab.run(3)
-    nodes = [pod["spec"].get("nodeName") for pod in lab.living()]
+    nodes = [pod["spec"].get("nodeName") for pod in lab.active_pods()]
     doubled = sorted({str(node) for node in nodes if nodes.count(node) > 1})
     return [f"DaemonSet agent has more than one Pod on {', '.join(doubled)}"] if doubled else []

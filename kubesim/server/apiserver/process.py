@@ -36,7 +36,7 @@ from kubesim.cluster.assemble import LocalControlPlane, add_storage, start_contr
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
 from kubesim.cluster.custom.supervisor import Supervisor
-from kubesim.controllers.certificate_requests import give_authority
+from kubesim.controllers.certificate_requests import set_authority
 from kubesim.controllers.root_ca_publisher import RootCaPublisher
 from kubesim.controllers.service_account_tokens import TokensController
 from kubesim.drive import virtual
@@ -270,7 +270,7 @@ class Process:
         if "controller-manager" in chosen:
             controllers = start_controllers(config, kernel, server, flags.chosen_controllers(), links=links)
             authority = CertificateAuthority(self.certificates.authority, authorizer)
-            give_authority((worker.controller for worker in controllers.workers), authority)
+            set_authority((worker.controller for worker in controllers.workers), authority)
             self._publish_credentials(worker.controller for worker in controllers.workers)
         scheduler = start_scheduler(config, kernel, server, links) if "scheduler" in chosen else None
         kubelets = self._start_kubelets(config, server, links) if "kubelet" in chosen else None

@@ -28,7 +28,7 @@ def error_body(error: Exception) -> tuple[int, bytes]:
     return HTTP_STATUS.get(code, 500), orjson.dumps({"code": code, "message": message, "details": []})
 
 
-def call_of(headers: dict[str, str]) -> Call:
+def call_metadata(headers: dict[str, str]) -> Call:
     """Read a call's auth token and its "require leader" flag from the HTTP headers.
 
     As in etcd, a client certificate does not identify the user of the gateway.
@@ -58,7 +58,7 @@ class UnaryCall:
             size, size_max = len(encode(self._method.request, message)), self._context.settings.message_bytes_max
             if size > size_max:
                 raise too_large(size, size_max)
-            self._exchange = open_exchange(self._context, call_of(self._headers), self._method, self)
+            self._exchange = open_exchange(self._context, call_metadata(self._headers), self._method, self)
             self._exchange.receive(message)
             self._exchange.half_close()
         except Exception as error:
@@ -119,7 +119,7 @@ class StreamingCall:
     def start(self) -> None:
         """Start the call."""
         try:
-            call = call_of(self._headers)
+            call = call_metadata(self._headers)
             self._exchange = open_exchange(self._context, call, self._method, self)
             if call.needs_leader:
                 self._monitor.add(self)  # it ends the stream if this member stays without a leader

@@ -22,7 +22,7 @@ TRAILERS_OK = hpack.encode([("grpc-status", "0"), ("grpc-message", "")])
 TIMEOUT_UNITS_NS = {"H": 3600 * 10**9, "M": 60 * 10**9, "S": 10**9, "m": 10**6, "u": 1000, "n": 1}
 
 
-def call_of(headers: dict[str, str], common_name: str) -> Call:
+def call_metadata(headers: dict[str, str], common_name: str) -> Call:
     """Return the metadata of a call from its headers. ``common_name`` is that of the client's TLS certificate."""
     token = headers.get("token", headers.get("authorization"))
     return Call(None if token is None else token.removeprefix("Bearer "), headers.get("hasleader") == "true", common_name)
@@ -184,7 +184,7 @@ def open_stream(context: Context, monitor: LeaderMonitor, common_name: str, stre
             raise Refused(
                 UNIMPLEMENTED, f"unknown method {name} for service {service}" if is_known_service else f"unknown service {service}"
             )
-        return GrpcCall(context, monitor, method, call_of(headers, common_name), stream)
+        return GrpcCall(context, monitor, method, call_metadata(headers, common_name), stream)
     except Exception as error:
         stream.end(HEADERS + hpack.encode(trailers_of(error)))
         return RefusedStream()

@@ -18,7 +18,7 @@ from kubesim.types import Object
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Trace
 
 
-def saturating(trace: Trace, nodes: Sequence[Object], percent: float, seed: int) -> Trace:
+def saturating_trace(trace: Trace, nodes: Sequence[Object], percent: float, seed: int) -> Trace:
     """Return the jobs in random order, repeated as needed and never finishing, until they request ``percent`` of the scarcest resource.
 
     One percent of the capacity arrives per second, so the time in the results equals the percentage that has been requested.

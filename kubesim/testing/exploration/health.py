@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from kubesim.api.errors import ApiError
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.custom.contract import Controller
-from kubesim.cluster.custom.progress import NOISE
+from kubesim.cluster.custom.progress import NOISY_RESOURCES
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.faults.api import WRITES
 from kubesim.faults.interceptor import RequestInfo
@@ -53,7 +53,7 @@ class HealthCheck:
         cluster.supervisor.response_observers.append(self._on_response)
 
     def _on_response(self, attempt: RequestInfo, error: ApiError | None) -> None:
-        if attempt.verb not in WRITES or attempt.resource in NOISE:
+        if attempt.verb not in WRITES or attempt.resource in NOISY_RESOURCES:
             return
         if error is None:
             self._refused.pop(attempt, None)

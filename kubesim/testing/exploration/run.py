@@ -17,7 +17,7 @@ from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import ClusterConfig, Duration, duration_ns
 from kubesim.cluster.custom.contract import Controller, OperatorError
 from kubesim.cluster.custom.external import ExternalProgram
-from kubesim.cluster.custom.progress import NOISE
+from kubesim.cluster.custom.progress import NOISY_RESOURCES
 from kubesim.faults.api import Fault
 from kubesim.faults.contract import Undo
 from kubesim.faults.interceptor import CATCH_UP_NS, RequestInfo
@@ -182,7 +182,7 @@ class Run:
     def state(self) -> State:
         """The objects as they are now."""
         server = self.cluster.apiserver
-        objects = {name: list(server.peek_all(name)) for name in server.registry.by_name if name not in NOISE}
+        objects = {name: list(server.peek_all(name)) for name in server.registry.by_name if name not in NOISY_RESOURCES}
         return State(objects, self.trace, self.setup.ignore)
 
     def violation(self, finding: Finding) -> Violation:
@@ -304,7 +304,7 @@ class Run:
             self._end_suspension = None
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        if request.resource in NOISE or self.finding is not None:
+        if request.resource in NOISY_RESOURCES or self.finding is not None:
             return
         self.trace.on_write(request, obj, revision)
         if self.trace.burst_count > self.setup.max_writes:

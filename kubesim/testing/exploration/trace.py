@@ -10,7 +10,7 @@ from typing import NamedTuple
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import USER, Cluster
-from kubesim.cluster.custom.progress import NOISE
+from kubesim.cluster.custom.progress import NOISY_RESOURCES
 from kubesim.faults.api import LOST_ANSWER, READS, WRITES
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.kernel.time import SECOND
@@ -197,7 +197,7 @@ class Trace:
 def _accepts_fault(attempt: RequestInfo) -> bool:
     """Whether to inject faults at this request. Lists that fill a cache are skipped: the framework retries them itself."""
     is_own_read = attempt.verb in READS and attempt.version != "0" and not frameworks.is_kopf(attempt)
-    return attempt.resource not in NOISE and (is_own_read or attempt.verb in (*WRITES, "event"))
+    return attempt.resource not in NOISY_RESOURCES and (is_own_read or attempt.verb in (*WRITES, "event"))
 
 
 def display_name(obj: Object) -> str:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from hypothesis import strategies as st
 
-from kubesim.cluster.custom.progress import NOISE
+from kubesim.cluster.custom.progress import NOISY_RESOURCES
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.faults import api
 from kubesim.faults.interceptor import RequestInfo
@@ -58,7 +58,7 @@ class _ControllerRequestFault(api.Fault):
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
         # Spare Events and Leases (NOISE). Also spare the requests of the kopf framework itself, except from watch faults and 500 errors.
-        is_exempt = resource in NOISE or (verb != "watch" and agent.startswith(KOPF_AGENT) and self.kind != api.INTERNAL)
+        is_exempt = resource in NOISY_RESOURCES or (verb != "watch" and agent.startswith(KOPF_AGENT) and self.kind != api.INTERNAL)
         return not is_exempt and super().matches(verb, resource, user, agent)
 
 

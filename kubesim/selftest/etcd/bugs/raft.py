@@ -130,7 +130,7 @@ RAFT_BUGS = (
         "etcd-14370",
         "acknowledgements are sent before the state is durable",
         ("S9", "S8"),
-        (Patch(Member, "_take", _send_before_fsync),),
+        (Patch(Member, "_handle_ready", _send_before_fsync),),
     ),
     Bug(
         "fsync-does-nothing",

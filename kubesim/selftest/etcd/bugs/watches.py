@@ -130,7 +130,7 @@ WATCH_BUGS = (
         "etcd-15271",
         "a member that gets a snapshot sends old events again",
         ("W2",),
-        (Patch(Streams, "_move", _repeat_after_snapshot),),
+        (Patch(Streams, "_move_to_new_store", _repeat_after_snapshot),),
     ),
     Bug(
         "future-watch-starts-now",

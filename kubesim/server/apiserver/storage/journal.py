@@ -18,7 +18,7 @@ import orjson
 from kubesim._core.store.records import record_of
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.api.json_text import loads
-from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS, LONGER_SECONDS
+from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS, LEASE_MARGIN_SECONDS
 from kubesim.etcd import wal
 from kubesim.etcd.lease import LeaseRecord
 from kubesim.etcd.state import State, StateDump
@@ -104,7 +104,7 @@ class Journal:
             if kv.lease:
                 leases.setdefault(kv.lease, []).append(kv.key)
         # The leases' remaining times are not saved, so each one starts again with the full TTL of a lease for Events.
-        ttl = EVENT_TTL_SECONDS + LONGER_SECONDS
+        ttl = EVENT_TTL_SECONDS + LEASE_MARGIN_SECONDS
         state.leases.load([LeaseRecord(lease, ttl, tuple(keys)) for lease, keys in sorted(leases.items())], now_ns)
 
     def attach(self, store: RevisionStore, kernel: Kernel | None = None) -> None:

@@ -36,7 +36,7 @@ class RecordedContext(Context):
         self.history = history
         if history is not None:
             self.service = cast(Service, _RecordedService(machine.service, self, history))
-        self._take_state()
+        self._configure_new_state()
 
     def caller_urls(self) -> dict[str, str]:
         """Map each member's published URL to the URL that the calling host uses for that member.

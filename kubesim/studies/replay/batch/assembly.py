@@ -78,7 +78,7 @@ def attach_queue(
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
     resource_count = nodes.least_JR.shape[1]  # ``least_JR`` has the requests of each job's smallest Pod
     order = _build_order(queue, keys, _job_sizes(queue, columns, nodes), resource_count, quota, player.trace.owner_J)
-    node_resources = nodes.room
+    node_resources = nodes.node_resources
     strategy: Strategy
     if queue.suspend:
         strategy = SuspendingStrategy(node_resources, order, SchedulerTrials(player), trial_J, queue.blocking, quota)

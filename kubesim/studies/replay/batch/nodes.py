@@ -63,13 +63,13 @@ class QueueNodes:
         # Jobs with the same shape number fit in the same places. Each job with unequal Pods gets a number of its own.
         uneven_id_J = self.is_uneven_J * (np.arange(trace.job_count) + 1)  # 0 for a job whose Pods are equal
         shape_J = _group_numbers(mask_J, self.count_J, uneven_id_J, *largest_JR.T)
-        self.room = NodeResources(columns.states, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
-        self.room.resize(self._size_NC, self._allowed_MN)
+        self.node_resources = NodeResources(columns.states, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
+        self.node_resources.resize(self._size_NC, self._allowed_MN)
         self.timeline: Timeline | None = None
 
     def add_timeline(self) -> Timeline:
         """Create and return a ``Timeline``, which tracks when running Pods are expected to end. Backfilling needs it."""
-        self.timeline = Timeline(self.room)
+        self.timeline = Timeline(self.node_resources)
         self.timeline.resize()
         return self.timeline
 
@@ -82,7 +82,7 @@ class QueueNodes:
         padding = np.maximum(np.subtract(self._size_NC.shape, size_NC.shape), 0)
         self._size_NC = np.pad(size_NC, [(0, each) for each in padding])
         self._allowed_MN = np.pad(allowed_MN, ((0, 0), (0, padding[0])))
-        self.room.resize(self._size_NC, self._allowed_MN)
+        self.node_resources.resize(self._size_NC, self._allowed_MN)
         if self.timeline is not None:
             self.timeline.resize()
         return True

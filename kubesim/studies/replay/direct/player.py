@@ -16,7 +16,7 @@ from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
 from kubesim.kubelet.registration import complete_node, with_identity
-from kubesim.observe.recorder import NodeState, traits
+from kubesim.observe.recorder import NodeState, recorded_node_fields
 from kubesim.results import Results
 from kubesim.results.attempts import Attempts
 from kubesim.results.tabulate import tabulate_replay, with_scaling
@@ -96,7 +96,7 @@ class DirectPlayer(Player):
             return tabulate_replay(self.trace, attempts, self._node_history, self.now_ns, warnings)
         history = self.autoscaler.history
         all_warnings = [*warnings, *self.autoscaler.warnings, *self._stall_detector.warnings()]
-        billed_nodes = history.billed(self._node_history, self.origin_ns)
+        billed_nodes = history.states_for_billing(self._node_history, self.origin_ns)
         return with_scaling(tabulate_replay(self.trace, attempts, billed_nodes, self.now_ns, all_warnings), history)
 
     def pods_of_node(self, node_name: str) -> list[int]:
@@ -137,9 +137,9 @@ class DirectPlayer(Player):
             with_defaults = with_identity(node, self._store.node_numbers[name] % NODE_COUNT_MAX)  # adds default labels and a Pod CIDR
             new = {**with_defaults, "status": old["status"]}
             states = self._node_history[name]
-            # A simulated cluster records a new state only if the node's ``traits`` (allocatable, labels and annotations) change.
+            # A simulated cluster records a new state only if the node's allocatable resources, labels or annotations change.
             # If they are the same, replace the last state but keep its time.
-            is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))
+            is_same = recorded_node_fields(old) in (recorded_node_fields(new), recorded_node_fields({**node, "status": old["status"]}))
             since_ns = states.pop().time_ns if is_same else self.now_ns
             states.append(NodeState(since_ns, new, True))
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, old, new)

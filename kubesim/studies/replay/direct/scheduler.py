@@ -71,14 +71,14 @@ class DirectScheduler(SchedulingLoop):
         """Return the scheduler's parsed record for a new Pod of a trace that was given as Pod objects."""
         return self.engine.memo.info({**self._pods.stored_object(pod, uid), "spec": self._specs[pod]})
 
-    def show_bound(self, info: PodInfo) -> None:
+    def record_binding_in_object(self, info: PodInfo) -> None:
         """Update ``info.obj`` with the Pod's node name and its assigned GPUs."""
         obj = info.obj
         gpus = devices_annotation(info.gpus[0]) if info.gpus else {}
         metadata = {**obj["metadata"], "annotations": {**obj["metadata"].get("annotations", {}), **gpus}}
         info.obj = {**obj, "metadata": metadata, "spec": {**obj["spec"], "nodeName": info.node_name}}
 
-    def show_started(self, info: PodInfo) -> None:
+    def record_start_in_object(self, info: PodInfo) -> None:
         """Update the status in ``info.obj`` with the Pod's phase and start time."""
         info.obj = {**info.obj, "status": status_of(info.started)}
 
