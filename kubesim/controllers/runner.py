@@ -36,7 +36,7 @@ Observer = Callable[[int, str, str, str], object]  # (time_ns, controller, resou
 class ControllerManager:
     """Runs controllers over one API client (``link``) and one set of informers. ``kernel`` is the simulation's event loop.
 
-    >>> ControllerManager(kernel, link, controllers).start()  # doctest: +SKIP
+    Nothing is watched or reconciled until ``start`` is called.
     """
 
     def __init__(
