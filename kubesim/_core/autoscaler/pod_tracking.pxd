@@ -43,4 +43,4 @@ cdef class AutoscalerBase:
     cdef int on_workload_pod_added(self) except -1
     cdef int on_workload_pod_removed(self, PodBase pod, bint is_disrupted) except -1
     cdef int restart_loop_detection(self) except -1
-    cdef int notify(self, int64_t now_ns, bint wakes, bint has_new_pod) except -1
+    cdef int notify(self, int64_t now_ns, bint force_wake, bint has_new_pod) except -1

@@ -1,8 +1,9 @@
 """The compiled base classes that handle every Pod change for a node autoscaler.
 
 ``ViewBase`` records which node each Pod is on. ``AutoscalerBase`` updates it, and wakes the autoscaler when a change may affect a decision.
-A *workload Pod* (``pod.moves``) is one that would need another node if its node were removed; a DaemonSet's Pod, for example, is not one.
-``pod.facts`` is the parsed Pod spec. pod_tracking.pxd describes the attributes of both classes.
+A *movable* Pod is one that would need another node if its node were removed; a DaemonSet's Pod, for example, is not movable. The movable
+Pods make up the *workload*. ``pod.facts`` is the parsed Pod spec, and ``node.row`` is the node's index in the node table.
+
 ``NodeTable.check`` verifies the node table, and tests/autoscaler/test_search.py verifies the per-node columns.
 """
 
@@ -15,6 +16,12 @@ cdef class ViewBase:
     """Tracks the node of each Pod. The subclass ``View`` is the autoscaler's model of the cluster.
 
     The subclass defines ``_examine`` and ``_drop_placeholder_of``, which are called from here.
+
+    Args:
+        table: The node table, which the scheduler's filters read.
+        columns: The autoscaler's per-node arrays, such as the number of movable Pods.
+        priority_min: Pods of a lower priority use no resources and never count as pending.
+        counts_nominated: Whether a Pod that is nominated to a node uses resources there.
     """
 
     def __init__(self, table, ColumnsBase columns not None, int64_t priority_min, bint counts_nominated):
@@ -26,7 +33,7 @@ cdef class ViewBase:
         """Add a Pod, or replace it by its new state."""
         cdef PodBase old = self.pods.get((<PodBase?> pod).uid)
         if old is not None:
-            pod.hint = old.hint  # the node on which it last fitted
+            pod.hint = old.hint
             pod.order = pod.order[:2] + old.order[2:]  # the new cpu and memory, with the old creation time and sequence number
             self.remove_pod(pod.uid, now_ns)
         self.pods[pod.uid] = pod
@@ -68,23 +75,23 @@ cdef class ViewBase:
     def _detach_pods(self, NodeBase node not None):
         """Remove all Pods from a node, and keep them aside in case the node appears again."""
         for pod in list(node.pods.values()):
-            self.remove_from_node(pod, 0)
+            self.remove_from_node(pod, now_ns=0)
             self.pods_of_unknown_nodes.setdefault(node.name, {})[pod.uid] = pod
 
     cdef int add_to_node(self, PodBase pod, NodeBase node, int64_t now_ns) except -1:
         """Record that a Pod is on a node, and count its requests there."""
-        # A newly launched node has placeholders for its ``expected`` DaemonSet and static Pods. The real Pod replaces its placeholder.
+        # A newly launched node has placeholders for its DaemonSet and static Pods. The real Pod replaces its placeholder.
         if not pod.moves and node.expected:
             self._drop_placeholder_of(pod, node)
         pod.node = node
         node.pods[pod.uid] = pod
-        if has_only_amounts(pod):
+        if has_only_resource_requests(pod):
             self.residents.enter(pod.info, node.row)
         else:
             self.table.add_pod(pod.info, node.name)
         if pod.moves:
             node.movable[pod.uid] = pod
-            self.columns.count(node, pod, 1, now_ns)
+            self.columns.count(node, pod, sign=1, now_ns=now_ns)
         return 0
 
     cdef int remove_from_node(self, PodBase pod, int64_t now_ns) except -1:
@@ -92,28 +99,38 @@ cdef class ViewBase:
         cdef NodeBase node = pod.node
         pod.node = None
         del node.pods[pod.uid]
-        if has_only_amounts(pod):
+        if has_only_resource_requests(pod):
             self.residents.leave(pod.info)
         else:
             self.table.remove_pod(pod.info)
         if pod.moves:
             del node.movable[pod.uid]
-            self.columns.count(node, pod, -1, now_ns)
+            self.columns.count(node, pod, sign=-1, now_ns=now_ns)
         return 0
 
 
-cdef inline bint has_only_amounts(PodBase pod) except -1:
-    """Return whether a Pod has no host ports, volumes or claims, so that the fast path ``Residents`` can account for it."""
+cdef inline bint has_only_resource_requests(PodBase pod) except -1:
+    """Return whether a Pod has no host ports, volumes or claims, so that ``residents``, the table's compiled fast path, can count it."""
     return pod.facts.demand is not None and not (pod.facts.host_ports or pod.facts.volume_count or pod.facts.claims)
 
 
 cdef class AutoscalerBase:
-    """Receives Pod changes. The subclass ``Autoscaler`` documents the attributes and defines ``wake``."""
+    """Receives Pod changes. The subclass ``Autoscaler`` defines ``wake``, which schedules a run of the autoscaler.
+
+    Args:
+        view: The autoscaler's model of the cluster.
+        fleet: Launches, drains and removes the machines.
+    """
 
     def __init__(self, ViewBase view not None, fleet):
-        # ``fleet`` launches, drains and removes the machines. Its dicts are shared, not copied.
-        self.view, self.kernel, self.history, self.drains, self.ready_ns = view, fleet.kernel, fleet.history, fleet.drains, fleet.ready_ns
-        self.changed_ns, self.last_event_messages, self.pending_ns = fleet.kernel.now_ns, {}, {}
+        self.view = view
+        self.kernel = fleet.kernel  # the simulation's event loop and clock
+        self.history = fleet.history  # the record of node launches and removals
+        self.drains = fleet.drains  # node name -> its drain in progress; shared with the fleet
+        self.ready_ns = fleet.ready_ns  # node name -> when it became ready; shared with the fleet
+        self.changed_ns = fleet.kernel.now_ns  # the time of the last change
+        self.last_event_messages = {}  # Pod uid or node name -> the message of its last Event, to suppress repeats
+        self.pending_ns = {}  # Pod uid -> the time since which it has been pending
 
     cpdef pod_changed(self, PodBase pod, node_name, bint is_unschedulable=False, nominated=""):
         """Handle a Pod that was added or changed. ``node_name`` is "" while it is not bound."""
@@ -134,7 +151,7 @@ cdef class AutoscalerBase:
             since_ns = self.pending_ns.pop(pod.uid, None)
             if since_ns and self.ready_ns.get(node_name, 0) >= since_ns:  # the Pod had to wait for this node to become ready
                 self.history.waits_ns.append(now_ns - since_ns)
-        self.notify(now_ns, is_pending, is_new)
+        self.notify(now_ns, force_wake=is_pending, has_new_pod=is_new)
 
     cpdef pod_removed(self, uid, bint is_disrupted=False):
         """Handle a Pod that ended or was deleted. ``is_disrupted`` means preempted or evicted, so a replacement is expected."""
@@ -147,11 +164,11 @@ cdef class AutoscalerBase:
             self.view.remove_pod(uid, now_ns)
             self.pending_ns.pop(uid, None)
             self.last_event_messages.pop(uid, None)
-            self.notify(now_ns, False, False)
+            self.notify(now_ns, force_wake=False, has_new_pod=False)
 
     def changed(self, bint has_new_pod=False):
         """Handle any other change that a decision may depend on."""
-        self.notify(self.kernel.now_ns, True, has_new_pod)
+        self.notify(self.kernel.now_ns, force_wake=True, has_new_pod=has_new_pod)
 
     cpdef occupancy_changed(self, int64_t now_ns):
         """Record that a Pod was bound or removed, or that a node was added, became ready or is being removed."""
@@ -182,12 +199,12 @@ cdef class AutoscalerBase:
             self.history.restart()
         return 0
 
-    cdef int notify(self, int64_t now_ns, bint wakes, bint has_new_pod) except -1:
-        """Record the time of a change and let each node drain continue. Schedule an autoscaler run if none is, or if ``wakes``."""
+    cdef int notify(self, int64_t now_ns, bint force_wake, bint has_new_pod) except -1:
+        """Record the time of a change and let each node drain continue. Wake the autoscaler if no run is scheduled, or if forced."""
         self.changed_ns = now_ns
         for drain in self.drains.values():
             drain.wake()
-        if wakes or not self.is_awake:
+        if force_wake or not self.is_awake:
             self.wake(has_new_pod)
             self.is_awake = True
         return 0

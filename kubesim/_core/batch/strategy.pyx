@@ -15,7 +15,16 @@ from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
 
 
 cdef class Strategy:
-    """The base of ``InOrderStrategy`` and ``SuspendingStrategy``. ``needs_trial_J`` has a ``TRIAL_`` constant for each job."""
+    """The base of ``InOrderStrategy`` and ``SuspendingStrategy``.
+
+    Args:
+        resources: The free resources of each node.
+        order: The order of the waiting jobs.
+        trials: Runs the trials.
+        needs_trial_J: TRIAL_NEVER, TRIAL_IF_TIGHT or TRIAL_ALWAYS for each job. TRIAL_IF_TIGHT is for gangs of unequal Pods, which
+            need a trial only if they would not fit with every Pod as large as the largest.
+        blocking: Whether a unit that cannot start blocks all units behind it.
+    """
 
     def __init__(self, NodeResources resources not None, Order order not None, trials, needs_trial_J, bint blocking):
         self.jobs = resources.jobs
@@ -39,10 +48,10 @@ cdef class Strategy:
 
     cdef bint needs_trial(self, Py_ssize_t unit) noexcept:
         """Return whether only a trial can tell if a unit fits, given that it would fit if all its Pods were like its smallest."""
-        cdef UnitRequest most = self.resources.request_like(unit, unit)  # as if all its Pods were like its first and largest
+        cdef UnitRequest upper_bound = self.resources.request_like(unit, pod=unit)  # as if all its Pods were like its first and largest
         if self.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_IF_TIGHT:
-            # ``resources.count`` returns how many such Pods fit in the free resources, and ``most.count`` is how many the unit has.
-            return self.resources.count(self.resources.free_NC, &most) < most.count
+            # Compare the number of such Pods that fit in the free resources with the number of Pods in the unit.
+            return self.resources.count(self.resources.free_NC, &upper_bound) < upper_bound.count
         return self.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_ALWAYS
 
     cdef bint fits_now(self, Py_ssize_t unit) except -1:

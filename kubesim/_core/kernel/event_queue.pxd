@@ -4,7 +4,7 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 cdef struct Entry:              # one element of the 4-ary heap, 24 bytes
     int64_t time_ns
-    uint64_t tie                # breaks ties: the event's sequence number, or a bijective scramble of it; unique per event
+    uint64_t tie_breaker        # the event's sequence number, or a bijective scramble of it; unique per event
     int32_t priority
     uint32_t slot               # an index into ``slots``
 
@@ -22,7 +22,7 @@ cdef class EventQueue:
     cdef size_t heap_capacity
     cdef size_t slot_count      # slots ever used, which is the largest number of events pending at one time
     cdef size_t slot_capacity
-    cdef uint64_t free_head     # the first slot of the free list; FREE_END when no slot is free
+    cdef uint64_t free_head     # the first slot of the free list; NO_FREE_SLOT when no slot is free
     cdef uint64_t sequence      # the sequence number of the newest event
     cdef uint64_t shuffle_seed  # seeds the order of events with equal time and priority; 0 keeps the order of insertion
     cdef readonly bint is_running           # True inside run_due or drain

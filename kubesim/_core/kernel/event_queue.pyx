@@ -4,10 +4,10 @@ Events run in the order of ``(time_ns, priority, sequence)``. Sequence numbers f
 The queue reads no clock: its caller decides up to which time events are due. An event with a priority of at least ``PRIORITY_BACKGROUND``
 is a background event, such as a periodic timer. A simulation in which only background events are left counts as idle.
 
-The queue is a 4-ary heap of C records that point into a table of slots. Callbacks and their arguments are in a Python list, so that the
-garbage collector finds cycles through them. Cancelling frees the slot at once and leaves a stale heap entry, which is dropped when it
-reaches the top or when stale entries are the majority. A handle includes the sequence number, so an old handle cannot cancel a later event
-in the same slot.
+The queue is a 4-ary heap of C records that point into a table of slots. A slot's function and arguments are ``calls[2 * slot]`` and
+``calls[2 * slot + 1]``; ``calls`` is a Python list, so that the garbage collector finds cycles through them. Cancelling frees the slot at
+once and leaves a stale heap entry, which is dropped when it reaches the top or when stale entries are the majority. The handle that
+identifies an event includes its sequence number, so an old handle cannot cancel a later event in the same slot.
 
 The reference implementation, a ``heapq`` of tuples, is in ``tests/kernel/reference_agenda.py``.
 """
@@ -33,13 +33,13 @@ cdef extern from *:
 cdef enum:
     SLOT_BITS = 24              # a handle is sequence << SLOT_BITS | slot
     ARITY_SHIFT = 2             # a heap node has 1 << ARITY_SHIFT children
-    CANCELLED_MIN = 64          # fewer stale entries are not worth a rebuild
+    REBUILD_STALE_MIN = 64      # fewer stale entries are not worth a rebuild
     BACKGROUND_PRIORITY_MIN = 1000
     SIGNAL_INTERVAL = 1024      # check for signals (Ctrl-C) after this many events, because compiled callbacks never check
 
 cdef uint64_t SLOT_MASK = (<uint64_t>1 << SLOT_BITS) - 1
 cdef uint64_t SEQUENCE_MAX = (<uint64_t>1 << (63 - SLOT_BITS)) - 1
-cdef uint64_t FREE_END = UINT64_MAX
+cdef uint64_t NO_FREE_SLOT = UINT64_MAX
 
 PENDING_MAX = 1 << SLOT_BITS    # events pending at one time
 PRIORITY_BACKGROUND = BACKGROUND_PRIORITY_MIN
@@ -58,7 +58,7 @@ cdef inline bint runs_before(Entry* a, Entry* b) noexcept nogil:
         return a.time_ns < b.time_ns
     if a.priority != b.priority:
         return a.priority < b.priority
-    return a.tie < b.tie
+    return a.tie_breaker < b.tie_breaker
 
 
 cdef inline void sift_up(Entry* heap, size_t index) noexcept nogil:
@@ -94,7 +94,7 @@ cdef inline void sift_down(Entry* heap, size_t count, size_t index) noexcept nog
     heap[index] = moving
 
 
-cdef inline uint64_t tie_of(EventQueue queue, uint64_t sequence) noexcept:
+cdef inline uint64_t tie_breaker_of(EventQueue queue, uint64_t sequence) noexcept:
     # Return the key that orders an event among those with equal time and priority.
     return sequence if queue.shuffle_seed == 0 else kubesim_scramble(sequence ^ kubesim_scramble(queue.shuffle_seed))
 
@@ -102,7 +102,7 @@ cdef inline uint64_t tie_of(EventQueue queue, uint64_t sequence) noexcept:
 cdef inline bint is_live(EventQueue queue, Entry* entry) noexcept:
     # Return whether a heap entry is still pending, which means that its slot was neither freed nor reused.
     cdef uint64_t sequence = queue.slots[entry.slot].sequence
-    return sequence != 0 and tie_of(queue, sequence) == entry.tie
+    return sequence != 0 and tie_breaker_of(queue, sequence) == entry.tie_breaker
 
 
 cdef inline void pop(EventQueue queue) noexcept:
@@ -173,7 +173,7 @@ cdef int grow_slots(EventQueue queue) except -1:
 cdef inline int64_t take_slot(EventQueue queue, object function, tuple arguments) except -1:
     # Put a call into a free slot, or into a new one.
     cdef uint64_t index = queue.free_head
-    if index != FREE_END:
+    if index != NO_FREE_SLOT:
         queue.free_head = queue.slots[index].next_free
         queue.calls[2 * index] = function
         queue.calls[2 * index + 1] = arguments
@@ -208,7 +208,7 @@ cdef class EventQueue:
         if start_ns < 0:
             raise ValueError(f"start_ns is {start_ns}; expected a time of at least 0")
         self.calls = []
-        self.free_head = FREE_END
+        self.free_head = NO_FREE_SLOT
         self.shuffle_seed = shuffle_seed
         self.now_ns = start_ns
 
@@ -254,11 +254,11 @@ cdef class EventQueue:
         index = <uint64_t>take_slot(self, function, arguments)
         self.sequence += 1
         self.slots[index].sequence = self.sequence
-        self.slots[index].next_free = 1 if priority >= BACKGROUND_PRIORITY_MIN else 0
+        self.slots[index].next_free = 1 if priority >= BACKGROUND_PRIORITY_MIN else 0  # in a used slot, this field flags a background event
         self.background_count += priority >= BACKGROUND_PRIORITY_MIN
         entry = &self.heap[self.heap_count]
         entry.time_ns = time_ns if time_ns > self.now_ns else self.now_ns
-        entry.tie = tie_of(self, self.sequence)
+        entry.tie_breaker = tie_breaker_of(self, self.sequence)
         entry.priority = priority
         entry.slot = <uint32_t>index
         self.heap_count += 1
@@ -277,7 +277,7 @@ cdef class EventQueue:
         arguments = self.calls[2 * index + 1]
         release_slot(self, index)
         self.cancelled_count += 1
-        if <int64_t>self.heap_count > 2 * self.pending_count + CANCELLED_MIN:
+        if <int64_t>self.heap_count > 2 * self.pending_count + REBUILD_STALE_MIN:
             rebuild(self)
         return True
 
@@ -295,7 +295,7 @@ cdef class EventQueue:
         exception propagates, that event counts as dispatched, and the other events stay pending.
         """
         cdef int64_t until_ns = nanoseconds(time_ns)
-        cdef int64_t count = self.dispatch(until_ns, event_max, False)
+        cdef int64_t count = self.dispatch(until_ns, event_max, until_idle=False)
         if not (drop_cancelled(self) and self.heap[0].time_ns <= until_ns) and until_ns > self.now_ns:
             self.now_ns = until_ns
         return count
@@ -363,9 +363,9 @@ cdef class EventQueue:
                 assert self.heap[index].time_ns >= self.now_ns, f"an event at {self.heap[index].time_ns} is before now, {self.now_ns}"
         assert <int64_t>live == self.pending_count, f"{live} live entries, {self.pending_count} pending"
         assert <int64_t>background == self.background_count, f"{background} standing entries, {self.background_count} counted"
-        assert self.heap_count <= 2 * live + CANCELLED_MIN, f"{self.heap_count} entries for {live} pending events"
+        assert self.heap_count <= 2 * live + REBUILD_STALE_MIN, f"{self.heap_count} entries for {live} pending events"
         assert <size_t>len(self.calls) == 2 * self.slot_count, f"{len(self.calls)} references for {self.slot_count} slots"
-        while free_slot != FREE_END:
+        while free_slot != NO_FREE_SLOT:
             assert free_slot < self.slot_count and free_count < self.slot_count, f"the free list is broken at {free_slot}"
             assert self.slots[free_slot].sequence == 0, f"free slot {free_slot} has event {self.slots[free_slot].sequence}"
             assert self.calls[2 * free_slot] is None and self.calls[2 * free_slot + 1] is None, f"free slot {free_slot} holds a call"

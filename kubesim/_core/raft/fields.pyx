@@ -59,7 +59,7 @@ cdef Incoming unpack(object message):
 
 cdef object new_message(str type_, object to, object sender, int64_t term, int64_t log_term, int64_t index, tuple entries, int64_t commit,
                         object context):
-    # The constants are the defaults of vote, snapshot, reject, reject_hint and responses.
+    # The literals are the defaults vote=0, snapshot=None, reject=False, reject_hint=0 and responses=().
     return new_tuple(Message, (type_, to, sender, term, log_term, index, entries, commit, 0, None, False, 0, context, ()))
 
 

@@ -25,7 +25,7 @@ cdef list limit_size(list entries, uint64_t size_max):
 
 
 cdef int64_t require_term(int64_t found) except -1:
-    # Return a result of find_term if it is a term, and otherwise raise the error that it stands for.
+    # The find_term methods return a term, or a negative code: COMPACTED or UNAVAILABLE. Return the term, or raise the matching error.
     if found == COMPACTED:
         raise Compacted
     if found == UNAVAILABLE:
@@ -47,6 +47,7 @@ cdef class MemoryStorage:
         self.replace([placeholder(0, 0)])
 
     cdef int replace(self, list entries) except -1:
+        # ``stored[0]`` is always a placeholder, and ``offset`` is its index in the log.
         self.offset = index_of(entries[0])
         self.stored = entries
         return 0
@@ -128,7 +129,8 @@ cdef class RaftLog:
     def __init__(self, MemoryStorage storage not None, uint64_t applying_bytes_max=UINT64_MAX):
         self.storage = storage
         self.unstable_entries = []
-        self.unstable_offset = self.unstable_in_progress = storage.last() + 1
+        self.unstable_offset = storage.last() + 1  # the index of ``unstable_entries[0]``
+        self.unstable_in_progress = self.unstable_offset  # the unstable entries below this index are being written
         self.committed = self.applying = self.applied = storage.offset
         self.applying_bytes_max = applying_bytes_max
 

@@ -5,8 +5,7 @@ To handle a Ready, the host makes its snapshot, entries and hard state durable (
 applies its committed entries, and calls ``advance()``. With ``async_storage_writes``, writing and applying are themselves messages, to
 APPEND_THREAD and APPLY_THREAD, and ``advance()`` is not called.
 
-On hot paths, entries and messages are built by two helpers with positional arguments: ``new_entry(term, index, type, data, size_bytes)``
-and ``new_message(type, to, sender, term, log_term, index, entries, commit, context)``.
+``new_entry`` and ``new_message`` are fast constructors of ``Entry`` and ``Message``. The leader fills in an entry's term and index.
 
 Upstream: raft/rawnode.go, doc.go.
 """
@@ -45,7 +44,7 @@ cdef class Node:
 
     cdef readonly Raft raft
     cdef bint is_async
-    cdef list on_advance        # the member's messages to itself, which advance() processes
+    cdef list messages_for_advance  # the member's messages to itself, which advance() processes
     # The soft and hard state as of the last Ready.
     cdef object lead            # the leader's ID
     cdef str role
@@ -56,7 +55,7 @@ cdef class Node:
     def __init__(self, Raft raft not None):
         self.raft = raft
         self.is_async = raft.settings.async_storage_writes
-        self.on_advance = []
+        self.messages_for_advance = []
         self.record_reported_state()
 
     # -- input
@@ -71,15 +70,18 @@ cdef class Node:
 
     def propose(self, data, size_bytes=0):
         """Propose an entry. Raises RaftError("proposal_dropped")."""
-        self.propose_entries((new_entry(0, 0, NORMAL, data, size_bytes),))
+        self.propose_entries((new_entry(term=0, index=0, type_=NORMAL, data=data, size_bytes=size_bytes),))
 
     cpdef propose_entries(self, tuple entries):
         """Propose several entries in one step: all of them, or none. Raises RaftError("proposal_dropped")."""
-        self.step_local(new_message(PROPOSE, NONE, self.raft.id, 0, 0, 0, entries, 0, None))
+        self.step_local(
+            new_message(PROPOSE, to=NONE, sender=self.raft.id, term=0, log_term=0, index=0, entries=entries, commit=0, context=None)
+        )
 
     def propose_conf_change(self, change, v1=False):
         """Propose a membership change; ``v1`` selects the old entry type, for a single change. Raises RaftError("proposal_dropped")."""
-        self.propose_entries((Entry(0, 0, messages.CONF_CHANGE if v1 else messages.CONF_CHANGE_V2, change),))
+        entry_type = messages.CONF_CHANGE if v1 else messages.CONF_CHANGE_V2
+        self.propose_entries((Entry(term=0, index=0, type=entry_type, data=change),))
 
     def apply_conf_change(self, change):
         """Switch to the configuration of a committed change. The host calls this when it applies the entry."""
@@ -105,8 +107,11 @@ cdef class Node:
 
     def read_index(self, context):
         """Request a linearizable read; a later Ready has the ReadState with this context."""
-        request = (new_entry(0, 0, NORMAL, context, 0),)
-        self.step_local(new_message(messages.READ_INDEX, NONE, self.raft.id, 0, 0, 0, request, 0, None))
+        entries = (new_entry(term=0, index=0, type_=NORMAL, data=context, size_bytes=0),)
+        request = new_message(
+            messages.READ_INDEX, to=NONE, sender=self.raft.id, term=0, log_term=0, index=0, entries=entries, commit=0, context=None
+        )
+        self.step_local(request)
 
     def report_unreachable(self, member):
         """Report that the last message to ``member`` was lost."""
@@ -124,17 +129,19 @@ cdef class Node:
     def has_ready(self):
         """Whether ``ready()`` would return any work."""
         cdef Raft raft = self.raft
-        if raft.messages or raft.after_append or raft.read_states or self.hard_state_changed() or self.soft_state_changed():
+        if raft.messages or raft.after_append or raft.read_states:
+            return True
+        if self.hard_state_changed() or self.soft_state_changed():
             return True
         if raft.log.has_unwritten_entries() or raft.log.next_unstable_snapshot() is not None:
             return True
-        return raft.log.has_committed_entries(not self.is_async)
+        return raft.log.has_committed_entries(allow_unstable=not self.is_async)
 
     def ready(self):
         """Return the pending work as a Ready, and mark it as handed to the host."""
         cdef Raft raft = self.raft
         cdef tuple entries = raft.log.next_unstable_entries()
-        cdef tuple committed = raft.log.next_committed_entries(not self.is_async)
+        cdef tuple committed = raft.log.next_committed_entries(allow_unstable=not self.is_async)
         snapshot = raft.log.next_unstable_snapshot()
         soft = SoftState(raft.lead, raft.role) if self.soft_state_changed() else None
         hard = new_tuple(HardState, (raft.term, raft.vote, raft.log.committed)) if self.hard_state_changed() else None
@@ -149,7 +156,7 @@ cdef class Node:
 
     def advance(self):
         """Report that the last Ready is handled."""
-        local_messages, self.on_advance = self.on_advance, []
+        local_messages, self.messages_for_advance = self.messages_for_advance, []
         for message in local_messages:
             self.step_local(message)
 
@@ -175,21 +182,21 @@ cdef class Node:
         raft.read_states = []
         raft.log.accept_unstable()
         if committed:
-            raft.log.accept_applying(index_of(committed[len(committed) - 1]), total_size(committed), not self.is_async)
+            raft.log.accept_applying(index_of(committed[len(committed) - 1]), total_size(committed), allow_unstable=not self.is_async)
         return 0
 
     cdef int queue_responses(self, object snapshot, tuple committed) except -1:
-        # For synchronous writes. ``after_append`` has the responses that may be sent only once the log is durable. Those to other members
-        # go into the Ready, and those to this member wait for advance().
-        assert not self.on_advance, "ready() before advance()"
+        # With synchronous writes, route the responses that may be sent only once the log is durable. Those to other members go into the
+        # Ready, and those to this member wait for advance().
+        assert not self.messages_for_advance, "ready() before advance()"
         for message in self.raft.after_append:
             if message.to == self.raft.id:
-                self.on_advance.append(message)
+                self.messages_for_advance.append(message)
             else:
                 self.raft.messages.append(message)
-        self.on_advance.extend(self.write_responses(snapshot))
+        self.messages_for_advance.extend(self.write_responses(snapshot))
         if committed:
-            self.on_advance.append(self.apply_response(committed))
+            self.messages_for_advance.append(self.apply_response(committed))
         return 0
 
     cdef int queue_storage_messages(self, tuple entries, object hard, object snapshot, tuple committed) except -1:
@@ -218,8 +225,14 @@ cdef class Node:
             log_term = log.term(index)
         elif snapshot is None:
             return ()
-        response = new_message(STORAGE_APPEND_RESPONSE, self.raft.id, APPEND_THREAD, self.raft.term, log_term, index, (), 0, None)
+        response = new_message(
+            STORAGE_APPEND_RESPONSE, to=self.raft.id, sender=APPEND_THREAD, term=self.raft.term, log_term=log_term, index=index, entries=(),
+            commit=0, context=None,
+        )
         return (response if snapshot is None else response._replace(snapshot=snapshot),)
 
     cdef object apply_response(self, tuple committed):
-        return new_message(STORAGE_APPLY_RESPONSE, self.raft.id, APPLY_THREAD, 0, 0, 0, committed, 0, None)
+        return new_message(
+            STORAGE_APPLY_RESPONSE, to=self.raft.id, sender=APPLY_THREAD, term=0, log_term=0, index=0, entries=committed, commit=0,
+            context=None,
+        )

@@ -3,7 +3,7 @@
 A follower is in one of three states:
 
 - probe: one append with entries at a time, until the follower's log is found to match;
-- replicate: appends are streamed, up to ``inflight_max`` (and ``inflight_bytes_max``) unacknowledged ones;
+- replicate: appends are streamed, while the number and the size of the unacknowledged ones are within the limits of ``Inflights``;
 - snapshot: nothing is sent until the snapshot has arrived.
 
 Upstream: raft/tracker/progress.go, inflights.go.
@@ -61,11 +61,11 @@ cdef class Progress:
     """One follower as its leader sees it."""
 
     def __init__(self, int64_t match, int64_t next_, Inflights inflights not None, bint learner=False, bint recently_active=False):
-        self.match = match
-        self.next = next_
+        self.match = match  # the largest index known to be on the follower
+        self.next = next_  # the next index to send
         self.inflights = inflights
         self.learner = learner
-        self.recently_active = recently_active
+        self.recently_active = recently_active  # it has responded since the last quorum check
         self.state = PROBING
 
     def copy(self):

@@ -97,7 +97,7 @@ cdef int on_higher_term(Raft raft, Incoming message) except -1:
 cdef int on_lower_term(Raft raft, Incoming message) except -1:
     if message.kind in (fields.HEARTBEAT, fields.APPEND) and (raft.settings.check_quorum or raft.settings.pre_vote):
         # The higher term of this response makes the leader step down, so that this member can rejoin in a new term.
-        raft.acknowledge(message.sender, 0)
+        raft.acknowledge(message.sender, index=0)
     elif message.kind == fields.PRE_VOTE:
         raft.send(Message(messages.PRE_VOTE_RESPONSE, to=message.sender, term=raft.term, reject=True))
     elif message.kind == fields.STORAGE_APPEND_RESPONSE and message.snapshot is not None:
@@ -120,7 +120,7 @@ cdef int on_written(Raft raft, Incoming message) except -1:
 
 cdef int applied_snapshot(Raft raft, int64_t index) except -1:
     raft.log.stable_snapshot_to(index)
-    return applied_to(raft, index, 0)
+    return applied_to(raft, index, size_bytes=0)
 
 
 cdef int on_applied(Raft raft, Incoming message) except -1:
@@ -135,7 +135,7 @@ cdef int applied_to(Raft raft, int64_t index, uint64_t size_bytes) except -1:
     # Record that the entries up to ``index`` are applied. If they include a joint configuration, the leader may propose to leave it.
     raft.log.applied_to(max(index, raft.log.applied), size_bytes)
     if raft.auto_leave and raft.log.applied >= raft.pending_conf_index and raft.role == LEADER:
-        leave_joint = Entry(0, 0, messages.CONF_CHANGE_V2, ConfChange(()))
+        leave_joint = Entry(term=0, index=0, type=messages.CONF_CHANGE_V2, data=ConfChange(()))
         try:
             step(raft, unpack(Message(messages.PROPOSE, from_=raft.id, entries=(leave_joint,))))
         except RaftError:
@@ -211,7 +211,7 @@ cdef object admit_change(Raft raft, object entry, int64_t index):
     is_pending = raft.pending_conf_index > raft.log.applied
     leaves_joint = not entry.data.changes
     if (is_pending or raft.tracker.config.joint != leaves_joint) and not raft.settings.disable_conf_change_validation:
-        return Entry(0, 0, NORMAL, None)
+        return Entry(term=0, index=0, type=NORMAL, data=None)
     raft.pending_conf_index = index
     return entry
 
@@ -232,9 +232,8 @@ cdef int on_acknowledgement(Raft raft, Incoming message, Progress progress) exce
         release_pending_reads(raft)
         raft.broadcast_append()
     elif is_peer and progress.can_bump_commit(raft.log.committed):
-        raft.maybe_send_append(message.sender, progress, True)
-    # The last argument of maybe_send_append is whether to send a message even if it has no entries.
-    while is_peer and raft.maybe_send_append(message.sender, progress, False):
+        raft.maybe_send_append(message.sender, progress, send_if_empty=True)
+    while is_peer and raft.maybe_send_append(message.sender, progress, send_if_empty=False):
         pass  # keep sending until flow control stops it or no entries are left
     if message.sender == raft.transferee and progress.match == raft.log.last():
         raft.send(Message(messages.TIMEOUT_NOW, to=message.sender))
@@ -249,7 +248,7 @@ cdef int on_rejection(Raft raft, Incoming message, Progress progress) except -1:
     if progress.maybe_decrease_to(message.index, hint):
         if progress.state == REPLICATE:
             progress.become_probe()
-        raft.maybe_send_append(message.sender, progress, True)
+        raft.maybe_send_append(message.sender, progress, send_if_empty=True)
     return 0
 
 
@@ -265,7 +264,7 @@ cdef int on_heartbeat_response(Raft raft, Incoming message, Progress progress) e
     progress.recently_active = True
     progress.append_paused = False
     if progress.match < raft.log.last() or progress.state == PROBE:
-        raft.maybe_send_append(message.sender, progress, True)
+        raft.maybe_send_append(message.sender, progress, send_if_empty=True)
     if message.context is None:
         return 0
     confirmed_by = raft.read_only.acknowledge(message.sender, message.context)
@@ -292,7 +291,7 @@ cdef int transfer_leader(Raft raft, object target, Progress progress) except -1:
     if progress.match == raft.log.last():
         raft.send(Message(messages.TIMEOUT_NOW, to=target))
     else:
-        raft.maybe_send_append(target, progress, True)
+        raft.maybe_send_append(target, progress, send_if_empty=True)
     return 0
 
 
@@ -329,8 +328,11 @@ cdef int on_leader_message(Raft raft, Incoming message) except -1:
         assert message.snapshot is not None, "a MsgSnap without its snapshot"
         return raft.acknowledge(message.sender, raft.log.last() if raft.restore(message.snapshot) else raft.log.committed)
     raft.log.commit_to(message.commit)  # the message is a heartbeat
-    # The arguments of new_message are: type, to, from, term, log term, index, entries, commit, context.
-    raft.messages.append(new_message(messages.HEARTBEAT_RESPONSE, message.sender, raft.id, raft.term, 0, 0, (), 0, message.context))
+    response = new_message(
+        messages.HEARTBEAT_RESPONSE, to=message.sender, sender=raft.id, term=raft.term, log_term=0, index=0, entries=(), commit=0,
+        context=message.context,
+    )
+    raft.messages.append(response)
     return 0
 
 
@@ -344,14 +346,20 @@ cdef int on_append(Raft raft, Incoming message) except -1:
     return 0
 
 
+cdef inline object addressed_to_leader(Raft raft, Incoming message, object sender):
+    # Return a copy of a request for forwarding to the leader.
+    return new_message(
+        message.type, to=raft.lead, sender=sender, term=0, log_term=0, index=0, entries=message.entries, commit=0, context=None
+    )
+
+
 cdef int step_follower(Raft raft, Incoming message) except -1:
     if message.kind == fields.PROPOSE:
         if raft.lead == NONE or raft.settings.disable_proposal_forwarding:
             raise RaftError("proposal_dropped")
-        # Forward the proposal to the leader. Requests for a read index or a leadership transfer are forwarded too.
-        raft.messages.append(new_message(message.type, raft.lead, message.sender or raft.id, 0, 0, 0, message.entries, 0, None))
+        raft.messages.append(addressed_to_leader(raft, message, sender=message.sender or raft.id))
     elif message.kind in (fields.READ_INDEX, fields.TRANSFER_LEADER) and raft.lead != NONE:
-        raft.send(new_message(message.type, raft.lead, message.sender, 0, 0, 0, message.entries, 0, None))
+        raft.send(addressed_to_leader(raft, message, sender=message.sender))
     elif message.kind == fields.READ_INDEX_RESPONSE and len(message.entries) == 1:
         raft.read_states.append(ReadState(message.index, message.entries[0].data))
     elif message.kind == fields.TIMEOUT_NOW:

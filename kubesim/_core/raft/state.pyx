@@ -1,6 +1,8 @@
 """The state of one Raft member, its transitions between roles, and the messages that it queues.
 
-``roles.pyx`` calls these methods in reaction to ticks and messages, and ``node.pyx`` collects the queued messages. Upstream: raft/raft.go.
+``roles.pyx`` calls these methods in reaction to ticks and messages, and ``node.pyx`` collects the queued messages. The names follow
+raft.go of etcd's Raft library: ``lead`` is the leader's ID, a ``Progress`` is the leader's view of one follower's log, and the ``tracker``
+holds the membership configuration, each member's ``Progress`` and the votes of an election.
 """
 
 from kubesim._core.raft.fields cimport ENTRY_DATA, ENTRY_SIZE, ENTRY_TYPE, entry_field, new_entry, new_message, total_size
@@ -40,10 +42,10 @@ cdef class Raft:
         self.log = log
         self.vote = self.lead = self.transferee = NONE
         self.role = FOLLOWER
-        self.messages = []
-        self.after_append = []
-        self.read_states = []
-        self.pending_reads = []
+        self.messages = []  # may be sent at once
+        self.after_append = []  # acknowledgements and votes, which may be sent only once the log and the hard state are durable
+        self.read_states = []  # confirmed linearizable reads, for the application
+        self.pending_reads = []  # reads that wait for the leader's first commit in its term
         self.tracker = membership.Tracker(settings.inflight_max, settings.inflight_bytes_max)
         config, progress = membership.restore(self.tracker, log.last(), log.storage.snapshot_state.conf_state)
         self.switch_config(config, progress)
@@ -52,7 +54,7 @@ cdef class Raft:
             assert log.committed <= stored.commit <= log.last(), f"commit {stored.commit} is outside of the log"
             self.term, self.vote, log.committed = stored
         if applied > 0:
-            log.applied_to(applied, 0)
+            log.applied_to(applied, size_bytes=0)
         self.become_follower(self.term, NONE)
 
     # -- sending
@@ -74,8 +76,10 @@ cdef class Raft:
 
     cdef int acknowledge(self, object member, int64_t index) except -1:
         # Queue a successful append response, which is sent once the log is durable.
-        # The arguments of ``new_message`` are: type, to, sender, term, log_term, index, entries, commit, context.
-        self.after_append.append(new_message(APPEND_RESPONSE, member, self.id, self.term, 0, index, (), 0, None))
+        response = new_message(
+            APPEND_RESPONSE, to=member, sender=self.id, term=self.term, log_term=0, index=index, entries=(), commit=0, context=None
+        )
+        self.after_append.append(response)
         return 0
 
     cdef bint maybe_send_append(self, object member, Progress progress, bint send_if_empty) except -1:
@@ -93,7 +97,11 @@ cdef class Raft:
             entries = tuple(self.log.slice(progress.next, last + 1, self.message_bytes_max))
         if not entries and not send_if_empty:
             return False
-        self.messages.append(new_message(APPEND, member, self.id, self.term, previous_term, previous, entries, self.log.committed, None))
+        request = new_message(
+            APPEND, to=member, sender=self.id, term=self.term, log_term=previous_term, index=previous, entries=entries,
+            commit=self.log.committed, context=None,
+        )
+        self.messages.append(request)
         progress.sent_entries(len(entries), total_size(entries))
         progress.sent_commit = self.log.committed
         return True
@@ -109,18 +117,22 @@ cdef class Raft:
 
     cdef int broadcast_append(self) except -1:
         for member, progress in self.peers:
-            self.maybe_send_append(member, progress, True)
+            self.maybe_send_append(member, progress, send_if_empty=True)
         return 0
 
     cpdef broadcast_heartbeat(self, object context=None):
-        """Send a heartbeat to every other member, with the given read context or else that of the newest read."""
+        """Send a heartbeat to every other member. ``context`` identifies the read that the responses confirm; by default, the newest."""
         cdef Progress progress
         if context is None:
             context = self.read_only.last_context()
         for member, progress in self.peers:
             # A heartbeat names no log position, so it may commit only what the follower is known to have.
             progress.sent_commit = min(progress.match, self.log.committed)
-            self.messages.append(new_message(HEARTBEAT, member, self.id, self.term, 0, 0, (), progress.sent_commit, context))
+            heartbeat = new_message(
+                HEARTBEAT, to=member, sender=self.id, term=self.term, log_term=0, index=0, entries=(), commit=progress.sent_commit,
+                context=context,
+            )
+            self.messages.append(heartbeat)
 
     # -- the log
 
@@ -186,7 +198,7 @@ cdef class Raft:
         self.randomized_election_ticks = self.election_ticks + self.random.below(self.election_ticks)
         self.pending_conf_index = 0
         self.uncommitted_bytes = 0
-        self.read_only = ReadOnly()
+        self.read_only = ReadOnly()  # the reads that wait for a quorum of heartbeat responses
         self.tracker.votes.clear()
         for member, old in self.tracker.members():
             self.tracker.progress[member] = self.tracker.new_progress(last if member == self.id else 0, last + 1, old.learner)
@@ -208,7 +220,7 @@ cdef class Raft:
         own_progress.become_replicate()
         own_progress.recently_active = True
         self.pending_conf_index = self.log.last()  # an uncommitted entry may be a membership change
-        self.append_entries([Entry(0, 0, NORMAL, None)])  # committing it commits the entries of older terms
+        self.append_entries([Entry(term=0, index=0, type=NORMAL, data=None)])  # committing this empty entry commits those of older terms
         return 0
 
     cdef int campaign(self, str kind) except -1:
@@ -294,7 +306,7 @@ cdef class Raft:
                 self.broadcast_append()
             else:
                 for member, peer in self.peers:
-                    self.maybe_send_append(member, peer, False)
+                    self.maybe_send_append(member, peer, send_if_empty=False)
             if self.transferee not in config.incoming | config.outgoing:
                 self.transferee = NONE
         return config.conf_state()

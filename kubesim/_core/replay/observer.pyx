@@ -12,7 +12,7 @@ from kubesim._core.replay.feed cimport EVICTED, PREEMPTED
 from kubesim._core.replay.infos cimport PodInfoFactory
 from kubesim._core.scheduler.pods cimport PodInfo
 
-cdef int AFTER_DELIVERY = 1  # an event priority: within one instant, the scheduler sees a change first
+cdef int PRIORITY_AFTER_SCHEDULER = 1  # with this event priority, the scheduler receives a change before the autoscaler does
 cdef int64_t SECOND = 1_000_000_000
 
 
@@ -21,7 +21,9 @@ cdef class AutoscalerWatcher:
 
     Args:
         kernel: The simulation's event queue.
+        autoscaler: Receives the changes.
         infos: Builds the scheduler's ``PodInfo`` for a Pod of the trace.
+        latency_ns: The watch latency.
         record_type: The class of the autoscaler's Pod records.
         on_bound: Called with the ``PodInfo`` and the node name of each Pod that was bound. May be None.
     """
@@ -30,11 +32,11 @@ cdef class AutoscalerWatcher:
     cdef AutoscalerBase autoscaler
     cdef PodInfoFactory infos
     cdef int64_t latency_ns
-    cdef int64_t count           # the number of records created so far; it makes their uids unique
+    cdef int64_t record_count    # the number of records created so far; it makes their uids unique
     cdef dict records            # by the Pod's index in the trace
     cdef dict first_by_template  # the first record of each Pod template; later records share its mask of allowed nodes
     cdef object record_type, on_bound
-    cdef object bound_call, unschedulable_call, ended_call  # the methods that deliver each change, bound once to save allocations
+    cdef object deliver_bound, deliver_unschedulable, deliver_ended  # bound methods, created once to save allocations
 
     def __init__(
         self, EventQueue kernel not None, AutoscalerBase autoscaler not None, PodInfoFactory infos not None, int64_t latency_ns,
@@ -42,35 +44,39 @@ cdef class AutoscalerWatcher:
     ):
         self.kernel, self.autoscaler, self.infos, self.latency_ns = kernel, autoscaler, infos, latency_ns
         self.record_type, self.on_bound, self.records, self.first_by_template = record_type, on_bound, {}, {}
-        self.bound_call, self.unschedulable_call, self.ended_call = self._bound, self._unschedulable, self._ended
+        self.deliver_bound, self.deliver_unschedulable, self.deliver_ended = self._bound, self._unschedulable, self._ended
 
     def bound(self, pod, node_name):
         """Report that a Pod was bound."""
-        self.kernel.insert(self.kernel.now_ns + self.latency_ns, AFTER_DELIVERY, self.bound_call, (pod, node_name))
+        self.kernel.insert(self.kernel.now_ns + self.latency_ns, PRIORITY_AFTER_SCHEDULER, self.deliver_bound, (pod, node_name))
 
     def unschedulable(self, pod, nominated):
         """Report that a Pod's scheduling failure or nominated node changed."""
-        self.kernel.insert(self.kernel.now_ns + self.latency_ns, AFTER_DELIVERY, self.unschedulable_call, (pod, nominated))
+        self.kernel.insert(self.kernel.now_ns + self.latency_ns, PRIORITY_AFTER_SCHEDULER, self.deliver_unschedulable, (pod, nominated))
 
     def ended(self, pod, int state):
         """Report that a Pod has ended in ``state``."""
-        self.kernel.insert(self.kernel.now_ns + self.latency_ns, AFTER_DELIVERY, self.ended_call, (pod, state in (PREEMPTED, EVICTED)))
+        is_disrupted = state in (PREEMPTED, EVICTED)
+        self.kernel.insert(self.kernel.now_ns + self.latency_ns, PRIORITY_AFTER_SCHEDULER, self.deliver_ended, (pod, is_disrupted))
 
-    cdef PodBase record(self, pod):
+    cdef PodBase record_of(self, pod):
         """Return the autoscaler's record of a Pod, and create it if there is none."""
         cdef PodBase first, record = self.records.get(pod)
         if record is not None:
             return record
-        self.count += 1
-        cdef PodInfo info = self.infos.info(pod, f"{self.count}")
+        self.record_count += 1
+        cdef PodInfo info = self.infos.info(pod, f"{self.record_count}")
         created_ns = self.kernel.now_ns // SECOND * SECOND  # a creationTimestamp has whole seconds
-        record = self.records[pod] = self.record_type(info, info.facts.demand, created_ns, self.autoscaler.view.version)
+        requests = info.facts.demand
+        sequence_number = self.autoscaler.view.version  # grows with every change, so it orders Pods that were created in the same second
+        record = self.records[pod] = self.record_type(info, requests, created_ns, sequence_number)
+        # Pods of one template have the same scheduling constraints, so reuse what the autoscaler has derived from them.
         first = self.first_by_template.setdefault(info.template, record)
         record.mask, record.is_simple = first.mask, first.is_simple
         return record
 
     def _bound(self, pod, node_name):
-        cdef PodBase record = self.record(pod)
+        cdef PodBase record = self.record_of(pod)
         if self.on_bound is not None:
             self.on_bound(record.info, node_name)
         self.autoscaler.pod_changed(record, node_name)
@@ -78,7 +84,7 @@ cdef class AutoscalerWatcher:
     def _unschedulable(self, pod, nominated):
         cdef PodBase record = self.records.get(pod)
         if record is None or nominated or record.uid not in self.autoscaler.view.pending:
-            self.autoscaler.pod_changed(self.record(pod), "", True, nominated)
+            self.autoscaler.pod_changed(self.record_of(pod), "", is_unschedulable=True, nominated=nominated)
 
     def _ended(self, pod, bint is_disrupted):
         cdef PodBase record = self.records.pop(pod, None)

@@ -22,7 +22,7 @@ cdef class BindingHooks:
 cdef class Assumptions:
     cdef Cache cache
     cdef Nominator nominator
-    cdef list names  # the node name of each row of the node table
+    cdef list node_names  # by row of the node table
     cdef dict hooks  # scheduler name -> BindingHooks
 
     cpdef tuple assume(self, PodInfo info, node_name)

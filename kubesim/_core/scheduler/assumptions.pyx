@@ -1,7 +1,8 @@
 """Assume a Pod on its chosen node and run the Reserve plugins, or undo both.
 
-The compiled and the Python scheduling cycle both use this module. A row is a node's index in the node table.
-Upstream: pkg/scheduler/schedule_one.go (assumeAndReserve, unreserveAndForget).
+To *assume* a Pod is to count it on the node in the scheduler's cache before its binding is written. The compiled and the Python
+scheduling cycle both use this module. A ``PodInfo`` is the scheduler's record of a Pod, and its ``facts`` are the parsed spec. A *row* is
+a node's index in the scheduler's node table. Upstream: pkg/scheduler/schedule_one.go (assumeAndReserve, unreserveAndForget).
 """
 
 cimport cython
@@ -14,17 +15,21 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 @cython.final
 cdef class BindingHooks:
-    """Describes which plugins of one profile run after a node is chosen. ``assumptions.pxd`` describes the arguments."""
+    """Describes which plugins of one scheduler profile run after a node is chosen.
+
+    Args:
+        framework: Runs the profile's plugins.
+        gpus: Assigns individual GPUs to Pods in place of the GpuDevices plugin. None if the profile does not have that plugin.
+        has_plugins: Whether another Reserve, Permit or PreBind plugin applies even to Pods without host ports, volumes or the like.
+        has_custom_binding: Whether a custom plugin or an extender takes part in Bind or PostBind.
+    """
 
     def __init__(self, framework, GpuColumns gpus, bint has_plugins, bint has_custom_binding):
         self.framework, self.gpus, self.has_plugins, self.has_custom_binding = framework, gpus, has_plugins, has_custom_binding
 
     cdef bint may_call_plugins(self, PodInfo info) noexcept:
-        """Return whether a Reserve, Permit or PreBind plugin may apply to the Pod, not counting GpuDevices, which assigns single GPUs.
-
-        ``info.facts`` is the parsed Pod spec. Its ``features`` are not zero if it has host ports, volumes or the like.
-        """
-        return self.has_plugins or info.facts.features
+        """Return whether a Reserve, Permit or PreBind plugin other than GpuDevices may apply to the Pod."""
+        return self.has_plugins or info.facts.features  # ``features`` has a bit for each of host ports, volumes and the like
 
 
 @cython.final
@@ -32,7 +37,7 @@ cdef class Assumptions:
     """Assumes and reserves Pods. ``hooks`` has the ``BindingHooks`` of each scheduler name."""
 
     def __init__(self, Cache cache not None, Nominator nominator not None, dict hooks not None):
-        self.cache, self.nominator, self.hooks, self.names = cache, nominator, hooks, cache.table.names
+        self.cache, self.nominator, self.hooks, self.node_names = cache, nominator, hooks, cache.table.names
 
     cpdef tuple assume(self, PodInfo info, node_name):
         """Drop a Pod's nomination, count it on a node, and run Reserve.
@@ -54,9 +59,9 @@ cdef class Assumptions:
 
     def assume_at(self, PodInfo info not None, Py_ssize_t row):
         """Call ``assume`` with a row instead of a node name. Use it only for Pods that no Reserve plugin can reject."""
-        if not 0 <= row < len(self.names):
-            raise IndexError(f"row {row} of {len(self.names)}")
-        self.assume(info, self.names[row])
+        if not 0 <= row < len(self.node_names):
+            raise IndexError(f"row {row} of {len(self.node_names)}")
+        self.assume(info, self.node_names[row])
 
     def forget(self, PodInfo info not None, Py_ssize_t row):
         """Run Unreserve for a Pod that was assumed on a row, and take it off its node."""

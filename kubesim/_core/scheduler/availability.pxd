@@ -23,7 +23,7 @@ cdef enum:  # the last two of the W columns, counted from the end
 cdef class AvailableResources:
     cdef readonly int64_t priority
     cdef Py_ssize_t width
-    cdef bint has_lower              # whether any node has a Pod of lower priority
+    cdef bint has_preemptable_pods   # whether any node has a Pod of lower priority
     cdef int64_t[:, :, ::1] amounts_N2W
     cdef int32_t[::1] lower_count_N  # the number of Pods of lower priority
     cdef int64_t[::1] computed_at_N  # the clock of ``AvailabilityCache.changes`` when the row was computed

@@ -25,8 +25,9 @@ import numpy as np
 from kubesim._core.support.memo import make_room
 
 cdef enum:
-    PRIORITIES_MAX = 64
+    PRIORITIES_MAX = 64  # the number of priorities whose results are cached
 
+# The indexes into the second axis of ``amounts_N2W``, exported for Python code.
 FREE, AFTER_PREEMPTION = FREE_PLANE, PREEMPTED_PLANE
 
 
@@ -38,7 +39,7 @@ cdef class AvailableResources:
         self.priority, self.width = priority, width
         self.amounts_N2W = np.zeros((capacity, PLANES, width), np.int64)
         self.lower_count_N = np.zeros(capacity, np.int32)
-        self.computed_at_N = np.zeros(capacity, np.int64)
+        self.computed_at_N = np.zeros(capacity, np.int64)  # on the logical clock of ``AvailabilityCache.changes``
 
 
 @cython.final
@@ -48,14 +49,16 @@ cdef class AvailabilityCache:
     def __init__(self, table, Nominator nominator not None):
         self.table, self.nominator = table, nominator
         self.rows, self.residents, self.pods, self.names = table.rows, table.residents, table.pods, table.names
-        self.by_priority, self.requester_row = {}, -1
+        self.by_priority = {}
+        # The *requester* is the Pod being scheduled. Its uid and row are recorded only while it is nominated to a node.
+        self.requester_row = -1
 
     cdef AvailableResources for_priority(self, int64_t priority, uid):
         """Return the resources available on each node to Pods of ``priority``. Call ``update`` on a row before reading it.
 
         The nomination of Pod ``uid``, if given, does not count against it.
         """
-        if self.changes is None:
+        if self.changes is None:  # ``changes`` tracks when the Pods or the nominations of each row last changed
             self.changes = RowChanges(self.table, (self.nominator.log,), tracks_amounts=True)
         self.changes.read_logs()
         if self.requester_uid is not None or (uid is not None and len(self.nominator)):
@@ -70,7 +73,7 @@ cdef class AvailabilityCache:
         if available is None:
             make_room(self.by_priority, PRIORITIES_MAX)  # evicts the oldest entries if the cache is full
             available = self.by_priority[priority] = AvailableResources(priority, self.capacity, self.width)
-        available.has_lower = self.residents.has_pods_below(priority)
+        available.has_preemptable_pods = self.residents.has_pods_below(priority)
         return available
 
     cdef int set_requester(self, uid) except -1:
@@ -88,10 +91,11 @@ cdef class AvailabilityCache:
         return 0
 
     cdef int compute(self, AvailableResources available, Py_ssize_t row) except -1:
+        """Recompute one row of ``available`` by the formulas at the top of this file."""
         cdef Py_ssize_t column, width = self.width
         cdef int64_t *free = &available.amounts_N2W[row, FREE_PLANE, 0]
-        cdef int64_t *after = &available.amounts_N2W[row, PREEMPTED_PLANE, 0]
-        cdef int lower_count = 0
+        cdef int64_t *after_preemption = &available.amounts_N2W[row, PREEMPTED_PLANE, 0]
+        cdef int preemptable_count = 0
         cdef PodInfo pod
         available.computed_at_N[row] = self.changes.clock
         for column in range(width - EXTRA_COLUMNS):
@@ -99,17 +103,17 @@ cdef class AvailabilityCache:
         free[width - GPU_FROM_END] = 0 if self.gpus is None else <int64_t> self.gpus.largest_N[row]
         free[width - SLOTS_FROM_END] = self.rows.count_max_N[row] - self.rows.count_N[row]
         for pod in self.nominated_on(row, available.priority) or ():
-            add_demand(free, width, pod.facts.demand, -1)
-        memcpy(after, free, width * sizeof(int64_t))
-        if available.has_lower:
+            add_demand(free, width, pod.facts.demand, sign=-1)
+        memcpy(after_preemption, free, width * sizeof(int64_t))
+        if available.has_preemptable_pods:
             for pod in (<dict> self.pods[row]).values():
                 if pod.facts.priority < available.priority:
-                    add_demand(after, width, pod.facts.demand, 1)
-                    lower_count += 1
-        available.lower_count_N[row] = lower_count
-        if lower_count:
-            after[width - GPU_FROM_END] = INT64_MAX
-        for column in range(PLANES * width):  # also covers ``after``, which follows ``free`` in memory
+                    add_demand(after_preemption, width, pod.facts.demand, sign=1)
+                    preemptable_count += 1
+        available.lower_count_N[row] = preemptable_count
+        if preemptable_count:
+            after_preemption[width - GPU_FROM_END] = INT64_MAX
+        for column in range(PLANES * width):  # also covers ``after_preemption``, which follows ``free`` in memory
             free[column] = max(free[column], 0)
         return 0
 

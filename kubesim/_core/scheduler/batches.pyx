@@ -24,7 +24,20 @@ from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 
 @cython.final
 cdef class Batches:
-    """Drives one scheduling loop. ``batches.pxd`` describes the arguments. ``is_busy`` is set until the loop starts."""
+    """Drives one scheduling loop.
+
+    Args:
+        kernel: The simulation's event loop.
+        table: The scheduler's node table.
+        outcomes: Binds or requeues a Pod after its cycle.
+        cycles: The compiled cycle of each scheduler name.
+        python_cycle: Called with a popped Pod and the maximum number of Pods to handle. It returns the number that it has handled.
+        whole_gangs: Lists the members of each gang. None unless all Pods of a gang become pending at once and need no Permit plugin.
+        batch_max: The number of Pods after which ``run`` yields to the event loop.
+
+    Attributes:
+        is_busy: While this is set, no Pod is popped. It is set until the loop starts.
+    """
 
     def __init__(self, kernel, table, Outcomes outcomes not None, dict cycles not None, python_cycle, whole_gangs, Py_ssize_t batch_max):
         self.kernel, self.table, self.outcomes, self.queue = kernel, table, outcomes, outcomes.queue
@@ -40,7 +53,7 @@ cdef class Batches:
             queued = self.queue.pop(now_ns)
             if queued is None:
                 break
-            count = 0 if self.pauses else self.attempt_compiled(queued)
+            count = 0 if self.pauses else self.attempt_compiled(queued)  # only the Python cycle can pause the simulation
             if not count:
                 count = <Py_ssize_t> self.python_cycle(queued, remaining)
             remaining -= count
@@ -58,7 +71,7 @@ cdef class Batches:
             return 0
         if info.facts.group:
             return 0 if self.whole_gangs is None else self.bind_gang(cycle, queued)
-        cdef Py_ssize_t row = cycle.decide(info)
+        cdef Py_ssize_t row = cycle.decide(info)  # NO_ROW if no node fits; another negative value leaves the Pod to the Python cycle
         if row >= 0:
             self.outcomes.bind(queued, cycle.availability.names[row])
             return 1
@@ -76,7 +89,6 @@ cdef class Batches:
         for queued in members:
             if queued.info.facts is not first.facts or queued.info.nominated_name() or queued.gate is not None:
                 return 0
-        # ``acts_after`` is true if a Permit or PreBind plugin may have to run for the Pod.
         if self.outcomes.assumptions.acts_after(first) or not cycle.all_copies_fit(first, len(members)):
             return 0
         for queued in members:

@@ -1,11 +1,13 @@
 """Track how much of each GPU of each node is free, in thousandths, so that several Pods can share a GPU.
 
 A Pod requests either whole GPUs or a share of one GPU; its *need* is that request in thousandths. The *largest need* of a node is the sum
-of its unused GPUs or, if it has none, the largest free part of a shared GPU. A Pod fits if its need is at most that. The arrays are
-updated when they are read, and only for changed rows. The reference implementation is ``GpuDevices.free_row``.
+of its unused GPUs or, if it has none, the largest free part of a shared GPU. A Pod fits if its need is at most that. The arrays
+``free_NG`` and ``largest_N`` store the free parts and the largest needs. They are updated when they are read, and only for changed rows.
+The reference implementation is ``GpuDevices.free_row``.
 
 A *row* is a node's index in the scheduler's node table. The suffix of an array's name gives its dimensions: N rows (as many as the table
-has capacity for), G GPUs of the largest node. ``info.gpus`` is a Pod's assignment: (GPU indexes, thousandths of each), or None.
+has capacity for), G GPUs of the largest node. A ``PodInfo`` is the scheduler's record of a Pod. Its ``facts`` are the parsed spec, a
+``Demand`` holds its resource requests, and its ``gpus`` are its assignment: (GPU indexes, thousandths of each), or None.
 """
 
 cimport cython
@@ -32,7 +34,7 @@ cdef class GpuColumns:
     def __init__(self, table, resource, share_of, devices_of):
         self.table, self.rows, self.pods = table, table.rows, table.pods
         self.resource, self.share_of, self.devices_of = resource, share_of, devices_of
-        self.column = -1
+        self.column = -1  # the index of ``resource`` among the table's resource columns; -1 while the table has no such column
 
     # ---- requests ------------------------------------------------------------------------------------------------------------
 
@@ -78,7 +80,7 @@ cdef class GpuColumns:
     cpdef int sync(self) except -1:
         """Bring the arrays up to date. O(Pods on the changed rows)."""
         cdef Py_ssize_t row, capacity = self.rows.count_N.shape[0]
-        if self.changes is None:
+        if self.changes is None:  # ``changes`` tracks when each row last changed, on a logical clock
             self.changes = RowChanges(self.table, (), tracks_amounts=True)
             self.free_NG, self.largest_N, self.scratch_G = np.zeros((0, 1), np.int64), np.zeros(0), np.zeros(1, np.int64)
         self.changes.read_logs()
@@ -94,7 +96,7 @@ cdef class GpuColumns:
         return 0
 
     cdef int update(self, Py_ssize_t row) except -1:
-        cdef Py_ssize_t device, count = self.compute_free(row, (<dict> self.pods[row]).values(), None)
+        cdef Py_ssize_t device, count = self.compute_free(row, (<dict> self.pods[row]).values(), excluded=None)
         if count > self.free_NG.shape[1]:
             self.free_NG = np.pad(self.free_NG, ((0, 0), (0, count - self.free_NG.shape[1])))
         for device in range(self.free_NG.shape[1]):
@@ -104,11 +106,11 @@ cdef class GpuColumns:
 
     cdef int64_t largest_with_pods(self, Py_ssize_t row, pods) except? -1:
         """Return the largest need that would fit on a row if exactly these Pods were on it. ``sync`` must have run once."""
-        cdef Py_ssize_t count = self.compute_free(row, pods, None)
+        cdef Py_ssize_t count = self.compute_free(row, pods, excluded=None)
         return largest_need(&self.scratch_G[0], count)
 
     cdef Py_ssize_t compute_free(self, Py_ssize_t row, pods, PodInfo excluded) except -1:
-        """Write to ``scratch_G`` how much of each GPU of a row these Pods leave free, and return the number of GPUs.
+        """Write to ``scratch_G`` how much of each GPU of a row the ``pods`` other than ``excluded`` leave free. Return the number of GPUs.
 
         Pods without assigned GPUs, such as nominated Pods, are counted last and in order, each on the fullest GPU on which it fits.
         """
@@ -147,7 +149,7 @@ cdef class GpuColumns:
             raise ValueError(f"pod {info.key} is on no node")
         if self.changes is None:
             self.sync()
-        cdef Py_ssize_t device, count = self.compute_free(info.row, (<dict> self.pods[info.row]).values(), info)
+        cdef Py_ssize_t device, count = self.compute_free(info.row, (<dict> self.pods[info.row]).values(), excluded=info)
         cdef const int64_t *free = &self.scratch_G[0]
         cdef Py_ssize_t whole_count = self.whole_count(info)
         if largest_need(free, count) < need or (not whole_count and need > WHOLE_GPU):

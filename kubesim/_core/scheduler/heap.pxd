@@ -7,9 +7,9 @@ from kubesim._core.scheduler.waiting cimport Ordering, QueuedPod
 
 
 cdef struct Item:  # items are compared by these fields, in this order
-    int64_t end_ns  # when the back-off ends; 0 in the active queue
+    int64_t end_ns  # 0 in the active queue
     PyObject *key   # the sort key from a custom QueueSort plugin; None with the default PrioritySort, which uses the next two fields
-    int64_t rank    # the negated priority
+    int64_t negated_priority
     int64_t timestamp_ns  # when the Pod entered the queue, or last failed
     int64_t ticket  # a sequence number that breaks ties; the item counts as removed once its Pod's ``ticket`` differs from this
     PyObject *pod   # the ``QueuedPod``; it is not compared

@@ -21,6 +21,9 @@ cdef class PodHeap:
 
     Each queued Pod has a sequence number, its ``ticket``, which ``push`` copies into the heap item. To remove a Pod, the queue changes the
     Pod's ticket. The item no longer matches and is *stale*: it is dropped when it reaches the top.
+
+    Pods are ordered by the end of their back-off, then by ``ordering.sort_key`` (a custom QueueSort plugin) if that is set, and otherwise
+    by descending priority and the time at which they were queued. The ticket breaks ties.
     """
 
     def __init__(self, Ordering ordering not None):
@@ -38,12 +41,13 @@ cdef class PodHeap:
         return [<QueuedPod> self.items[index].pod for index in range(self.size) if is_current(&self.items[index])]
 
     cdef int push(self, QueuedPod queued, int64_t end_ns) except -1:
-        """Add a Pod. ``end_ns`` is when its back-off ends, or 0 in the active queue."""
-        # The fields are end_ns, key, rank (the negated priority), timestamp_ns, ticket and pod.
-        cdef Item item = Item(end_ns, NULL, 0, 0, queued.ticket, <PyObject *> queued)
+        """Add a Pod. ``end_ns`` is 0 in the active queue."""
+        cdef Item item = Item(
+            end_ns=end_ns, key=NULL, negated_priority=0, timestamp_ns=0, ticket=queued.ticket, pod=<PyObject *> queued
+        )
         key = None
         if self.ordering.sort_key is None:
-            item.rank, item.timestamp_ns = -queued.info.facts.priority, queued.timestamp_ns
+            item.negated_priority, item.timestamp_ns = -queued.info.facts.priority, queued.timestamp_ns
         else:
             key = self.ordering.sort_key(queued.info, queued.timestamp_ns)
         if self.size == self.capacity:
@@ -110,8 +114,8 @@ cdef inline bint precedes(const Item *one, const Item *other) except -1:
         return one.end_ns < other.end_ns
     if one.key != other.key and <object> one.key != <object> other.key:
         return bool(<object> one.key < <object> other.key)
-    if one.rank != other.rank:
-        return one.rank < other.rank
+    if one.negated_priority != other.negated_priority:
+        return one.negated_priority < other.negated_priority
     if one.timestamp_ns != other.timestamp_ns:
         return one.timestamp_ns < other.timestamp_ns
     return one.ticket < other.ticket

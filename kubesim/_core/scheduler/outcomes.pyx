@@ -46,7 +46,15 @@ cdef class Publisher:
 
 @cython.final
 cdef class Outcomes:
-    """Updates the cache, the queue and the nominations, and notifies the publisher. ``outcomes.pxd`` describes the arguments."""
+    """Updates the scheduler's cache, queue and nominations after a scheduling cycle, and notifies the publisher.
+
+    Args:
+        kernel: The simulation's event loop, which has the current time.
+        queue: The scheduling queue.
+        assumptions: Assumes a Pod on a node in the scheduler's cache, and runs the Reserve plugins.
+        publisher: Makes the outcomes visible outside the scheduler.
+        bindings: Runs the binding cycle of a Pod: Permit, PreBind and Bind.
+    """
 
     def __init__(self, kernel, Queue queue not None, Assumptions assumptions not None, Publisher publisher not None, bindings):
         self.kernel, self.queue, self.assumptions, self.publisher, self.bindings = kernel, queue, assumptions, publisher, bindings
@@ -81,13 +89,14 @@ cdef class Outcomes:
     cpdef int reject(self, QueuedPod queued, Failure failure, int64_t copies=1) except -1:
         """Requeue and report a popped Pod, and preempt for it if the failure nominates a node.
 
-        The backlog skips the Pod's retries until ``copies`` such Pods fit. With ``copies=0``, only the queueing hints decide.
+        The backlog skips the Pod's retries until ``copies`` identical Pods would fit. With ``copies=0`` it skips none, and the plugins'
+        queueing hints alone decide when the Pod is retried.
         """
         # ``failure.nominated`` is a node name, "" to clear the Pod's nomination, or None to keep it.
         if failure.nominated == "" and not failure.is_error and len(self.assumptions.nominator):
             self.assumptions.nominator.remove(queued.info.uid)
         if failure.lacks_resources and self.backlog is not None:
-            self.backlog.record_no_fit(queued.info.facts, 1, 0)  # copies=1, gpu_need=0
+            self.backlog.record_no_fit(queued.info.facts, copies=1, gpu_need=0)
         self.queue.fail(queued, failure.plugins, self.kernel.now_ns, copies)
         self.report(queued, failure)
         if failure.nominated:

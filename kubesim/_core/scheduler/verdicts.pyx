@@ -24,34 +24,38 @@ cdef class Mask:
         self.allowed_N = allowed_N.view(np.uint8)
 
 
-def record(int16_t[::1] filter_N, int64_t[::1] code_N, const int64_t[::1] codes_N, int16_t fits, int16_t index):
-    """Record the rejections of the filter with number ``index``. Return the number of newly rejected rows for each reason code.
+def record(
+    int16_t[::1] rejecting_filter_N, int64_t[::1] code_N, const int64_t[::1] codes_N, int16_t not_rejected, int16_t filter_index
+):
+    """Record the rows that one filter rejects. Return the number of newly rejected rows for each reason code.
 
-    ``codes_N`` is the filter's result, with 0 for rows that pass. ``filter_N`` has the first filter that rejected each row, or the value
-    ``fits`` if none has. For each newly rejected row, ``index`` is written to ``filter_N`` and the reason code to ``code_N``.
+    Args:
+        rejecting_filter_N: The index of the first filter that rejected each row, or ``not_rejected``. It is updated in place.
+        code_N: The reason code of each rejected row. It is updated in place.
+        codes_N: This filter's reason code for each row, or 0 if the row passes.
     """
     # Updating the dict ``counts`` for each row would be slow, so rows are first counted in a small hash table of recently seen codes.
-    cdef int64_t codes[RECENT_SIZE]    # the code in each slot
-    cdef int64_t pending[RECENT_SIZE]  # the number of rows with that code that are not yet added to ``counts``
+    cdef int64_t slot_codes[RECENT_SIZE]
+    cdef int64_t slot_counts[RECENT_SIZE]  # the number of rows with the slot's code that are not yet added to ``counts``
     cdef Py_ssize_t row, slot
     cdef int64_t code
     cdef dict counts = {}
-    if min(code_N.shape[0], codes_N.shape[0]) < filter_N.shape[0]:
-        raise ValueError(f"code_N and codes_N must have {filter_N.shape[0]} rows")
+    if min(code_N.shape[0], codes_N.shape[0]) < rejecting_filter_N.shape[0]:
+        raise ValueError(f"code_N and codes_N must have {rejecting_filter_N.shape[0]} rows")
     for slot in range(RECENT_SIZE):
-        codes[slot] = pending[slot] = 0
-    for row in range(filter_N.shape[0]):
+        slot_codes[slot] = slot_counts[slot] = 0
+    for row in range(rejecting_filter_N.shape[0]):
         code = codes_N[row]
-        if code and filter_N[row] == fits:
-            filter_N[row], code_N[row] = index, code
+        if code and rejecting_filter_N[row] == not_rejected:
+            rejecting_filter_N[row], code_N[row] = filter_index, code
             # The hash mixes in the high bits, because the codes of NodeResourcesFit differ in their lowest bits and in bit 61.
             slot = (code ^ code >> (62 - RECENT_BITS)) & (RECENT_SIZE - 1)
-            if codes[slot] != code:
-                flush(counts, codes[slot], pending[slot])
-                codes[slot], pending[slot] = code, 0
-            pending[slot] += 1
+            if slot_codes[slot] != code:
+                flush(counts, slot_codes[slot], slot_counts[slot])
+                slot_codes[slot], slot_counts[slot] = code, 0
+            slot_counts[slot] += 1
     for slot in range(RECENT_SIZE):
-        flush(counts, codes[slot], pending[slot])
+        flush(counts, slot_codes[slot], slot_counts[slot])
     return counts
 
 

@@ -14,7 +14,7 @@ from kubesim._core.store.records cimport DeleteResult, KeyValue, RangeResult
 from kubesim._core.store.revision_store cimport RevisionStore
 
 cdef bytes OPEN_END = b"\0"  # etcd's open bound: as a range's start it means the first key, and as its end it means no limit
-cdef object NOW = 0  # the default ``revision`` argument, which reads the current state
+cdef object CURRENT_REVISION = 0  # the default ``revision`` argument
 
 
 cdef inline bytes as_bytes(object text, str what):
@@ -129,12 +129,12 @@ cdef class PlainCalls:
         if lease is not None:
             return self.put_with_lease(name, content, PyNumber_Index(lease))
         cdef KeyValue record = KeyValue.__new__(KeyValue)
-        return self.store.write(record, self.store.index.find(name), name, content, 0, False)
+        return self.store.write(record, self.store.index.find(name), name, content, lease=0, is_delete=False)
 
     def get(self, key, *, revision=0):
         """Return the key's ``KeyValue``, now or at a ``revision``; None if it does not exist."""
         cdef bytes name = as_key(key)
-        if revision is not NOW:
+        if revision is not CURRENT_REVISION:
             return self.store.get(name, PyNumber_Index(revision))
         cdef KeyValue record = self.store.newest_record(name)
         return None if record is None or record.version == 0 else record  # version 0 marks a delete

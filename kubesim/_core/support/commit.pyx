@@ -13,8 +13,12 @@ from kubesim._core.support.tally cimport WriteObserver
 cdef class CommitLog:
     """Does the bookkeeping for committed writes.
 
-    ``on_policy(resource, revision)`` is called after a write of a resource that admission depends on. Each hook in ``audit`` is called with
-    (time_ns, request, obj, revision) after every write.
+    Args:
+        clock: The simulation's event queue, which has the current time.
+        trace: The digest into which each write is hashed.
+        compactor: Schedules the compactions of etcd. A write starts its timer.
+        on_policy: Called with (resource, revision) after a write of a resource that admission depends on.
+        audit: Hooks that are called with (time_ns, request, obj, revision) after every write.
     """
 
     def __init__(self, EventQueue clock not None, Trace trace not None, compactor not None, on_policy not None, list audit not None):
@@ -31,9 +35,9 @@ cdef class CommitLog:
         self.record(request.user, request.verb, resource.name, key, revision)
         if not is_deleted:
             PyDict_SetItem(obj["metadata"], "resourceVersion", f"{revision}")  # also works on a frozen dict
-            if resource.is_traced:  # the whole object is hashed, not only its key
+            if resource.is_traced:
                 self.trace.add(obj)
-        if resource.is_policy:  # admission depends on this resource
+        if resource.is_policy:
             self.on_policy(resource, revision)
         for hook in self.audit:
             if isinstance(hook, WriteObserver):

@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from itertools import islice
 from weakref import WeakValueDictionary
 
-cdef int retained_depth = 0  # the number of open ``retained`` blocks
+cdef int suspension_depth = 0  # the number of open ``retained`` blocks
 cdef object memos = WeakValueDictionary()  # every IdentityMemo, for ``clear_memos``
 cdef list module_caches = []               # every dict that ``module_cache`` has returned
-cdef object UNKNOWN = object()  # marks a cache miss, since None is a valid result
+cdef object CACHE_MISS = object()  # a sentinel, since None is a valid result
 
 
 def module_cache():
@@ -35,12 +35,12 @@ def clear_memos():
 @contextmanager
 def retained():
     """Suspend eviction inside this block. Otherwise two passes over more objects than a cache can hold would miss every time."""
-    global retained_depth
-    retained_depth += 1
+    global suspension_depth
+    suspension_depth += 1
     try:
         yield
     finally:
-        retained_depth -= 1
+        suspension_depth -= 1
 
 
 cpdef make_room(dict entries, Py_ssize_t size_max):
@@ -48,7 +48,7 @@ cpdef make_room(dict entries, Py_ssize_t size_max):
 
     This is amortised O(1). Evicting one entry at a time would not be, because a dict scans past all deleted entries to find its oldest.
     """
-    if len(entries) >= size_max and not retained_depth:
+    if len(entries) >= size_max and not suspension_depth:
         for key in list(islice(entries, len(entries) - size_max + size_max // 8 + 1)):
             del entries[key]
 
@@ -65,15 +65,16 @@ cdef class IdentityMemo:
             raise ValueError(f"size_max: {size_max}: expected at least 1")
         self.function = function
         self.size_max = size_max
-        self.results, self.objects = {}, {}
+        self.results = {}  # the argument's address -> the result
+        self.objects = {}  # the argument's address -> the argument, to keep it alive
         memos[id(self)] = self
 
     def __class_getitem__(cls, item):
         return cls
 
     def __call__(self, obj):
-        value = self.results.get(<Py_ssize_t> <void*> obj, UNKNOWN)
-        if value is not UNKNOWN:
+        value = self.results.get(<Py_ssize_t> <void*> obj, CACHE_MISS)
+        if value is not CACHE_MISS:
             return value
         value = self.function(obj)
         self.remember(obj, value)

@@ -41,13 +41,16 @@ cdef int decrement(dict counts, frozenset labels) except -1:
 
 
 cdef class PodCounts:
-    """The counts of one owner's Pods, which are identified by their informer keys. A subclass implements ``ready_time_ns``."""
+    """The counts of one owner's Pods, which are identified by their informer keys. A subclass implements ``ready_time_ns``.
+
+    ``ready_times_ns`` is None at first. Once a caller sets it to the sorted times at which the ready Pods became ready, it is kept current.
+    """
 
     def __init__(self):
-        self.states = {}
-        self.labels_active = {}
+        self.states = {}  # Pod key -> state, in the order in which the Pods were first seen
+        self.labels_active = {}  # counts only the Pods that are waiting or ready
         self.labels_all = {}
-        self.label_set = frozenset()
+        self.last_label_set = frozenset()
 
     def ready_time_ns(self, obj):
         """Return the time at which a ready Pod became ready."""
@@ -57,11 +60,12 @@ cdef class PodCounts:
         """The number of Pods in a state."""
         return self.counts[state]
 
-    cdef frozenset labels_of(self, object obj):
+    cdef frozenset label_set_of(self, object obj):
+        """Return a Pod's labels as a set of (key, value). The last result is cached, because an owner's Pods usually share their labels."""
         cdef object labels = value_in(obj["metadata"], "labels")
-        if labels is not self.labels:
-            self.labels, self.label_set = labels, frozenset((labels or {}).items())
-        return self.label_set
+        if labels is not self.last_labels:
+            self.last_labels, self.last_label_set = labels, frozenset((labels or {}).items())
+        return self.last_label_set
 
     cpdef int add_pod(self, str key, object obj) except -1:
         """Add a Pod to the counts. O(1), or O(log n) while ``ready_times_ns`` is maintained.
@@ -69,7 +73,7 @@ cdef class PodCounts:
         A Pod that was counted before keeps its position in ``states``.
         """
         cdef int state = state_of(obj)
-        cdef frozenset labels = self.labels_of(obj)
+        cdef frozenset labels = self.label_set_of(obj)
         self.states[key] = state
         self.counts[state] += 1
         self.labels_all[labels] = self.labels_all.get(labels, 0) + 1
@@ -82,7 +86,7 @@ cdef class PodCounts:
     cpdef int subtract_pod(self, str key, object obj) except -1:
         """Subtract a Pod from the counts. ``obj`` must be the version that was counted. Its key stays in ``states``."""
         cdef int state = self.states[key]
-        cdef frozenset labels = self.labels_of(obj)
+        cdef frozenset labels = self.label_set_of(obj)
         self.counts[state] -= 1
         decrement(self.labels_all, labels)
         if state == IS_WAITING or state == IS_READY:

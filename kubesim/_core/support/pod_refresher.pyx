@@ -1,4 +1,4 @@
-"""The scheduler's fast path for Pod updates that do not affect scheduling, which most status updates do not.
+"""The scheduler's fast path for Pod updates that do not affect scheduling, such as most status updates.
 
 For such an update it only stores the new version of the Pod in the scheduler's record, and the scheduler's Python handler is not called.
 """
@@ -11,12 +11,17 @@ from kubesim._core.support.delivery cimport Cache
 cdef class PodRefresher:
     """An informer handler that sets ``records[uid].obj`` to the new version of a Pod.
 
-    ``cache`` is the Pod informer, and ``cache.changed`` is the bit mask of the fields that the current update has changed. If that mask has
-    ``start_time_bit``, the record's ``row`` (the index of the Pod's node in the scheduler's node table) is appended to ``started_rows``.
+    While the informer delivers an update, ``cache.changed`` is a bit mask of the Pod fields that have changed. This handler leaves an
+    update to the scheduler's full handler if a relevant field has changed, or if the Pod was deleted, has no record, or is assumed.
 
-    Some changes need the scheduler's full handler. For them this handler only sets ``signal_bit`` in ``cache.changed``, which triggers that
-    handler. This happens if the mask has a bit of ``relevant_mask``, or if the Pod was deleted, has no record, or is in ``assumed``
-    (the Pods that the scheduler has assigned to a node, but whose binding is not confirmed yet).
+    Args:
+        cache: The Pod informer.
+        records: The scheduler's record of each Pod, by uid.
+        assumed: The Pods that the scheduler has assigned to a node, but whose binding is not confirmed yet, by uid.
+        relevant_mask: The bits of the fields that affect scheduling.
+        signal_bit: The bit that this handler sets in ``cache.changed`` to make the informer call the full handler.
+        start_time_bit: The bit of ``status.startTime``.
+        started_rows: When a Pod's start time changes, the index of its node in the scheduler's node table is appended to this log.
     """
 
     cdef Cache cache

@@ -17,10 +17,10 @@ def fields_to_validate(after not None, before not None, tuple names not None):
     A field that holds a single valid address, such as ``[{"ip": "10.0.0.1"}]``, is left out because it needs no further validation.
     """
     changed = [name for name in names if value_in(after, name) is not value_in(before, name)]
-    return [name for name in changed if not is_one_address(value_in(after, name))]
+    return [name for name in changed if not is_single_ipv4_entry(value_in(after, name))]
 
 
-cdef bint is_one_address(object value) except -1:
+cdef bint is_single_ipv4_entry(object value) except -1:
     cdef object text
     if not isinstance(value, list) or PyList_GET_SIZE(value) != 1 or not isinstance((<list> value)[0], dict):
         return False

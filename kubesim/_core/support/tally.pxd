@@ -14,7 +14,7 @@ cdef class Count:
 
 
 cdef class Tally(WriteObserver):    # counts writes, and measures the time from an object's creation to certain later writes
-    cdef dict table                 # (user, verb, resource, subresource) -> its Count
+    cdef dict count_by_labels       # (user, verb, resource, subresource) -> its Count
     cdef readonly int64_t write_count
     cdef readonly str resource      # the resource whose latencies are measured
     cdef dict milestones            # subresource -> (the status.phase to wait for or "", the latencies measured)

@@ -31,19 +31,19 @@ cdef class WriteObserver:
 
 
 cdef enum:
-    ROW_SIZE = 8
+    FIELDS_PER_WRITE = 8
 
 
 cdef class RecentWrites(WriteObserver):
     """Keeps the last ``size_max`` writes.
 
-    Their fields are stored in one flat deque, ROW_SIZE for each write, so that no tuples are left for the garbage collector to scan.
+    The fields of all writes are stored in one flat deque, so that no tuples are left for the garbage collector to scan.
     """
 
     cdef object fields
 
     def __init__(self, size_max):
-        self.fields = deque(maxlen=size_max * ROW_SIZE)
+        self.fields = deque(maxlen=size_max * FIELDS_PER_WRITE)
 
     cpdef object on_write(self, int64_t time_ns, Request request, object obj, int64_t revision):
         name = request.name or value_in(obj["metadata"], "name") or ""
@@ -51,11 +51,12 @@ cdef class RecentWrites(WriteObserver):
 
     cpdef object event_created(self, int64_t time_ns, tuple write_labels, object event, int64_t revision):
         # The event is stored in place of the name. ``rows`` reads its namespace and name from it.
-        self.fields.extend((time_ns, revision, write_labels[0], write_labels[1], write_labels[2], write_labels[3], None, event))
+        user, verb, resource, subresource = write_labels
+        self.fields.extend((time_ns, revision, user, verb, resource, subresource, None, event))
 
     def rows(self):
         """Yield (time_ns, revision, user, verb, resource, subresource, namespace, name), oldest first."""
-        for row in zip(*[iter(self.fields)] * ROW_SIZE):  # takes ROW_SIZE fields at a time
+        for row in zip(*[iter(self.fields)] * FIELDS_PER_WRITE):  # takes the fields of one write at a time
             name_or_event = row[7]
             if isinstance(name_or_event, str):
                 yield row
@@ -81,13 +82,13 @@ cdef class Tally(WriteObserver):
     def __init__(self, str resource not None, milestones not None):
         self.resource = resource
         self.milestones = {subresource: (phase, []) for subresource, phase in milestones.items()}
-        self.table = {}
-        self.created_ns = {}
+        self.count_by_labels = {}
+        self.created_ns = {}  # uid -> creation time, for the objects that are still being timed
 
     @property
     def counts(self):
         """The number of writes for each (user, verb, resource, subresource)."""
-        return {write_labels: (<Count> count).number for write_labels, count in self.table.items()}
+        return {write_labels: (<Count> count).number for write_labels, count in self.count_by_labels.items()}
 
     def times_ns(self, str subresource not None):
         """The latencies for a subresource of ``milestones``, in the order of the writes."""
@@ -102,9 +103,9 @@ cdef class Tally(WriteObserver):
         self.count_write(write_labels)
 
     cdef int count_write(self, tuple write_labels) except -1:
-        cdef Count count = self.table.get(write_labels)
+        cdef Count count = self.count_by_labels.get(write_labels)
         if count is None:
-            count = self.table[write_labels] = Count.__new__(Count)
+            count = self.count_by_labels[write_labels] = Count.__new__(Count)
         count.number += 1
         self.write_count += 1
         return 0
