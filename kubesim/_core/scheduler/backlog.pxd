@@ -28,14 +28,14 @@ cdef class Backlog:
     # The classes:
     cdef readonly list counts_C         # the number of slots in the class
     cdef readonly list masks_C          # one byte per row, nonzero if the node is allowed; None retries all Pods of the class
-    cdef readonly bytearray plane_C     # which available resources apply: FREE_PLANE, or PREEMPTED_PLANE for Pods that may preempt
+    cdef readonly bytearray plane_C     # FREE_PLANE if the Pods can use only free resources, PREEMPTED_PLANE if they may preempt
     cdef readonly bytearray is_local_C  # whether the mask omits some filters, which ``BacklogScreen.narrowed`` runs during a search
     cdef readonly dict stale            # the classes whose mask ``BacklogScreen.refresh`` must recompute, as keys
     cdef readonly dict shortcuts        # a cache for ``admit``: a Pod's constraints other than its requests -> its class
     # The slots:
     cdef list free_slots                 # the released slots, which are reused first
     cdef Py_ssize_t width, slot_count
-    cdef int64_t[:, ::1] links_S5        # per slot: class, nominated row, copies that must fit, left child, right child
+    cdef int64_t[:, ::1] fields_S5       # per slot: class, nominated row, copies that must fit, left child, right child
     cdef int64_t[:, :, ::1] amounts_S2W  # per slot: its requests, and the minimum requests in its subtree
     # The last request that was found to fit on no node, and the value of ``changes.clock`` at that time:
     cdef Facts no_fit_facts  # the parsed Pod spec
@@ -43,11 +43,11 @@ cdef class Backlog:
     # The state of one search:
     cdef AvailableResources available
     cdef int64_t since           # only rows that changed after this value of ``changes.clock`` are examined
-    cdef int64_t[::1] changed_K  # the changed rows on which the minimum requests of the sequence fit
+    cdef int64_t[::1] changed_rows_K  # the changed rows on which the minimum requests of the sequence fit
     cdef Py_ssize_t changed_count
-    cdef int64_t[::1] largest_W  # per resource, the most that is available on any of those rows
+    cdef int64_t[::1] max_available_W  # per resource, the most that is available on any of those rows
     cdef bint can_prune          # subtrees that fit nowhere can be skipped, because no Pod is retried unconditionally
-    cdef list searched_masks_C   # ``masks_C`` after ``BacklogScreen.narrowed``
+    cdef list narrowed_masks_C   # ``masks_C`` without the changed rows that the omitted filters reject; see ``is_local_C``
     cdef int64_t before, after   # the sequences on both sides of the slot that was found
 
     cpdef int64_t admit(self, PodInfo pod, tuple rejected_by, int64_t copies) except -2

@@ -1,19 +1,15 @@
-"""Find the first unschedulable Pod that is worth retrying because its requests fit on a node that has changed.
+"""Find the first unschedulable Pod that is worth retrying, so that the scheduling queue can skip attempts that would certainly fail.
 
-The scheduling queue uses this to skip attempts that would certainly fail. This module compares only resource amounts. The Python class
-``BacklogScreen`` (``self.screen``) evaluates the filter plugins for it.
+A Pod that fitted nowhere can fit only on a node that has changed since. If Pods that request 8, 6, 2 and 4 CPUs wait in that order, and
+3 CPUs become free on one node, ``cut`` returns the third Pod, and the lists of the Pods before and after it. This works as follows:
 
-- A *row* is a node's index in the scheduler's node table.
-- A *slot* records one Pod: its class, its nominated row, its requests, and how many copies of it must fit (more than 1 for a gang).
-- A *class* groups the Pods that are allowed on the same nodes. Its *mask* has one byte per row, which is nonzero for those nodes.
-- A *sequence* is an ordered list of slots, stored as a treap (a randomized binary tree) and identified by its root slot.
-- A *plane* selects one of two amounts of a row: what is free now, or what is free after preempting all Pods of lower priority.
+1. ``admit`` stores a Pod's requests in a numbered record, its *slot*. It also assigns the Pod to a *class* of Pods that are allowed on the
+   same nodes. The Python object ``self.screen`` runs the filter plugins to compute each class's *mask* of allowed nodes.
+2. ``joined`` concatenates slots into a *sequence*. This list is stored as a treap (a randomized binary tree) and identified by its root.
+3. ``cut`` searches a sequence in order. Each subtree stores its minimum requests, and is skipped if even those fit on no changed node.
 
-Each subtree stores its minimum requests, so a search skips subtrees that fit on no changed node. Splitting and joining take O(log n).
-The reference implementation is in tests/scheduler/test_backlog_search.py.
-
-The suffix of an array gives its shape: S slots, C classes, N rows, K changed rows, W resource columns. The last two of the W columns are
-for GPUs and for the number of Pods.
+A *row* is a node's index in the node table. Array suffixes give the shape: S slots, C classes, N rows, K changed rows, and W resource
+columns, of which the last two are GPUs and the number of Pods. The reference implementation is in tests/scheduler/test_backlog_search.py.
 """
 
 cimport cython
@@ -38,7 +34,7 @@ cdef extern from *:
     """
     uint64_t heap_priority "kubesim_weight"(uint64_t value) noexcept nogil
 
-cdef enum:  # the columns of ``links_S5``
+cdef enum:  # the columns of ``fields_S5``
     CLASS, NOMINATED_ROW, COPIES, LEFT, RIGHT, FIELD_COUNT
 
 cdef enum:  # the second index of ``amounts_S2W``: a slot's requests, and the minimum requests in its subtree
@@ -47,7 +43,7 @@ cdef enum:  # the second index of ``amounts_S2W``: a slot's requests, and the mi
 cdef enum:
     INITIAL_SLOT_COUNT = 64
 
-RETRY, NO_SLOT = RETRY_CLASS, EMPTY
+RETRY, NO_SLOT = RETRY_CLASS, EMPTY  # the names under which Python code imports these constants
 
 
 @cython.final
@@ -59,13 +55,20 @@ cdef class Backlog:
         self.availability, self.screen, self.gpu_plugin = availability, screen, gpu_plugin
         self.rows, self.node_log = table.rows, table.node_log
         self.changes = RowChanges(table, (table.node_log, table.pod_log, availability.nominator.log))
-        self.masks_C, self.counts_C, self.plane_C, self.is_local_C = [None], [0], bytearray(1), bytearray(1)
-        self.stale, self.shortcuts, self.events, self.free_slots = {}, {}, set(), []
+        # At first, the only class is RETRY_CLASS.
+        self.masks_C = [None]
+        self.counts_C = [0]
+        self.plane_C = bytearray(1)
+        self.is_local_C = bytearray(1)
+        self.stale = {}
+        self.shortcuts = {}
+        self.events = set()
+        self.free_slots = []
         self.nodes_version = -1
         self.width = EXTRA_COLUMNS
-        self.links_S5 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
+        self.fields_S5 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
         self.amounts_S2W = np.zeros((INITIAL_SLOT_COUNT, 2, self.width), np.int64)
-        self.changed_K, self.largest_W = np.zeros(0, np.int64), np.zeros(self.width, np.int64)
+        self.changed_rows_K, self.max_available_W = np.zeros(0, np.int64), np.zeros(self.width, np.int64)
 
     def __len__(self):
         return self.slot_count - len(self.free_slots)
@@ -80,8 +83,10 @@ cdef class Backlog:
     cpdef int64_t admit(self, PodInfo pod, tuple rejected_by, int64_t copies) except -2:
         """Create a slot for a Pod that has just failed to schedule, and return it.
 
-        Return NO_SLOT if the backlog cannot determine when the Pod is worth retrying. A Pod whose class is cached in ``shortcuts`` is
-        handled here, and any other by ``BacklogScreen.admit``. ``rejected_by`` has the names of the plugins that rejected the Pod.
+        ``rejected_by`` names the plugins that rejected the Pod. ``copies`` is how many such Pods must fit, which exceeds 1 for a gang.
+        Return NO_SLOT if the backlog cannot determine when the Pod is worth retrying.
+
+        This is the fast path for Pods whose class is cached in ``shortcuts``. All other Pods go to ``BacklogScreen.admit``.
         """
         cdef Facts facts = pod.facts  # the parsed spec; ``features`` is nonzero if it uses topology spread, Pod affinity or the like
         if facts.features or pod.uid in self.availability.nominator or pod.nominated_name():
@@ -94,22 +99,23 @@ cdef class Backlog:
         cdef int64_t gpu_need = self.gpu_need(pod, rejected_by)
         cdef int64_t slot = self.new_slot(facts.demand, copies, gpu_need)
         self.assign(slot, class_index)
-        # An equal or smaller request fitted nowhere and no node has changed since, so the pass over the nodes can be skipped.
-        if facts is self.no_fit_facts and self.changes.clock == self.no_fit_at and copies >= self.no_fit_copies:
-            if gpu_need >= self.no_fit_gpu_need:
-                return slot
+        # The slot is valid only if the requests and the mask explain the failure, so check that the Pod really fits nowhere.
+        if is_known_not_to_fit(self, facts, copies, gpu_need):
+            return slot
         self.available = self.availability.for_priority(facts.priority, None)
         if self.fits_anywhere(slot):
-            # Resources and the mask do not explain the failure. The affinity terms of other Pods may, if there are any.
             self.release(slot)
-            return self.screen.admit(pod, rejected_by, copies, key) if self.availability.table.index_of_pods.counts_by_term else EMPTY
+            if self.availability.table.index_of_pods.counts_by_term:  # other Pods have affinity terms, which may explain the failure
+                return self.screen.admit(pod, rejected_by, copies, key)
+            return EMPTY
         self.record_no_fit(facts, copies, gpu_need)
         return slot
 
     cdef int record_no_fit(self, Facts facts, int64_t copies, int64_t gpu_need) except -1:
         """Record that such a request fits on no node now, so that ``admit`` can skip its pass over the nodes."""
         self.changes.read_logs()
-        self.no_fit_facts, self.no_fit_at, self.no_fit_copies, self.no_fit_gpu_need = facts, self.changes.clock, copies, gpu_need
+        self.no_fit_at = self.changes.clock
+        self.no_fit_facts, self.no_fit_copies, self.no_fit_gpu_need = facts, copies, gpu_need
         return 0
 
     cpdef int64_t gpu_need(self, PodInfo pod, tuple rejected_by) except -1:
@@ -124,12 +130,12 @@ cdef class Backlog:
         cdef int64_t slot = self.free_slots.pop() if self.free_slots else self.slot_count
         cdef Py_ssize_t index
         self.resize_to_table()
-        if slot == self.links_S5.shape[0]:
-            self.links_S5 = np.pad(self.links_S5, ((0, slot), (0, 0)))
+        if slot == self.fields_S5.shape[0]:  # the arrays are full, so double them
+            self.fields_S5 = np.pad(self.fields_S5, ((0, slot), (0, 0)))
             self.amounts_S2W = np.pad(self.amounts_S2W, ((0, slot), (0, 0), (0, 0)))
         self.slot_count = max(self.slot_count, slot + 1)
-        self.links_S5[slot, CLASS], self.links_S5[slot, COPIES] = RETRY_CLASS, copies
-        self.links_S5[slot, NOMINATED_ROW] = self.links_S5[slot, LEFT] = self.links_S5[slot, RIGHT] = EMPTY
+        self.fields_S5[slot, CLASS], self.fields_S5[slot, COPIES] = RETRY_CLASS, copies
+        self.fields_S5[slot, NOMINATED_ROW] = self.fields_S5[slot, LEFT] = self.fields_S5[slot, RIGHT] = EMPTY
         self.counts_C[RETRY_CLASS] += 1
         for index in range(self.width):
             self.amounts_S2W[slot, REQUESTS, index] = 0
@@ -141,13 +147,13 @@ cdef class Backlog:
 
     def nominate(self, int64_t slot, int64_t row):
         """Retry the Pod of a slot whenever ``row`` changes; -1 means no row. Call this before the slot is joined with others."""
-        self.links_S5[slot, NOMINATED_ROW] = row
+        self.fields_S5[slot, NOMINATED_ROW] = row
         self.update_subtree_min(slot)
 
     cpdef int assign(self, int64_t slot, Py_ssize_t class_index) except -1:
         """Move a slot to a class, and drop its old class if that is now empty. With RETRY, the next search returns the slot."""
-        cdef Py_ssize_t old = self.links_S5[slot, CLASS]
-        self.links_S5[slot, CLASS] = class_index
+        cdef Py_ssize_t old = self.fields_S5[slot, CLASS]
+        self.fields_S5[slot, CLASS] = class_index
         self.counts_C[class_index] += 1
         self.counts_C[old] -= 1
         if old != RETRY_CLASS and not self.counts_C[old]:
@@ -165,12 +171,13 @@ cdef class Backlog:
         """Grow the arrays if the node table has gained resource columns or rows."""
         cdef Py_ssize_t width = self.rows.column_count + EXTRA_COLUMNS
         if self.width != width:
-            added = [self.width - EXTRA_COLUMNS] * (width - self.width)
-            self.amounts_S2W = np.ascontiguousarray(np.insert(np.asarray(self.amounts_S2W), added, 0, axis=2))
+            # Insert a column of zeros for each new resource, before the columns for GPUs and for the number of Pods.
+            positions = [self.width - EXTRA_COLUMNS] * (width - self.width)
+            self.amounts_S2W = np.ascontiguousarray(np.insert(np.asarray(self.amounts_S2W), positions, 0, axis=2))
             self.width = width
-            self.largest_W = np.zeros(self.width, np.int64)
-        if self.changed_K.shape[0] != self.rows.count_N.shape[0]:
-            self.changed_K = np.zeros(self.rows.count_N.shape[0], np.int64)
+            self.max_available_W = np.zeros(self.width, np.int64)
+        if self.changed_rows_K.shape[0] != self.rows.count_N.shape[0]:
+            self.changed_rows_K = np.zeros(self.rows.count_N.shape[0], np.int64)
         return 0
 
     cpdef bint wakes(self, event, old, new) except -1:
@@ -183,10 +190,10 @@ cdef class Backlog:
 
     cdef void update_subtree_min(self, int64_t slot) noexcept:
         """Recompute the minimum requests of a slot's subtree. A nominated Pod counts as 0, so that no search skips it."""
-        cdef int64_t smallest, left = self.links_S5[slot, LEFT], right = self.links_S5[slot, RIGHT]
+        cdef int64_t smallest, left = self.fields_S5[slot, LEFT], right = self.fields_S5[slot, RIGHT]
         cdef Py_ssize_t column
         for column in range(self.width):
-            smallest = self.amounts_S2W[slot, REQUESTS, column] if self.links_S5[slot, NOMINATED_ROW] == EMPTY else 0
+            smallest = self.amounts_S2W[slot, REQUESTS, column] if self.fields_S5[slot, NOMINATED_ROW] == EMPTY else 0
             if left != EMPTY:
                 smallest = min(smallest, self.amounts_S2W[left, SUBTREE_MIN, column])
             if right != EMPTY:
@@ -201,7 +208,7 @@ cdef class Backlog:
         """Return the slots of a sequence, in order."""
         if sequence == EMPTY:
             return []
-        return [*self.slots(self.links_S5[sequence, LEFT]), sequence, *self.slots(self.links_S5[sequence, RIGHT])]
+        return [*self.slots(self.fields_S5[sequence, LEFT]), sequence, *self.slots(self.fields_S5[sequence, RIGHT])]
 
     def cut(self, int64_t sequence, int64_t priority, int64_t since):
         """Split a sequence at its first Pod that is worth retrying. Return (before, slot, after), or (sequence, -1, -1) if there is none.
@@ -227,31 +234,37 @@ cdef class Backlog:
     cdef int refresh(self) except -1:
         """Read the change logs, and have the class masks recomputed if a node changed or a mask is stale."""
         self.changes.read_logs()
-        if self.stale or self.nodes_version != self.node_log.end + len(self.availability.pods):  # both terms only grow
-            self.nodes_version = self.node_log.end + len(self.availability.pods)
+        # The number of Node changes and the number of rows only grow, so their sum changes whenever either does.
+        cdef int64_t nodes_version = self.node_log.end + len(self.availability.pods)
+        if self.stale or self.nodes_version != nodes_version:
+            self.nodes_version = nodes_version
             self.screen.refresh()
         return 0
 
     cdef int begin_search(self, int64_t priority, int64_t since, int64_t sequence) except -1:
-        """Collect in ``changed_K`` the changed rows on which the minimum requests of a sequence fit after preemption."""
+        """Collect in ``changed_rows_K`` the rows that changed after ``since`` and on which a Pod of the sequence might fit.
+
+        PREEMPTED_PLANE selects what a row would have free without its Pods of lower priority, which is the most that a Pod can get.
+        """
         cdef Py_ssize_t column, class_index, count = 0, row = self.changes.newest
         cdef const int64_t *available
         self.resize_to_table()
         self.available = self.availability.for_priority(priority, None)
         for column in range(self.width):
-            self.largest_W[column] = -1
+            self.max_available_W[column] = -1
         while row >= 0 and self.changes.changed_at[row] > since:  # the rows are linked from the newest change to the oldest
             self.availability.update(self.available, row)
-            available = &self.available.amounts_N2W[row, PREEMPTED_PLANE, 0]
+            available = available_on(self, row, PREEMPTED_PLANE)
             if fits(&self.amounts_S2W[sequence, SUBTREE_MIN, 0], available, self.width):
-                self.changed_K[count] = row
+                self.changed_rows_K[count] = row
                 count += 1
                 for column in range(self.width):
-                    self.largest_W[column] = max(self.largest_W[column], available[column])
+                    self.max_available_W[column] = max(self.max_available_W[column], available[column])
             row = self.changes.older_N[row]
         self.since = since
         self.changed_count = count
-        self.searched_masks_C = self.masks_C
+        self.narrowed_masks_C = self.masks_C
+        # The Pods of a class without a mask are retried whatever they request. While any exist, no subtree may be skipped.
         self.can_prune = True
         for class_index in range(len(self.masks_C)):
             if self.masks_C[class_index] is None and self.counts_C[class_index]:
@@ -259,63 +272,74 @@ cdef class Backlog:
         return 0
 
     cdef int64_t search(self, int64_t slot) except -2:
-        """Return the first slot of a subtree that is worth retrying, or EMPTY. On success, split the subtree around that slot."""
-        if slot == EMPTY or (self.can_prune and not self.may_fit(&self.amounts_S2W[slot, SUBTREE_MIN, 0])):
+        """Return the first slot that is worth retrying in the subtree whose root is ``slot``, or EMPTY.
+
+        If one is found, the subtree is split around it: ``self.before`` and ``self.after`` become the roots of the two remaining parts.
+        """
+        if slot == EMPTY:
             return EMPTY
-        cdef int64_t found = self.search(self.links_S5[slot, LEFT])
+        if self.can_prune and not self.may_fit(&self.amounts_S2W[slot, SUBTREE_MIN, 0]):
+            return EMPTY
+        cdef int64_t found = self.search(self.fields_S5[slot, LEFT])
         if found != EMPTY:
-            self.links_S5[slot, LEFT], self.after = self.after, slot
+            # This slot and its right subtree come after the found slot.
+            self.fields_S5[slot, LEFT] = self.after
+            self.after = slot
         elif self.is_worth_retrying(slot):
-            found, self.before, self.after = slot, self.links_S5[slot, LEFT], self.links_S5[slot, RIGHT]
-            self.links_S5[slot, LEFT] = self.links_S5[slot, RIGHT] = EMPTY
+            found = slot
+            self.before, self.after = self.fields_S5[slot, LEFT], self.fields_S5[slot, RIGHT]
+            self.fields_S5[slot, LEFT] = self.fields_S5[slot, RIGHT] = EMPTY
         else:
-            found = self.search(self.links_S5[slot, RIGHT])
+            found = self.search(self.fields_S5[slot, RIGHT])
             if found == EMPTY:
                 return EMPTY
-            self.links_S5[slot, RIGHT], self.before = self.before, slot
+            # This slot and its left subtree come before the found slot.
+            self.fields_S5[slot, RIGHT] = self.before
+            self.before = slot
         self.update_subtree_min(slot)
         return found
 
     cdef bint may_fit(self, const int64_t *requests) noexcept:
-        """Return whether these requests fit on any row of ``changed_K`` after preemption, ignoring the class masks."""
+        """Return whether these requests fit on any row of ``changed_rows_K`` after preemption, ignoring the class masks."""
         cdef Py_ssize_t index
-        if fits(requests, &self.largest_W[0], self.width):
+        if fits(requests, &self.max_available_W[0], self.width):
             for index in range(self.changed_count):
-                if fits(requests, &self.available.amounts_N2W[self.changed_K[index], PREEMPTED_PLANE, 0], self.width):
+                if fits(requests, available_on(self, self.changed_rows_K[index], PREEMPTED_PLANE), self.width):
                     return True
         return False
 
     cdef bint is_worth_retrying(self, int64_t slot) except -1:
-        """Return whether the Pod of a slot is worth retrying."""
-        cdef Py_ssize_t class_index = self.links_S5[slot, CLASS]
-        cdef int64_t nominated = self.links_S5[slot, NOMINATED_ROW]
+        """Return whether a slot's Pod may fit on a changed row, its nominated node has changed, or its class has no mask."""
+        cdef Py_ssize_t class_index = self.fields_S5[slot, CLASS]
+        cdef int64_t nominated = self.fields_S5[slot, NOMINATED_ROW]
         mask = self.masks_C[class_index]
         if mask is None or (nominated != EMPTY and self.changes.changed_at[nominated] > self.since):
             return True
-        if not fits(&self.amounts_S2W[slot, REQUESTS, 0], &self.largest_W[0], self.width):
+        if not fits(requests_of(self, slot), &self.max_available_W[0], self.width):
             return False
         # If the class's mask omits some filters, run them on the changed rows: once per search, and only after a Pod's requests fit.
-        if self.is_local_C[class_index] and self.searched_masks_C[class_index] is mask and self.fits_on_changed(slot, mask):
-            if self.searched_masks_C is self.masks_C:
-                self.searched_masks_C = list(self.masks_C)
-            rows = np.sort(self.changed_K[: self.changed_count])
-            self.searched_masks_C[class_index] = self.screen.narrowed(class_index, mask, rows, self.available.priority)
-        return self.fits_on_changed(slot, self.searched_masks_C[class_index]) and self.all_copies_fit(slot)
+        cdef bint has_pending_filters = self.is_local_C[class_index] != 0 and self.narrowed_masks_C[class_index] is mask
+        if has_pending_filters and self.fits_on_changed(slot, mask):
+            if self.narrowed_masks_C is self.masks_C:  # copy on write
+                self.narrowed_masks_C = list(self.masks_C)
+            rows = np.sort(self.changed_rows_K[: self.changed_count])
+            self.narrowed_masks_C[class_index] = self.screen.narrowed(class_index, mask, rows, self.available.priority)
+        return self.fits_on_changed(slot, self.narrowed_masks_C[class_index]) and self.all_copies_fit(slot)
 
     cdef bint fits_on_changed(self, int64_t slot, bytes mask) except -1:
         """Return whether a slot's requests fit on a changed row that the mask allows."""
         cdef const char *allowed_N = mask_bytes(self, mask)
-        cdef int plane = self.plane_C[self.links_S5[slot, CLASS]]
+        cdef int plane = self.plane_C[self.fields_S5[slot, CLASS]]
         cdef Py_ssize_t index, row
         for index in range(self.changed_count):
-            row = self.changed_K[index]
-            if allowed_N[row] and fits(&self.amounts_S2W[slot, REQUESTS, 0], &self.available.amounts_N2W[row, plane, 0], self.width):
+            row = self.changed_rows_K[index]
+            if allowed_N[row] and fits(requests_of(self, slot), available_on(self, row, plane), self.width):
                 return True
         return False
 
     cdef bint fits_anywhere(self, int64_t slot) except -1:
         """Like ``is_worth_retrying``, but examine all rows. The slot's class must not need ``BacklogScreen.narrowed``."""
-        cdef Py_ssize_t row, class_index = self.links_S5[slot, CLASS]
+        cdef Py_ssize_t row, class_index = self.fields_S5[slot, CLASS]
         cdef int plane = self.plane_C[class_index]
         if self.masks_C[class_index] is None:
             return True
@@ -323,23 +347,23 @@ cdef class Backlog:
         for row in range(len(self.availability.pods)):
             if allowed_N[row]:
                 self.availability.update(self.available, row)
-                if fits(&self.amounts_S2W[slot, REQUESTS, 0], &self.available.amounts_N2W[row, plane, 0], self.width):
+                if fits(requests_of(self, slot), available_on(self, row, plane), self.width):
                     return self.all_copies_fit(slot)
         return False
 
     cdef bint all_copies_fit(self, int64_t slot) except -1:
         """Return whether the requests of all Pods of a gang fit on the allowed rows, given that those of one Pod do."""
-        cdef int64_t count, missing = self.links_S5[slot, COPIES]
+        cdef int64_t count, missing = self.fields_S5[slot, COPIES]
         if missing == 1:
             return True
-        cdef Py_ssize_t row, column, class_index = self.links_S5[slot, CLASS]
+        cdef Py_ssize_t row, column, class_index = self.fields_S5[slot, CLASS]
         cdef const char *allowed_N = mask_bytes(self, self.masks_C[class_index])
-        cdef const int64_t *requests = &self.amounts_S2W[slot, REQUESTS, 0]
+        cdef const int64_t *requests = requests_of(self, slot)
         cdef int plane = self.plane_C[class_index]
         for row in range(len(self.availability.pods)):
             if allowed_N[row]:
                 self.availability.update(self.available, row)
-                count = missing
+                count = missing  # becomes the number of copies that this row takes; the scarcest resource other than GPUs limits it
                 for column in range(self.width):
                     if requests[column] and column != self.width - GPU_FROM_END:
                         count = min(count, self.available.amounts_N2W[row, plane, column] // requests[column])
@@ -349,6 +373,22 @@ cdef class Backlog:
         return False
 
 
+cdef inline const int64_t *requests_of(Backlog backlog, int64_t slot) noexcept:
+    return &backlog.amounts_S2W[slot, REQUESTS, 0]
+
+
+cdef inline const int64_t *available_on(Backlog backlog, Py_ssize_t row, int plane) noexcept:
+    """Return what a row has free now (FREE_PLANE), or would have free without its Pods of lower priority (PREEMPTED_PLANE)."""
+    return &backlog.available.amounts_N2W[row, plane, 0]
+
+
+cdef inline bint is_known_not_to_fit(Backlog backlog, Facts facts, int64_t copies, int64_t gpu_need) noexcept:
+    """Return whether ``record_no_fit`` has recorded an equal or smaller request, and no node has changed since."""
+    if facts is not backlog.no_fit_facts or backlog.changes.clock != backlog.no_fit_at:
+        return False
+    return copies >= backlog.no_fit_copies and gpu_need >= backlog.no_fit_gpu_need
+
+
 cdef const char *mask_bytes(Backlog backlog, bytes mask) except NULL:
     if len(mask) < len(backlog.availability.pods):
         raise ValueError(f"a mask has {len(mask)} rows; expected {len(backlog.availability.pods)}")
@@ -356,14 +396,14 @@ cdef const char *mask_bytes(Backlog backlog, bytes mask) except NULL:
 
 
 cdef int64_t join(Backlog backlog, int64_t first, int64_t second) noexcept:
-    """Concatenate two treaps and return the new root."""
+    """Concatenate two treaps and return the new root. The root with the higher heap priority stays on top, which keeps the tree shallow."""
     if first == EMPTY or second == EMPTY:
         return max(first, second)  # the one that is not EMPTY, if any
     if heap_priority(first) > heap_priority(second):
-        backlog.links_S5[first, RIGHT] = join(backlog, backlog.links_S5[first, RIGHT], second)
+        backlog.fields_S5[first, RIGHT] = join(backlog, backlog.fields_S5[first, RIGHT], second)
         backlog.update_subtree_min(first)
         return first
-    backlog.links_S5[second, LEFT] = join(backlog, first, backlog.links_S5[second, LEFT])
+    backlog.fields_S5[second, LEFT] = join(backlog, first, backlog.fields_S5[second, LEFT])
     backlog.update_subtree_min(second)
     return second
 

@@ -16,7 +16,7 @@ cdef class Counts:  # a sparse count of Pods per row
     cdef readonly Py_ssize_t size  # the number of entries in use
     cdef Py_ssize_t capacity
     cdef readonly int64_t version  # increases with every change
-    cdef Entry last      # the most recent change
+    cdef Entry last_change  # the arguments of the most recent ``add``
 
     cdef Py_ssize_t find(self, Py_ssize_t row) noexcept
     cpdef int add(self, int32_t row, int32_t count) except -1
@@ -33,7 +33,7 @@ cdef class Topology:  # which rows belong to which domain of one topology key
     cdef int32_t[::1] starts_V         # the rows of domain v are members_N[starts_V[v]:starts_V[v + 1]]
     cdef int32_t[::1] members_N
     cdef Column has_key                # 1 on rows whose node has the topology label; None if all nodes have it
-    cdef Py_ssize_t value_count
+    cdef Py_ssize_t value_count        # the highest domain number plus 1
     cdef Py_ssize_t domain_count       # the number of domains with a row whose Pods count
     cdef bint is_per_row               # no domain has two rows
 
@@ -47,7 +47,7 @@ cdef class DomainCounts:  # the sums of ``counts`` over the domains of ``topolog
     cdef int64_t version        # ``counts.version`` at the last ``load``
     cdef Column column          # per row, the count of its domain
     cdef bint is_dense          # ``column`` is up to date
-    cdef int32_t[::1] count_V
+    cdef int32_t[::1] count_V   # the count of each domain
     cdef int32_t[::1] occupied  # the domains whose count is not zero
     cdef Py_ssize_t occupied_count
 

@@ -1,11 +1,14 @@
 """Pod counts per node, and their sums per topology domain (such as a zone), for Pod affinity and topology spread.
 
-``Counts`` is sparse: it takes memory only for the nodes that have a matching Pod, so thousands of small applications are cheap.
-A ``Topology`` maps nodes to domains, and is shared by all Pods with the same topology key and node selector.
-A ``DomainCounts`` is scratch space in which one scheduling cycle sums a ``Counts`` over a ``Topology``.
+A *row* is a node's index in the scheduler's node table. For example, with four nodes in two zones::
 
-A *row* is a node's index in the scheduler's node table. An array with the suffix _N has one item per row (up to the table's capacity), and
-one with _V has one per value of a topology key, that is, per domain.
+    row                    0  1  2  3
+    Counts                 2  0  1  4    the matching Pods on each node
+    Topology.ids_N         0  0  1  1    the zone of each node
+    DomainCounts.dense()   2  2  5  5    the matching Pods in each node's zone
+
+``Counts`` stores only the nonzero counts, so thousands of small applications are cheap. All Pods with the same topology key and node
+selector share a ``Topology``. An array with the suffix _N has one item per row, and one with _V has one per domain (label value).
 """
 
 cimport cython
@@ -40,22 +43,15 @@ cdef class Counts:
         """Change the count of a row. Raises ValueError if that would make it negative."""
         cdef Py_ssize_t position = self.find(row)
         cdef bint is_new = position == self.size or self.entries[position].row != row
-        if row < 0 or count + (0 if is_new else self.entries[position].count) < 0:
+        cdef int32_t old_count = 0 if is_new else self.entries[position].count
+        if row < 0 or old_count + count < 0:
             raise ValueError(f"row {row}: cannot add {count}")
         if is_new:
-            if self.size == self.capacity:
-                grown = PyMem_Realloc(self.entries, (2 * self.capacity + 4) * sizeof(Entry))
-                if not grown:
-                    raise MemoryError()
-                self.entries, self.capacity = <Entry *> grown, 2 * self.capacity + 4
-            memmove(self.entries + position + 1, self.entries + position, (self.size - position) * sizeof(Entry))
-            self.entries[position] = Entry(row, 0)
-            self.size += 1
+            insert_entry(self, position, row)
         self.entries[position].count += count
         if self.entries[position].count == 0:
-            self.size -= 1
-            memmove(self.entries + position, self.entries + position + 1, (self.size - position) * sizeof(Entry))
-        self.last = Entry(row, count)
+            delete_entry(self, position)
+        self.last_change = Entry(row, count)
         self.version += 1
         return 0
 
@@ -84,6 +80,26 @@ cdef class Counts:
         if self.size and self.entries[self.size - 1].row >= capacity:
             raise IndexError(f"row {self.entries[self.size - 1].row} of {capacity}")
         return 0
+
+
+cdef inline int insert_entry(Counts counts, Py_ssize_t position, int32_t row) except -1:
+    """Insert an entry with a count of 0, growing the array if it is full."""
+    cdef Py_ssize_t new_capacity
+    if counts.size == counts.capacity:
+        new_capacity = 2 * counts.capacity + 4
+        grown = PyMem_Realloc(counts.entries, new_capacity * sizeof(Entry))
+        if not grown:
+            raise MemoryError()
+        counts.entries, counts.capacity = <Entry *> grown, new_capacity
+    memmove(counts.entries + position + 1, counts.entries + position, (counts.size - position) * sizeof(Entry))
+    counts.entries[position] = Entry(row, 0)
+    counts.size += 1
+    return 0
+
+
+cdef inline void delete_entry(Counts counts, Py_ssize_t position) noexcept:
+    counts.size -= 1
+    memmove(counts.entries + position, counts.entries + position + 1, (counts.size - position) * sizeof(Entry))
 
 
 # The next three classes cannot be part of a reference cycle, so the garbage collector need not track them.
@@ -129,7 +145,8 @@ cdef class Topology:
 
     def __cinit__(self, ids_N, counted_N, has_key_N):
         self.ids_N, self.counted_N = ids_N.astype(np.int32), counted_N.astype(np.uint8)
-        sort_members(self)
+        group_rows_by_domain(self)
+        count_domains(self)
         if has_key_N is not None:
             self.has_key = Column(len(ids_N))
             self.has_key.array[:] = has_key_N
@@ -152,10 +169,10 @@ cdef class Topology:
         return count
 
 
-cdef int sort_members(Topology topology) except -1:
-    """Group the rows by domain with a counting sort, and count the domains."""
+cdef int group_rows_by_domain(Topology topology) except -1:
+    """Sort the rows by domain with a counting sort, so that the rows of domain v are ``members_N[starts_V[v]:starts_V[v + 1]]``."""
     cdef const int32_t[::1] ids_N = topology.ids_N
-    cdef Py_ssize_t row, domain, position, value_count = 0, size_max = 0, row_count = ids_N.shape[0]
+    cdef Py_ssize_t row, domain, value_count = 0, size_max = 0, row_count = ids_N.shape[0]
     if topology.counted_N.shape[0] != row_count:
         raise ValueError(f"counted_N: {topology.counted_N.shape[0]} rows for {row_count}")
     for row in range(row_count):
@@ -164,25 +181,32 @@ cdef int sort_members(Topology topology) except -1:
         value_count = max(value_count, ids_N[row] + 1)
     cdef int32_t[::1] starts_V = np.zeros(value_count + 1, np.int32), members_N = np.empty(row_count, np.int32)
     for row in range(row_count):
-        starts_V[ids_N[row]] += 1
-    # Turn the domains' sizes into their end offsets. The next loop fills each domain backwards, which leaves its start offset.
+        starts_V[ids_N[row]] += 1  # for now, this is the size of each domain
     for domain in range(value_count):
-        size_max = max(size_max, starts_V[domain] - (starts_V[domain - 1] if domain else 0))
+        size_max = max(size_max, starts_V[domain])
+    # Turn the sizes into end offsets. Then fill each domain backwards, which leaves its start offset.
+    for domain in range(value_count):
         starts_V[domain + 1] += starts_V[domain]
     for row in reversed(range(row_count)):
         starts_V[ids_N[row]] -= 1
         members_N[starts_V[ids_N[row]]] = row
-    for domain in range(value_count):
-        for position in range(starts_V[domain], starts_V[domain + 1]):
-            if topology.counted_N[members_N[position]]:
-                topology.domain_count += 1
-                break
-    topology.starts_V, topology.members_N, topology.value_count, topology.is_per_row = starts_V, members_N, value_count, size_max == 1
+    topology.starts_V, topology.members_N, topology.value_count = starts_V, members_N, value_count
+    topology.is_per_row = size_max == 1
     return 0
 
 
+cdef void count_domains(Topology topology) noexcept:
+    """Set ``domain_count`` to the number of domains that have a row whose Pods count."""
+    cdef Py_ssize_t domain, position
+    for domain in range(topology.value_count):
+        for position in range(topology.starts_V[domain], topology.starts_V[domain + 1]):
+            if topology.counted_N[topology.members_N[position]]:
+                topology.domain_count += 1
+                break
+
+
 cdef class DomainCounts:
-    """Pod counts summed per topology domain. ``load`` fills it."""
+    """Reusable scratch space for Pod counts per topology domain. ``load`` fills it. ``occupied`` lists the domains that have a Pod."""
 
     def __cinit__(self, Py_ssize_t capacity):
         self.column = Column(capacity)
@@ -195,12 +219,12 @@ cdef class DomainCounts:
         If the arguments are those of the last call and only one Pod was added since, just that Pod's domain is updated.
         """
         cdef Py_ssize_t index
-        # The number of changes since the last call, or -1 if the arguments differ.
-        cdef int64_t changes = counts.version - self.version if counts is self.counts and topology is self.topology else -1
+        cdef bint has_same_arguments = counts is self.counts and topology is self.topology
+        cdef int64_t change_count = counts.version - self.version
         counts.check_row_count(self.occupied.shape[0])
-        if changes == 1 and counts.last.count > 0:
-            self.add_entry(counts.last)
-        elif changes != 0:
+        if has_same_arguments and change_count == 1 and counts.last_change.count > 0:
+            self.add_entry(counts.last_change)
+        elif not has_same_arguments or change_count != 0:
             self.clear()
             if self.count_V.shape[0] < topology.value_count:
                 self.count_V = np.zeros(topology.value_count, np.int32)
@@ -241,7 +265,7 @@ cdef class DomainCounts:
         """Return the lowest count among the domains that have a row whose Pods count."""
         cdef Py_ssize_t index
         if self.occupied_count == 0 or self.occupied_count < self.topology.domain_count:
-            return 0
+            return 0  # some domain has no Pod
         cdef int32_t lowest = self.count_V[self.occupied[0]]
         for index in range(1, self.occupied_count):
             lowest = min(lowest, self.count_V[self.occupied[index]])

@@ -1,16 +1,15 @@
-"""The compiled scheduling cycle: choose a node for a Pod, or build its failure message and select its preemption victims.
+"""The scheduler's compiled fast path: choose a node for a Pod, or build its failure message and select its preemption victims.
 
 It handles only *simple* Pods, whose feasibility depends on nothing but their *node rules* (node selector, node affinity and tolerations),
 resource requests, shared GPUs and the Pods nominated to a node. For any other Pod the methods return UNDECIDED or None, and the caller
-runs the Python cycle. Nothing here changes the cluster; ``outcomes.pyx`` acts on the results.
+runs the reference implementation, ``SchedulingEngine.decide``. Nothing here changes the cluster; ``outcomes.pyx`` acts on the results.
 
-- A *row* is a node's index in the node table. Arrays that end in ``_N`` have an item per row, and ``_NR`` per row and resource.
-- ``info`` is the scheduler's record of a Pod, ``info.facts`` is its parsed spec, and a ``Demand`` is its resource requests.
-- A ``Scan`` filters and scores all rows with vector operations. Its ``totals`` are the score of each row, or -inf for a rejected one.
-  It first checks the resources, and then applies a ``Step`` for each further filter or score.
-- A ``NodeFits`` caches, for one set of requests, why each row is rejected. A *candidate* is a row on which preemption would succeed.
+1. ``choose`` looks up the filter and score steps for the Pod's node rules (``FixedPlan``), and a ``Scan`` runs them on all nodes at once.
+2. If no node fits, ``reject`` gets each node's reasons from a ``NodeFits``, a cache that Pods with the same requests share.
+3. ``reject`` then builds the message, and selects victims if there is a *candidate*: a node on which preemption would succeed.
 
-The reference implementation is ``SchedulingEngine.decide``.
+A *row* is a node's index in the node table. Arrays that end in ``_N`` have an item per row, and ``_NR`` per row and resource.
+``info.facts`` is a Pod's parsed spec, and ``info.facts.demand`` is its resource requests.
 """
 
 cimport cython
@@ -19,7 +18,7 @@ from libc.stdint cimport int64_t, uint32_t
 
 from kubesim._core.kernel.random cimport Stream
 from kubesim._core.scheduler.failure cimport Failure
-from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, EXCLUDED_BIT, TOO_SMALL_BIT, NodeFits, filter_reasons
+from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, NodeFits, filter_reasons
 from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
 from kubesim._core.scheduler.placement cimport Demand, Rows
@@ -133,7 +132,9 @@ cdef class CompiledCycle:
         """Return the Pod's nominated row if the Pod fits there, and otherwise the result of ``choose``."""
         node_name = info.nominated_name()
         cdef Py_ssize_t row = self.availability.nominator.row_of.get(node_name, NO_ROW) if node_name else NO_ROW
-        cdef int fits_nominated = False if row == NO_ROW else self.fits(info, row)
+        if row == NO_ROW:
+            return self.choose(info)
+        cdef int fits_nominated = self.fits(info, row)
         if fits_nominated == UNDECIDED:
             return UNDECIDED
         return row if fits_nominated else self.choose(info)
@@ -141,30 +142,39 @@ cdef class CompiledCycle:
     cpdef Py_ssize_t choose(self, PodInfo info) except -3:
         """Return the best row, NO_ROW if the Pod fits nowhere, or UNDECIDED if the Python cycle must decide."""
         cdef CachedRules rules = cached_rules(self, info)
-        cdef FixedPlan plan = None if rules is None else plan_for(self, rules, info)
+        if rules is None:
+            return UNDECIDED
+        cdef FixedPlan plan = plan_for(self, rules, info)
         if plan is None:
             return UNDECIDED
-        cdef NodeFits fits = node_fits_for(self, rules, info, len(self.availability.nominator) > 0)
-        if fits is not None and not fits.feasible_count and not plan.samples:
+        # Only a ``NodeFits`` accounts for nominated Pods. Without any, it is used only if it is already cached.
+        cdef bint has_nominated_pods = len(self.availability.nominator) > 0
+        cdef NodeFits fits = node_fits_for(self, rules, info, must_compute=has_nominated_pods)
+        if fits is not None and fits.feasible_count == 0 and not plan.samples:
             return NO_ROW
         cdef tuple filters = filter_steps(self, plan, fits, info)
-        return UNDECIDED if filters is None else plan.scan.choose(info.facts.demand, filters, plan.later)
+        if filters is None:
+            return UNDECIDED
+        return plan.scan.choose(info.facts.demand, filters, plan.later)
 
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3:
         """Return whether the Pod fits on one row together with the Pods that are nominated to it, or UNDECIDED."""
         cdef CachedRules rules = cached_rules(self, info)
-        cdef Demand demand = None if rules is None else required_demand(self, rules, info)
+        if rules is None:
+            return UNDECIDED
+        cdef Demand demand = required_demand(self, rules, info)
         if demand is None:
             return UNDECIDED
         if row < 0 or not rules.mask.allows(row):
             return False
         cdef int64_t need = gpu_need(self, info)
-        return not filter_reasons(self.availability, self.availability.for_priority(info.facts.priority, info.uid), row, demand, need)
+        cdef AvailableResources available = self.availability.for_priority(info.facts.priority, info.uid)
+        return filter_reasons(self.availability, available, row, demand, need) == 0
 
     def filter_step(self, PodInfo info not None):
         """Return all filters and nominations as one step, valid until the next call; None for a Pod that is not simple."""
         cdef CachedRules rules = cached_rules(self, info)
-        return None if rules is None else node_fits_for(self, rules, info, True)
+        return None if rules is None else node_fits_for(self, rules, info, must_compute=True)
 
     def feasible(self, PodInfo info not None):
         """Return whether each row in use can take the Pod, as a bool array; None for a Pod that is not simple."""
@@ -180,7 +190,9 @@ cdef class CompiledCycle:
 
     cdef bint all_copies_fit(self, PodInfo info, int64_t copies) except -1:
         """Return whether ``choose`` is certain to find a node for ``copies`` such Pods, scheduled one after the other."""
-        cdef Scan scan = None if len(self.availability.nominator) or gpu_need(self, info) else filtered_scan(self, info)
+        if len(self.availability.nominator) or gpu_need(self, info):
+            return False  # ``copies_on`` accounts for neither nominated Pods nor shared GPUs
+        cdef Scan scan = filtered_scan(self, info)
         cdef Py_ssize_t row
         if scan is None:
             return False
@@ -194,7 +206,9 @@ cdef class CompiledCycle:
     cpdef Failure reject(self, PodInfo info):
         """Return the ``Failure`` of a Pod that fits on no node, with its message and victims; None if the Python cycle must do so."""
         cdef CachedRules rules = cached_rules(self, info)
-        cdef NodeFits fits = None if rules is None else node_fits_for(self, rules, info, True)
+        if rules is None:
+            return None
+        cdef NodeFits fits = node_fits_for(self, rules, info, must_compute=True)
         if fits is None or fits.feasible_count:
             return None
         if rules.messages is None:
@@ -202,7 +216,9 @@ cdef class CompiledCycle:
         if not rules.messages.node_count:  # the cluster has no nodes
             return None
         cdef Failure failure = Failure.__new__(Failure)
-        failure.plugins, failure.reasons, failure.victims = rules.messages.plugins(fits), rules.messages.reasons(fits), ()
+        failure.plugins = rules.messages.plugins(fits)
+        failure.reasons = rules.messages.reasons(fits)
+        failure.victims = ()
         failure.lacks_resources = not fits.gpu_need and not fits.counts[CANDIDATE_BIT]
         failure.post_filter_message = run_post_filter(self, info, fits, rules.messages, failure)
         if failure.post_filter_message is None:
@@ -226,7 +242,8 @@ cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
     if info.facts.demand is None:
         cycle.table.demand(info.facts)  # computes and stores ``info.facts.demand``
     cdef Py_ssize_t capacity = cycle.availability.rows.count_N.shape[0]
-    if cycle.nodes_version != cycle.node_log.end or cycle.capacity != capacity or len(cycle.rule_sets) > RULE_SETS_MAX:
+    cdef bint nodes_changed = cycle.nodes_version != cycle.node_log.end or cycle.capacity != capacity
+    if nodes_changed or len(cycle.rule_sets) > RULE_SETS_MAX:
         cycle.nodes_version, cycle.capacity = cycle.node_log.end, capacity
         cycle.rule_sets.clear()
     key = <size_t> <void *> info.facts.node_rules  # the object's address; the entry keeps it alive
@@ -244,7 +261,8 @@ cdef FixedPlan plan_for(CompiledCycle cycle, CachedRules rules, PodInfo info):
     if cycle.objects.signature_version or cycle.table.has_images:
         return None
     if not rules.has_plan:
-        rules.plan, rules.has_plan = cycle.source.fixed_plan(info), True
+        rules.plan = cycle.source.fixed_plan(info)
+        rules.has_plan = True
     return rules.plan
 
 
@@ -255,7 +273,8 @@ cdef inline int64_t gpu_need(CompiledCycle cycle, PodInfo info) except -1:
 cdef Demand required_demand(CompiledCycle cycle, CachedRules rules, PodInfo info):
     """Return the requests that must fit on a node, or None if these requests and ``rules.mask`` do not suffice to filter the nodes."""
     if not rules.has_mask:
-        rules.mask, rules.has_mask = cycle.source.mask(info), True
+        rules.mask = cycle.source.mask(info)
+        rules.has_mask = True
     if rules.mask is None:
         return None
     cdef Demand demand = info.facts.demand if rules.plan is not None else cycle.source.fitted(info)
@@ -263,7 +282,7 @@ cdef Demand required_demand(CompiledCycle cycle, CachedRules rules, PodInfo info
     for index in range(demand.size):
         if demand.amounts[index] < 0:
             return None
-    return demand if demand.size <= AMOUNTS_MAX else None
+    return demand if demand.size <= AMOUNTS_MAX else None  # a ``NodeFits`` has only this many bits for insufficient resources
 
 
 cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info, bint must_compute):
@@ -277,9 +296,12 @@ cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info
     if demand is None:
         return None
     if cycle.recent_fits is None:
-        cycle.recent_fits, cycle.post_filter = [None] * RECENT_FITS, cycle.source.post_filter()
-    cdef int64_t need = gpu_need(cycle, info), priority = info.facts.priority
+        cycle.post_filter = cycle.source.post_filter()
+        cycle.recent_fits = [None] * RECENT_FITS
+    cdef int64_t need = gpu_need(cycle, info)
+    cdef int64_t priority = info.facts.priority
     cdef bint preempts = (<PostFilter?> cycle.post_filter).preemption is not None and info.facts.preemption_policy != "Never"
+    # Hash the requests, the priority and the mask's address. On a collision, the bucket's entry is reset for this Pod.
     cdef size_t bucket = (demand.fingerprint() ^ <uint32_t> priority ^ <size_t> <void *> rules.mask) % RECENT_FITS
     cdef NodeFits fits = <NodeFits> cycle.recent_fits[bucket]
     if fits is None or not fits.matches(rules.mask, demand, priority, need, preempts):
@@ -293,7 +315,7 @@ cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info
 
 
 cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodInfo info):
-    """Return the filter steps that run after the resource pass. Return None if nominated Pods exist and ``fits`` is None."""
+    """Return the filters that a ``Scan`` must apply after its resource filter. Return None if nominated Pods exist and ``fits`` is None."""
     if len(cycle.availability.nominator):
         return None if fits is None else (fits,)
     cdef int64_t need = gpu_need(cycle, info)
@@ -305,12 +327,14 @@ cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodI
 
 
 cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
-    """Run all filters for a Pod, and return the ``Scan`` that has the result. Return None if the Pod has no ``FixedPlan``."""
+    """Run all filters for a Pod, and return the ``Scan``, whose ``totals`` are -inf on rejected rows; None if the Pod is not simple."""
     cdef CachedRules rules = cached_rules(cycle, info)
-    cdef FixedPlan plan = None if rules is None else plan_for(cycle, rules, info)
+    if rules is None:
+        return None
+    cdef FixedPlan plan = plan_for(cycle, rules, info)
     if plan is None:
         return None
-    cdef NodeFits fits = node_fits_for(cycle, rules, info, True) if len(cycle.availability.nominator) else None
+    cdef NodeFits fits = node_fits_for(cycle, rules, info, must_compute=True) if len(cycle.availability.nominator) else None
     cdef tuple filters = filter_steps(cycle, plan, fits, info)
     if filters is None or not plan.scan.start(info.facts.demand, info.facts.demand):
         return None
@@ -341,7 +365,7 @@ cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Failu
     if awaits_victims(cycle, info, fits):
         return post_filter.message("not eligible due to a terminating pod on the nominated node.")
     if not fits.counts[CANDIDATE_BIT]:
-        failure.nominated = ""
+        failure.nominated = ""  # clears the Pod's nomination
         return post_filter.message(messages.preemption_message(fits))
     select_victims(cycle.availability, post_filter, info, fits, failure)
     return "" if failure.victims else None
@@ -351,14 +375,16 @@ cdef bint awaits_victims(CompiledCycle cycle, PodInfo info, NodeFits fits) excep
     """Return whether the Pod could still fit on its nominated node, and one of its victims is terminating there."""
     node_name = info.nominated_name()
     cdef Py_ssize_t row = cycle.availability.nominator.row_of.get(node_name, -1) if node_name else -1
-    if row < 0 or fits.verdict_N[row] >> EXCLUDED_BIT & 1 or fits.verdict_N[row] >> TOO_SMALL_BIT & 1:
+    if row < 0 or not fits.is_resolvable(row):
         return False
     return (<PostFilter> cycle.post_filter).preemption.awaits_victims(info, row)
 
 
 cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, PodInfo info, NodeFits fits, Failure failure) except -1:
     """Choose the best node for preemption, and store it and its victims in ``failure``. There must be a candidate node."""
-    cdef Py_ssize_t resolvable_count = fits.resolvable_count(), start = 0  # a node is resolvable if preemption might help on it
+    # As upstream does, examine only ``wanted`` candidates, starting at a random one of the nodes on which preemption might help.
+    cdef Py_ssize_t resolvable_count = fits.resolvable_count()
+    cdef Py_ssize_t start = 0
     cdef Py_ssize_t wanted = max(resolvable_count * post_filter.percentage // 100, post_filter.absolute)
     if post_filter.stream is not None and resolvable_count > wanted:
         start = fits.resolvable_row(post_filter.stream.draw_below(resolvable_count))
@@ -366,9 +392,11 @@ cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, 
     cdef EvictablePodsCache evictable = post_filter.evictable
     cdef VictimSelector selector = VictimSelector(availability, fits.demand, fits.gpu_need)
     cdef Py_ssize_t row = fits.best_candidate(evictable, available, selector, start, wanted)
+    # The search kept only statistics about each node's victims, so select the victims on the best node again.
     cdef EvictablePods node_pods = evictable.pods_on(evictable.for_priority(fits.priority), row, fits.priority)
     availability.update(available, row)
     # PREEMPTED_PLANE selects the amounts that are free once all Pods of lower priority are gone.
     failure.victims = selector.victims_in(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0])
-    failure.nominated, failure.violation_count = node_pods.node_name, fits.victim_stats_N[row].violations
+    failure.nominated = node_pods.node_name
+    failure.violation_count = fits.victim_stats_N[row].violations
     return 0

@@ -46,6 +46,7 @@ cdef class NodeFits(Step):
     cdef int refresh(self, AvailabilityCache availability, AvailableResources available) except -1
     cdef int allocate(self, AvailabilityCache availability) except -1
     cdef int evaluate_row(self, AvailabilityCache availability, AvailableResources available, Py_ssize_t row) except -1
+    cdef bint is_resolvable(self, Py_ssize_t row) noexcept
     cdef Py_ssize_t resolvable_count(self) noexcept
     cdef Py_ssize_t resolvable_row(self, Py_ssize_t number) noexcept
     cdef Py_ssize_t best_candidate(

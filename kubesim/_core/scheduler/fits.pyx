@@ -1,16 +1,17 @@
-"""Cache the result of the filters and of preemption on every node, for the compiled scheduling cycle (``cycle.pyx``).
+"""Cache why a Pod does not fit on each node, and whether preemption would help there, for the compiled scheduling cycle (``cycle.pyx``).
 
-A ``NodeFits`` is shared by all Pods with the same requests, priority and allowed nodes. It stores a *verdict* for each row (node) of the
-node table: a bit set of the reasons why the Pod does not fit, which fits.pxd lists. Only rows that changed since the last use are
-evaluated again. The rows are also counted per reason, so a failure message needs no pass over the nodes.
-The reference implementations are ``Nominations.diagnosis`` and ``DefaultPreemption``.
+All Pods with the same requests (``Demand``), priority and allowed nodes (``Mask``) share one ``NodeFits``. It stores a *verdict* for each
+row (node) of the node table. A verdict is a set of the bits that fits.pxd lists, for example:
 
-A ``Demand`` is a Pod's resource requests, and a ``Mask`` the nodes that its selector, affinity and tolerations allow. A *candidate* is a
-node on which the Pod would fit after preemption. ``available.amounts_N2W`` has two planes of amounts per row: what is free now
-(FREE_PLANE), and what would be free without the Pods of lower priority (PREEMPTED_PLANE).
+- no bits: the Pod fits.
+- bit 0 and CANDIDATE_BIT: the node lacks the first requested resource, but is a *candidate*, where the Pod would fit after preemption.
+- EXCLUDED_BIT: the Pod's node selector, node affinity or tolerations rule the node out.
 
-The suffix of an array's name gives its dimensions: N rows of the node table (its capacity), W resource columns. The last two of the W
-columns are the largest GPU request that may fit (GPU_FROM_END) and the number of further Pods that fit (SLOTS_FROM_END).
+Only rows that changed since the last use are evaluated again. The rows are also counted per bit, so a message such as
+"3 Insufficient cpu" needs no pass over the nodes. The reference implementations are ``Nominations.diagnosis`` and ``DefaultPreemption``.
+
+Array suffixes give the dimensions: N rows, W resource columns. The last two columns are the largest GPU request that may fit
+(GPU_FROM_END) and the number of further Pods that fit (SLOTS_FROM_END).
 """
 
 cimport cython
@@ -33,7 +34,9 @@ cdef extern from *:
     int lowest_bit "__builtin_ctz"(unsigned int) noexcept nogil
 
 cdef uint32_t ONE = 1
-cdef uint32_t EXCLUDED = ONE << EXCLUDED_BIT, TOO_SMALL = ONE << TOO_SMALL_BIT, CANDIDATE = ONE << CANDIDATE_BIT
+cdef uint32_t EXCLUDED = ONE << EXCLUDED_BIT
+cdef uint32_t TOO_SMALL = ONE << TOO_SMALL_BIT  # the Pod would not fit even on the empty node
+cdef uint32_t CANDIDATE = ONE << CANDIDATE_BIT
 
 
 @cython.final
@@ -63,7 +66,7 @@ cdef class NodeFits(Step):
         cdef Py_ssize_t row = changes.newest
         if self.layout_version != availability.layout_version:
             self.allocate(availability)
-        if self.evaluated_at < 0:
+        if self.evaluated_at < 0:  # the first call for this request, or the arrays are new
             for row in range(len(availability.pods)):
                 self.evaluate_row(availability, available, row)
         else:  # the changed rows form a linked list, from the latest change to the oldest
@@ -74,14 +77,17 @@ cdef class NodeFits(Step):
         return 0
 
     cdef int allocate(self, AvailabilityCache availability) except -1:
+        """Create the arrays for the node table's current capacity, with every row excluded."""
         self.verdict_N = np.full(availability.capacity, EXCLUDED, np.uint32)
         self.is_rejected_N = np.ones(availability.capacity, np.uint8)
         self.has_stats_N = np.zeros(availability.capacity, np.uint8)
         PyMem_Free(self.victim_stats_N)
         self.victim_stats_N = NULL
         memset(self.counts, 0, sizeof(self.counts))
-        self.counts[EXCLUDED_BIT], self.feasible_count = availability.capacity, 0
-        self.layout_version, self.evaluated_at = availability.layout_version, -1
+        self.counts[EXCLUDED_BIT] = availability.capacity
+        self.feasible_count = 0
+        self.layout_version = availability.layout_version
+        self.evaluated_at = -1
         return 0
 
     cdef int evaluate_row(self, AvailabilityCache availability, AvailableResources available, Py_ssize_t row) except -1:
@@ -96,11 +102,12 @@ cdef class NodeFits(Step):
         cdef int bit
         if not changed_bits:
             return 0
-        self.verdict_N[row], self.is_rejected_N[row] = verdict, verdict != 0
-        self.feasible_count += (verdict == 0) - (old == 0)
+        self.verdict_N[row] = verdict
+        self.is_rejected_N[row] = verdict != 0
+        self.feasible_count += (verdict == 0) - (old == 0)  # +1 if the row became feasible, -1 if it no longer is
         while changed_bits:
             bit = lowest_bit(changed_bits)
-            self.counts[bit] += 2 * <Py_ssize_t> (verdict >> bit & 1) - 1  # +1 if the bit is now set, else -1
+            self.counts[bit] += 1 if verdict & (ONE << bit) else -1
             changed_bits &= changed_bits - 1  # clears the lowest bit
         return 0
 
@@ -114,6 +121,10 @@ cdef class NodeFits(Step):
 
     # ---- preemption ----------------------------------------------------------------------------------------------------------
 
+    cdef bint is_resolvable(self, Py_ssize_t row) noexcept:
+        """Return whether preemption might help on a row, because the Pod is allowed on the node and would fit if it were empty."""
+        return (self.verdict_N[row] & (EXCLUDED | TOO_SMALL)) == 0
+
     cdef Py_ssize_t resolvable_count(self) noexcept:
         """For a Pod that fits nowhere, return the number of nodes on which preemption might help."""
         return self.verdict_N.shape[0] - self.counts[EXCLUDED_BIT] - self.counts[TOO_SMALL_BIT]
@@ -122,7 +133,8 @@ cdef class NodeFits(Step):
         """Return the row of the ``number``-th node, counted from 0, on which preemption might help."""
         cdef Py_ssize_t row
         for row in range(self.verdict_N.shape[0]):
-            number -= not self.verdict_N[row] & (EXCLUDED | TOO_SMALL)
+            if self.is_resolvable(row):
+                number -= 1
             if number < 0:
                 return row
         return 0
@@ -136,7 +148,10 @@ cdef class NodeFits(Step):
         violates no PodDisruptionBudget.
         """
         cdef list pods_by_row = evictable.for_priority(self.priority)
-        cdef Py_ssize_t row = start - 1, best = -1, found = 0, capacity = self.verdict_N.shape[0]
+        cdef Py_ssize_t capacity = self.verdict_N.shape[0]
+        cdef Py_ssize_t row = start - 1  # the loop advances before it reads
+        cdef Py_ssize_t best = -1
+        cdef Py_ssize_t found = 0  # the number of candidates so far
         cdef VictimStats *stats
         self.invalidate_stats(evictable)
         while found < self.counts[CANDIDATE_BIT]:
@@ -144,7 +159,7 @@ cdef class NodeFits(Step):
             if not self.verdict_N[row] & CANDIDATE:
                 continue
             stats = &self.victim_stats_N[row]
-            if not self.has_stats_N[row]:
+            if not self.has_stats_N[row]:  # select the row's victims, and cache the statistics by which rows are compared
                 evictable.availability.update(available, row)
                 node_pods = evictable.pods_on(pods_by_row, row, self.priority)
                 selector.select(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0], stats, None)
@@ -174,8 +189,9 @@ cdef class NodeFits(Step):
 
 
 cdef inline uint32_t shortage_bits(const int64_t *available_W, Py_ssize_t width, Demand demand) noexcept:
-    """Return the verdict bits for the requests of ``demand`` that exceed ``available_W``, and for the Pod limit."""
-    cdef uint32_t bits = <uint32_t> (available_W[width - SLOTS_FROM_END] < 1) << TOO_MANY_PODS_BIT
+    """Return a verdict with bit i set if the i-th request exceeds ``available_W``, and TOO_MANY_PODS_BIT if no further Pod fits."""
+    cdef bint is_full = available_W[width - SLOTS_FROM_END] < 1
+    cdef uint32_t bits = <uint32_t> is_full << TOO_MANY_PODS_BIT
     cdef Py_ssize_t index
     for index in range(demand.size):
         bits |= <uint32_t> (demand.amounts[index] > available_W[demand.columns[index]]) << index
@@ -194,8 +210,10 @@ cdef uint32_t filter_reasons(
     if free[available.width - GPU_FROM_END] < gpu_need:
         return ONE << NO_GPU_BIT
     cdef list nominated = availability.nominated_on(row, available.priority)
-    if nominated and availability.gpus.largest_with_pods(row, [*(<dict> availability.pods[row]).values(), *nominated]) < gpu_need:
-        return ONE << NO_GPU_BIT
+    if nominated:  # check the GPUs again, as if the nominated Pods were on the node too
+        pods = [*(<dict> availability.pods[row]).values(), *nominated]
+        if availability.gpus.largest_with_pods(row, pods) < gpu_need:
+            return ONE << NO_GPU_BIT
     return 0
 
 
@@ -209,13 +227,16 @@ cdef inline uint32_t preemption_verdict(
             return TOO_SMALL
     if not available.lower_count_N[row]:  # the number of Pods of lower priority
         return ONE << NO_VICTIMS_BIT
-    cdef uint32_t bits = shortage_bits(&available.amounts_N2W[row, PREEMPTED_PLANE, 0], available.width, demand)
-    if not bits and gpu_need and largest_without_lower(availability, row, available.priority) < gpu_need:
+    cdef const int64_t *free_after_preemption = &available.amounts_N2W[row, PREEMPTED_PLANE, 0]
+    cdef uint32_t bits = shortage_bits(free_after_preemption, available.width, demand)
+    if not bits and gpu_need and largest_gpu_after_preemption(availability, row, available.priority) < gpu_need:
         bits = ONE << NO_GPU_BIT
-    return bits << REASON_BITS if bits else CANDIDATE
+    if not bits:
+        return CANDIDATE
+    return bits << REASON_BITS  # the reasons that remain after preemption are stored above those of the filters
 
 
-cdef int64_t largest_without_lower(AvailabilityCache availability, Py_ssize_t row, int64_t priority) except? -1:
+cdef int64_t largest_gpu_after_preemption(AvailabilityCache availability, Py_ssize_t row, int64_t priority) except? -1:
     """Return the largest GPU request, in thousandths, that fits on a row once its Pods of lower priority are gone."""
     remaining = availability.unpreemptable_on(row, priority) + (availability.nominated_on(row, priority) or [])
     return availability.gpus.largest_with_pods(row, remaining)

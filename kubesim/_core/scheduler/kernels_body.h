@@ -2,6 +2,9 @@
  * per instruction set; NAME() appends that set's suffix. Each array has one row per node, and a `vec` holds LANES rows. A row's "total"
  * is the sum of its weighted scores, or -INFINITY if it is infeasible. Formulas: kubernetes/pkg/scheduler/framework/plugins.
  *
+ * resources() writes the first totals, and the functions after it apply further filters and scores. Vector code cannot branch per row, so
+ * a comparison yields a `mask`, which has all bits set in the lanes where it is true, and WHERE or SELECT picks the values.
+ *
  * From kernels.h:
  *   Query            one Pod's input. Its lists `fit`, `allocation` and `balance` are the resources that the NodeResourcesFit filter, the
  *                    NodeResourcesFit score and the NodeResourcesBalancedAllocation score read. `base` is the output of base() below.
@@ -9,27 +12,27 @@
  *   SPLAT(x)         a vector with x in every lane
  *   SELECT(m, a, b)  a in the lanes where the mask m is set, and b in the others
  *   LOWER, HIGHER    the minimum and the maximum of each lane
- *   WIDEN(bytes)     loads one byte per lane
- * `(mask)x & INT64_MAX` clears the sign bit, and so is the absolute value of x. */
+ *   WIDEN(bytes)     loads one byte per lane */
 
 #define vec NAME(vec)
 #define mask NAME(mask)
 #define INLINE static inline __attribute__((always_inline)) TARGET
 #define AT(array, row) (*(vec *)((array) + (row))) /* the LANES values from this row on */
 #define WHERE(m, a) ((vec)((mask)(m) & (mask)(a))) /* a where m holds, else 0 */
+#define MAGNITUDE(a) ((vec)((mask)(a) & INT64_MAX)) /* the absolute value: clears the sign bit */
 #define INFEASIBLE SPLAT(-INFINITY)
 
 typedef double vec __attribute__((vector_size(8 * LANES), aligned(8)));
 typedef int64_t mask __attribute__((vector_size(8 * LANES), aligned(8)));
 
 /* The rows that have too little of a resource, or have reached their limit of Pods. */
-INLINE mask NAME(is_short)(const Query *query, int fit_count, ptrdiff_t row) {
-    mask is_short = (mask)(AT(query->base, row) == SPLAT(INFINITY));
+INLINE mask NAME(does_not_fit)(const Query *query, int fit_count, ptrdiff_t row) {
+    mask does_not_fit = (mask)(AT(query->base, row) == SPLAT(INFINITY)); /* base() marks the rows that take no further Pod */
     for (int index = 0; index < fit_count; index++) {
         const Term *term = &query->fit[index];
-        is_short |= (mask)(AT(term->used, row) + term->request > AT(term->allocatable, row));
+        does_not_fit |= (mask)(AT(term->used, row) + term->request > AT(term->allocatable, row));
     }
-    return is_short;
+    return does_not_fit;
 }
 
 /* min(1, requested / allocatable) */
@@ -50,16 +53,16 @@ INLINE vec NAME(allocation_at)(const Query *query, ptrdiff_t row) {
         vec allocatable = AT(term->allocatable, row);
         vec requested = LOWER(AT(term->used, row) + term->request, allocatable);
         vec share = (query->strategy == LEAST_ALLOCATED ? allocatable - requested : requested) * 100.0 / allocatable;
-        mask counts = (mask)(allocatable > SPLAT(0.0));
-        vec score = WHERE(counts, FLOOR(share));
+        mask is_scored = (mask)(allocatable > SPLAT(0.0));
+        vec score = WHERE(is_scored, FLOOR(share));
         if (query->strategy == CAPACITY_RATIO) {
             for (int lane = 0; lane < LANES; lane++) score[lane] = query->shape[(int)score[lane]];
-            counts &= (mask)(score > SPLAT(0.0));
+            is_scored &= (mask)(score > SPLAT(0.0));
         }
-        sum += WHERE(counts, score * term->weight);
-        weights += WHERE(counts, SPLAT(term->weight));
+        sum += WHERE(is_scored, score * term->weight);
+        weights += WHERE(is_scored, SPLAT(term->weight));
     }
-    if (query->strategy == CAPACITY_RATIO) sum += weights * 0.5;
+    if (query->strategy == CAPACITY_RATIO) sum += weights * 0.5; /* makes the floor below round to the nearest integer */
     vec mean = sum / HIGHER(weights, SPLAT(1.0));
     return FLOOR(mean);
 }
@@ -70,16 +73,16 @@ INLINE vec NAME(balance_at)(const Query *query, int with_pod, ptrdiff_t row) {
     vec fractions[TERMS_MAX], count = SPLAT(0.0), sum = SPLAT(0.0), low = SPLAT(1.0), high = SPLAT(0.0);
     for (int index = 0; index < query->balance_count; index++) {
         const Term *term = &query->balance[index];
-        mask counts = (mask)(AT(term->allocatable, row) > SPLAT(0.0));
+        mask is_scored = (mask)(AT(term->allocatable, row) > SPLAT(0.0));
         vec fraction = NAME(fraction)(term, with_pod ? term->request : 0.0, row); /* 1 where nothing is allocatable */
         low = LOWER(low, fraction);
-        fractions[index] = fraction = WHERE(counts, fraction);
+        fractions[index] = fraction = WHERE(is_scored, fraction);
         high = HIGHER(high, fraction);
         sum += fraction;
-        count += WHERE(counts, SPLAT(1.0));
+        count += WHERE(is_scored, SPLAT(1.0));
     }
     vec deviation = HIGHER((high - low) * 0.5, SPLAT(0.0));
-    if (query->balance_count > 2) {
+    if (query->balance_count > 2) { /* use the standard deviation on the rows that have more than two of the resources */
         vec mean = sum / count, squares = SPLAT(0.0);
         for (int index = 0; index < query->balance_count; index++) {
             vec distance = fractions[index] - mean;
@@ -92,7 +95,8 @@ INLINE vec NAME(balance_at)(const Query *query, int with_pod, ptrdiff_t row) {
     return FLOOR(balance);
 }
 
-/* The weighted NodeResourcesBalancedAllocation score, 50 + (50 + after - before) / 2, without its constant part of 75. */
+/* The weighted NodeResourcesBalancedAllocation score, 50 + (50 + after - before) / 2, without its constant part of 75.
+ * `after` is the balance score with the Pod, and `before`, the one without it, is in query->base. */
 INLINE vec NAME(balance_gain)(const Query *query, vec after, ptrdiff_t row) {
     vec gain = (after - AT(query->base, row)) * 0.5;
     return FLOOR(gain) * query->balance_weight;
@@ -102,8 +106,8 @@ INLINE vec NAME(balance_gain)(const Query *query, vec after, ptrdiff_t row) {
 static TARGET void NAME(any_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
     for (ptrdiff_t row = start; row < end; row += LANES) {
         vec total = NAME(allocation_at)(query, row) * query->allocation_weight;
-        if (query->balance_count) total += NAME(balance_gain)(query, NAME(balance_at)(query, 1, row), row);
-        AT(out, row) = SELECT(NAME(is_short)(query, query->fit_count, row), INFEASIBLE, total);
+        if (query->balance_count) total += NAME(balance_gain)(query, NAME(balance_at)(query, 1 /* with the Pod */, row), row);
+        AT(out, row) = SELECT(NAME(does_not_fit)(query, query->fit_count, row), INFEASIBLE, total);
     }
 }
 
@@ -113,24 +117,27 @@ static TARGET void NAME(any_resources)(const Query *query, double *restrict out,
  * of 100 * fraction is below 2^-45. An exact value that is not an integer is at least 1 / allocatable > 2^-43 away from the next integer.
  * The 2^-44 in `offset` therefore corrects the rounding error without changing any other result. */
 INLINE void NAME(two_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
-    const int shares = scores_share_amounts(query);
+    const int same_amounts = scores_share_amounts(query);
     const Term first = query->balance[0], second = query->balance[1], *scored = query->allocation;
     const int is_least = query->strategy == LEAST_ALLOCATED;
-    const double slope = is_least ? -100.0 : 100.0, offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
+    /* LeastAllocated is 100 - 100 * fraction, and MostAllocated is 100 * fraction. */
+    const double slope = is_least ? -100.0 : 100.0;
+    const double offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
     const double weights = scored[0].weight + scored[1].weight;
-    const double share0 = scored[0].weight / weights, share1 = scored[1].weight / weights, margin = 0.5 / weights;
+    const double share0 = scored[0].weight / weights, share1 = scored[1].weight / weights;
+    const double margin = 0.5 / weights; /* absorbs the rounding error of the shares */
     for (ptrdiff_t row = start; row < end; row += LANES) {
-        vec one = NAME(fraction)(&first, first.request, row), other = NAME(fraction)(&second, second.request, row);
-        vec after = (1.0 - (vec)((mask)(one - other) & INT64_MAX) * 0.5) * 100.0;
-        if (!shares) {
-            one = NAME(fraction)(&scored[0], scored[0].request, row);
-            other = NAME(fraction)(&scored[1], scored[1].request, row);
+        vec fraction0 = NAME(fraction)(&first, first.request, row), fraction1 = NAME(fraction)(&second, second.request, row);
+        vec after = (1.0 - MAGNITUDE(fraction0 - fraction1) * 0.5) * 100.0; /* the balance score with the Pod */
+        if (!same_amounts) {
+            fraction0 = NAME(fraction)(&scored[0], scored[0].request, row);
+            fraction1 = NAME(fraction)(&scored[1], scored[1].request, row);
         }
-        one = one * slope + offset;
-        other = other * slope + offset;
-        vec mean = FLOOR(one) * share0 + (FLOOR(other) * share1 + margin); /* the margin absorbs the rounding of the shares */
+        vec score0 = fraction0 * slope + offset;
+        vec score1 = fraction1 * slope + offset;
+        vec mean = FLOOR(score0) * share0 + (FLOOR(score1) * share1 + margin);
         vec total = FLOOR(mean) * query->allocation_weight + NAME(balance_gain)(query, FLOOR(after), row);
-        AT(out, row) = SELECT(NAME(is_short)(query, query->fit_count, row), INFEASIBLE, total);
+        AT(out, row) = SELECT(NAME(does_not_fit)(query, query->fit_count, row), INFEASIBLE, total);
     }
 }
 
@@ -139,17 +146,19 @@ INLINE void NAME(two_resources)(const Query *query, double *restrict out, ptrdif
 INLINE void NAME(common_case_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
     const Term first = query->balance[0], second = query->balance[1];
     const int is_least = query->strategy == LEAST_ALLOCATED;
-    const double slope = is_least ? -100.0 : 100.0, offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
+    /* LeastAllocated is 100 - 100 * fraction, and MostAllocated is 100 * fraction. */
+    const double slope = is_least ? -100.0 : 100.0;
+    const double offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
     for (ptrdiff_t row = start; row < end; row += LANES) {
-        vec one = (AT(first.used, row) + first.request) / AT(first.allocatable, row);
-        vec other = (AT(second.used, row) + second.request) / AT(second.allocatable, row);
-        vec after = (1.0 - (vec)((mask)(one - other) & INT64_MAX) * 0.5) * 100.0;
-        mask is_short = (mask)(HIGHER(one, other) > SPLAT(1.0));
-        one = one * slope + offset;
-        other = other * slope + offset;
-        vec mean = (FLOOR(one) + FLOOR(other)) * 0.5;
+        vec fraction0 = (AT(first.used, row) + first.request) / AT(first.allocatable, row);
+        vec fraction1 = (AT(second.used, row) + second.request) / AT(second.allocatable, row);
+        vec after = (1.0 - MAGNITUDE(fraction0 - fraction1) * 0.5) * 100.0; /* the balance score with the Pod */
+        mask does_not_fit = (mask)(HIGHER(fraction0, fraction1) > SPLAT(1.0));
+        vec score0 = fraction0 * slope + offset;
+        vec score1 = fraction1 * slope + offset;
+        vec mean = (FLOOR(score0) + FLOOR(score1)) * 0.5;
         vec total = FLOOR(mean) * query->allocation_weight + NAME(balance_gain)(query, FLOOR(after), row);
-        AT(out, row) = SELECT(is_short, INFEASIBLE, total);
+        AT(out, row) = SELECT(does_not_fit, INFEASIBLE, total);
     }
 }
 
@@ -162,8 +171,10 @@ static TARGET void NAME(resources)(const Query *restrict query, double *restrict
 
 /* Write the part that does not depend on the Pod's requests: the balance score without the Pod, or INFINITY if no Pod fits. */
 static TARGET void NAME(base)(const Query *query, double *out, ptrdiff_t start, ptrdiff_t end) {
-    for (ptrdiff_t row = start; row < end; row += LANES)
-        AT(out, row) = NAME(balance_at)(query, 0, row) - WHERE(AT(query->slots, row) < SPLAT(query->slots_min), INFEASIBLE);
+    for (ptrdiff_t row = start; row < end; row += LANES) {
+        mask is_full = (mask)(AT(query->slots, row) < SPLAT(query->slots_min)); /* `slots` is how many more Pods fit */
+        AT(out, row) = NAME(balance_at)(query, 0 /* without the Pod */, row) - WHERE(is_full, INFEASIBLE);
+    }
 }
 
 /* Mark the rows with a non-zero `is_rejected` as infeasible. */
@@ -202,7 +213,7 @@ static TARGET void NAME(add_scaled)(double *totals, const double *raw, const dou
 static TARGET void NAME(extremes)(const double *raw, const double *scored, Scale *scale, ptrdiff_t size) {
     vec low = SPLAT(INFINITY), high = INFEASIBLE;
     for (ptrdiff_t row = 0; row < size; row += LANES) {
-        vec value = (vec)((mask)AT(raw, row) | (mask)(AT(scored, row) == INFEASIBLE)); /* other rows become NaN, which is ignored */
+        vec value = (vec)((mask)AT(raw, row) | (mask)(AT(scored, row) == INFEASIBLE)); /* other rows get all bits set: NaN, ignored */
         low = LOWER(value, low);
         high = HIGHER(value, high);
     }
@@ -246,6 +257,7 @@ static const Kernels NAME(kernels) = {
 #undef INLINE
 #undef AT
 #undef WHERE
+#undef MAGNITUDE
 #undef INFEASIBLE
 #undef NAME
 #undef LABEL

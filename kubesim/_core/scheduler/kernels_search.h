@@ -1,6 +1,7 @@
 /* Find the nodes with the highest resource score without scoring every node exactly. kernels_body.h includes this file.
  * Each array has one row per node, and a row's "total" is its weighted score. A cheap float32 pass computes an upper bound of every total,
  * and only the rows whose bound reaches the best total so far are scored exactly. The best rows are the same as after a full pass.
+ * For example, if the row with the highest bound has a total of 90, then groups of rows whose bounds are all below 90 are skipped.
  *
  * A block is BLOCK_ROWS consecutive rows, and a group is the rows of one float vector. The two resources are cpu and memory. The file is
  * compiled once per instruction set, which NAME appends to each name; kernels.h describes that macro and the other vector macros. */
@@ -21,7 +22,7 @@ typedef int32_t fmask __attribute__((vector_size(8 * LANES), aligned(4)));
 INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *maxima, ptrdiff_t size) {
     const Search search = *given;
     const float SLACK = 0x1p-10f;
-    const float first = query->balance[0].request, second = query->balance[1].request; /* the Pod's requests of the two resources */
+    const float cpu_request = query->balance[0].request, memory_request = query->balance[1].request;
     const int is_least = query->strategy == LEAST_ALLOCATED;
     /* bound = slope * (the sum of the two utilizations) + gain * (how much the Pod reduces the gap between them) + offset */
     const float slope = query->allocation_weight * (is_least ? -0.5 : 0.5), gain = query->balance_weight * 0.25;
@@ -30,15 +31,18 @@ INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *
         fvec high = FSPLAT(-INFINITY);
         for (ptrdiff_t row = start; row < start + BLOCK_ROWS; row += GROUP_ROWS) {
             /* The utilization of each resource in percent, first without the Pod and then with it. */
-            fvec one = FLOATS_AT(search.used[0], row), other = FLOATS_AT(search.used[1], row);
-            fvec gap_before = FABS(one - other);
-            one += FLOATS_AT(search.percent[0], row) * first;
-            other += FLOATS_AT(search.percent[1], row) * second;
-            fvec bound = (one + other) * slope + ((gap_before - FABS(one - other)) * gain + offset);
-            fmask is_feasible = FHIGHER(one, other) < FSPLAT(100.0f + SLACK);
+            fvec cpu = FLOATS_AT(search.used[0], row), memory = FLOATS_AT(search.used[1], row);
+            fvec gap_before = FABS(cpu - memory);
+            cpu += FLOATS_AT(search.percent[0], row) * cpu_request;
+            memory += FLOATS_AT(search.percent[1], row) * memory_request;
+            fvec gap_after = FABS(cpu - memory);
+            fvec bound = (cpu + memory) * slope + ((gap_before - gap_after) * gain + offset);
+            fmask is_feasible = FHIGHER(cpu, memory) < FSPLAT(100.0f + SLACK);
+            /* Each of `masks` is a filter's result, with a nonzero byte for each rejected row. */
             for (int index = 0; index < search.mask_count; index++) is_feasible &= NARROW(search.masks[index] + row) == 0;
             /* Setting all bits makes the bound of an infeasible row NaN, which loses every comparison. */
-            FLOATS_AT(search.bounds, row) = bound = (fvec)((fmask)bound | ~is_feasible);
+            bound = (fvec)((fmask)bound | ~is_feasible);
+            FLOATS_AT(search.bounds, row) = bound;
             high = FHIGHER(bound, high);
         }
         float maximum = high[0];
@@ -50,8 +54,9 @@ INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *
 /* Score the rows of a block whose bound reaches `threshold`, and return the highest total. Groups without such a row get -INFINITY. */
 INLINE double NAME(score_block)(const Query *query, const Search *search, double *totals, ptrdiff_t start, double threshold) {
     for (ptrdiff_t row = start; row < start + BLOCK_ROWS; row += GROUP_ROWS) {
-        if (ANY(FLOATS_AT(search->bounds, row) >= FSPLAT(threshold))) NAME(common_case_resources)(query, totals, row, row + GROUP_ROWS);
-        else AT(totals, row) = AT(totals, row + LANES) = INFEASIBLE;
+        int may_win = ANY(FLOATS_AT(search->bounds, row) >= FSPLAT(threshold));
+        if (may_win) NAME(common_case_resources)(query, totals, row, row + GROUP_ROWS);
+        else AT(totals, row) = AT(totals, row + LANES) = INFEASIBLE; /* a group spans two vectors of doubles */
     }
     for (int index = 0; index < search->mask_count; index++) NAME(reject)(totals + start, search->masks[index] + start, BLOCK_ROWS);
     double maximum;
@@ -59,13 +64,13 @@ INLINE double NAME(score_block)(const Query *query, const Search *search, double
     return maximum;
 }
 
-/* Fill `maxima` and `totals` so that they have the same best rows as after a full pass. Without needs_ties, only the first of these
- * rows is guaranteed. */
+/* Write the exact totals of the best rows to `totals`, and the highest total of each block to `maxima`. Blocks that cannot win may get
+ * a lower value. Unless search->needs_ties is set, only the first of several best rows is guaranteed. */
 static TARGET void NAME(search)(const Query *query, const Search *search, double *totals, double *maxima, ptrdiff_t size) {
     ptrdiff_t top = 0, block_count = size / BLOCK_ROWS;
     NAME(bound_totals)(query, search, maxima, size);
     for (ptrdiff_t block = 1; block < block_count; block++) top = maxima[block] > maxima[top] ? block : top;
-    if (maxima[top] == -INFINITY) return;
+    if (maxima[top] == -INFINITY) return; /* no row is feasible */
     /* Score the row with the highest bound. Its exact total is a threshold that the best row must reach. */
     double threshold = NAME(score_block)(query, search, totals, top * BLOCK_ROWS, maxima[top]);
     for (ptrdiff_t block = 0; block < block_count; block++) {

@@ -10,7 +10,7 @@ from kubesim._core.scheduler.availability cimport AvailabilityCache
 
 cdef struct VictimStats:  # describes the victims on one node; nodes are compared by these fields in order, and the lowest wins
     int64_t violations     # the number of victims whose eviction violates a PodDisruptionBudget
-    int64_t highest        # the highest priority of a victim
+    int64_t highest_priority
     int64_t priority_sum   # each priority is offset to be non-negative, so that fewer victims have a lower sum
     int64_t count
     int64_t negated_start  # the negated start time of the earliest victim with the highest priority
@@ -53,10 +53,11 @@ cdef class VictimSelector:
 
 
 cdef inline bint is_better(const VictimStats *one, const VictimStats *other) noexcept:
+    """Return whether a node with the victims ``one`` is strictly better for preemption than a node with the victims ``other``."""
     if one.violations != other.violations:
         return one.violations < other.violations
-    if one.highest != other.highest:
-        return one.highest < other.highest
+    if one.highest_priority != other.highest_priority:
+        return one.highest_priority < other.highest_priority
     if one.priority_sum != other.priority_sum:
         return one.priority_sum < other.priority_sum
     if one.count != other.count:

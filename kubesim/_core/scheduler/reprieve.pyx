@@ -4,6 +4,9 @@ As upstream does, this first removes all Pods of lower priority from the node. I
 first, if the preemptor still fits. The remaining Pods are the victims. The reference implementation is ``dry_runs.try_on_table``.
 Upstream: plugins/defaultpreemption/default_preemption.go (SelectVictimsOnNode).
 
+For example, a preemptor needs 4 of a node's 8 CPUs, which leaves 4 to spare. The Pods of lower priority request 3, 2 and 1 CPUs, in order
+of importance. The first is reprieved, the second no longer fits and becomes the victim, and the third is reprieved.
+
 A *row* is a node's index in the node table, and a ``Demand`` is a Pod's requests as (column, amount) pairs. Array suffixes give the
 dimensions: K rows, and W resource columns. The column at ``width - SLOTS_FROM_END`` counts *slots*, which is how many more Pods fit.
 """
@@ -42,6 +45,7 @@ cdef class EvictablePods:
 
 
 cdef EvictablePods new_evictable_pods(list pods, Py_ssize_t width):
+    """Copy the priority, start time and requests of each Pod into one flat C array, so that selecting victims reads no Python objects."""
     cdef EvictablePods node_pods = EvictablePods.__new__(EvictablePods)
     cdef size_t size = len(pods) * (REQUESTS + width) * sizeof(int64_t)
     cdef PodInfo pod
@@ -77,7 +81,10 @@ cdef class EvictablePodsCache:
         self.changes.read_logs()
         version = self.budgets.version()
         if self.layout_version != self.availability.layout_version or version != self.budgets_version:
-            self.layout_version, self.budgets_version, self.has_budgets = self.availability.layout_version, version, self.budgets.exist()
+            # The node table's layout or the PodDisruptionBudgets have changed, so all entries are stale.
+            self.has_budgets = self.budgets.exist()
+            self.layout_version = self.availability.layout_version
+            self.budgets_version = version
             self.by_priority.clear()
             self.changes.mark_all()
         cdef list pods_by_row = self.by_priority.get(priority)
@@ -94,7 +101,7 @@ cdef class EvictablePodsCache:
             return node_pods
         cdef list pods = by_importance((<dict> self.availability.pods[row]).values(), priority)
         if self.has_budgets:
-            pods, violating_count = self.budgets.order(pods)
+            pods, violating_count = self.budgets.order(pods)  # Pods whose eviction would violate a budget come first
         node_pods = pods_by_row[row] = new_evictable_pods(pods, self.availability.width)
         node_pods.node_name, node_pods.row, node_pods.priority = self.availability.names[row], row, priority
         node_pods.violating_count, node_pods.built_at = violating_count, self.changes.clock
@@ -126,24 +133,28 @@ cdef class VictimSelector:
         """
         cdef Demand demand = self.demand
         cdef int64_t spare[COLUMNS_MAX]  # what is left of each requested resource, with the preemptor and the reprieved Pods on the node
-        cdef int64_t spare_slots = available_W[node_pods.width - SLOTS_FROM_END] - 1
+        cdef int64_t pod_slots_left = available_W[node_pods.width - SLOTS_FROM_END] - 1  # the preemptor takes one
+        cdef bint is_reprieved
         cdef const int64_t *pod = node_pods.pod_fields
         cdef Py_ssize_t index, position
         # The Pods that stay on the node. They are tracked only if individual GPUs must be checked.
         cdef list kept = self.availability.unpreemptable_on(node_pods.row, node_pods.priority) if self.gpu_need else None
         for index in range(demand.size):
             spare[index] = available_W[demand.columns[index]] - demand.amounts[index]
-        stats[0] = VictimStats(0, INT64_MIN, 0, 0, 0)
+        stats[0] = VictimStats(violations=0, highest_priority=INT64_MIN, priority_sum=0, count=0, negated_start=0)
         for position in range(len(node_pods.pods)):
-            if spare_slots and fits(pod + REQUESTS, demand, spare) and (kept is None or spare_if_gpus_fit(self, node_pods, position, kept)):
-                spare_slots -= 1
+            is_reprieved = pod_slots_left != 0 and fits(pod + REQUESTS, demand, spare)
+            if is_reprieved and kept is not None:
+                is_reprieved = reprieve_if_gpus_fit(self, node_pods, position, kept)
+            if is_reprieved:
+                pod_slots_left -= 1
                 for index in range(demand.size):
                     spare[index] -= pod[REQUESTS + demand.columns[index]]
             else:
                 count_victim(stats, pod, position < node_pods.violating_count)
                 if victims is not None:
                     victims.append(node_pods.pods[position])
-            pod += REQUESTS + node_pods.width
+            pod += REQUESTS + node_pods.width  # advance to the next Pod's fields
         return 0
 
     cdef tuple victims_in(self, EvictablePods node_pods, const int64_t *available_W):
@@ -151,7 +162,9 @@ cdef class VictimSelector:
         cdef VictimStats stats
         cdef list found = []
         self.select(node_pods, available_W, &stats, found)
-        return tuple(by_importance(found, node_pods.priority) if node_pods.violating_count else found)
+        if node_pods.violating_count:  # the Pods that a PodDisruptionBudget protects were moved to the front
+            found = by_importance(found, node_pods.priority)
+        return tuple(found)
 
     def victims(self, EvictablePods node_pods not None, const int64_t[::1] available_W not None):
         """Return the victims on a node that ``measure`` found to be a candidate, the most important first."""
@@ -167,6 +180,7 @@ cdef class VictimSelector:
         otherwise has a bit set for each resource that would still be insufficient.
         """
         cdef Py_ssize_t k
+        cdef int64_t why_no_candidate
         cdef EvictablePods node_pods
         if available_KW.shape[0] != len(pods_by_node) or available_KW.strides[1] != sizeof(int64_t):
             raise ValueError("available_KW: expected a contiguous row for each node")
@@ -175,8 +189,10 @@ cdef class VictimSelector:
         for k in range(len(pods_by_node)):
             node_pods = <EvictablePods?> pods_by_node[k]
             check_width(node_pods, available_KW.shape[1])
-            stats_K5[k, 0] = shortage_bits(self.demand, &available_KW[k, 0], node_pods.width) if node_pods.pods else -1
-            if not stats_K5[k, 0]:
+            why_no_candidate = shortage_bits(self.demand, &available_KW[k, 0], node_pods.width) if node_pods.pods else -1
+            if why_no_candidate:
+                stats_K5[k, 0] = why_no_candidate
+            else:  # a row of ``stats_K5`` has the memory layout of a ``VictimStats``
                 self.select(node_pods, &available_KW[k, 0], <VictimStats *> &stats_K5[k, 0], None)
         return stats
 
@@ -204,8 +220,8 @@ cdef inline bint fits(const int64_t *requests_W, Demand demand, const int64_t *s
     return True
 
 
-cdef bint spare_if_gpus_fit(VictimSelector selector, EvictablePods node_pods, Py_ssize_t position, list kept) except -1:
-    """Return whether the preemptor's GPUs still fit if the Pod at ``position`` is spared. If so, append that Pod to ``kept``."""
+cdef bint reprieve_if_gpus_fit(VictimSelector selector, EvictablePods node_pods, Py_ssize_t position, list kept) except -1:
+    """Return whether the preemptor's GPUs still fit if the Pod at ``position`` is reprieved. If so, append that Pod to ``kept``."""
     cdef AvailabilityCache availability = selector.availability
     kept.append(node_pods.pods[position])
     cdef list nominated = availability.nominated_on(node_pods.row, node_pods.priority)
@@ -216,11 +232,12 @@ cdef bint spare_if_gpus_fit(VictimSelector selector, EvictablePods node_pods, Py
 
 
 cdef inline void count_victim(VictimStats *stats, const int64_t *pod, bint violates) noexcept:
+    """Add one victim to ``stats``. ``violates`` says whether its eviction violates a PodDisruptionBudget."""
     stats.violations += violates
     stats.priority_sum += pod[PRIORITY] + PRIORITY_OFFSET
     stats.count += 1
-    if pod[PRIORITY] > stats.highest or (pod[PRIORITY] == stats.highest and -pod[START] > stats.negated_start):
-        stats.highest, stats.negated_start = pod[PRIORITY], -pod[START]
+    if pod[PRIORITY] > stats.highest_priority or (pod[PRIORITY] == stats.highest_priority and -pod[START] > stats.negated_start):
+        stats.highest_priority, stats.negated_start = pod[PRIORITY], -pod[START]
 
 
 cpdef list by_importance(pods, int64_t priority):
@@ -231,7 +248,7 @@ cpdef list by_importance(pods, int64_t priority):
     if len(lower) > INSERTION_SORT_MAX:
         lower.sort(key=importance)
         return lower
-    for index in range(1, len(lower)):
+    for index in range(1, len(lower)):  # a stable insertion sort, which allocates no sort keys
         pod, place = <PodInfo> lower[index], index
         while place and is_more_important(pod, <PodInfo> lower[place - 1]):
             lower[place] = lower[place - 1]

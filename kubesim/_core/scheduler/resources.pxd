@@ -7,7 +7,7 @@ from kubesim._core.scheduler.kernels cimport Kernels, Query, Search, Term
 from kubesim._core.scheduler.placement cimport Demand, Rows
 
 cdef enum:
-    SEEN_MAX = 512  # the size of the hash table ``ResourceScores.seen``
+    FINGERPRINTS_MAX = 512  # the size of the hash table ``ResourceScores.recent_fingerprints``
 
 
 cdef class Column:
@@ -43,21 +43,21 @@ cdef class ResourceScores:
     cdef Column current, base       # the current Pod's totals, and the balance score of each row without the Pod
     cdef Column scratch             # the totals for the requests ``scratch_key``, which have no column of their own yet
     cdef bytes scratch_key
-    cdef dict recent                # ``Demand.key`` -> the column of its totals, or how often it has recurred
+    cdef dict cached_totals         # ``Demand.key`` -> the column of its totals, or how often it has recurred
     cdef dict bases                 # bit set of the balanced resources -> their ``base`` column
-    cdef uint32_t seen[SEEN_MAX]    # fingerprints of recent requests
-    cdef uint32_t last_seen         # the fingerprint of the previous Pod's requests
+    cdef uint32_t recent_fingerprints[FINGERPRINTS_MAX]  # the hashes of recent requests
+    cdef uint32_t last_fingerprint  # the fingerprint of the previous Pod's requests
     cdef bint is_exact              # float64 arithmetic gives upstream's integer results for the current Pod
 
     cdef int sync(self) except -1
     cdef void copy_row(self, Py_ssize_t row) noexcept
     cdef void copy_percents(self, Py_ssize_t row) noexcept
-    cdef int prepare(self, Demand demand, Demand fit_demand, Column one_off) except -1
-    cdef int set_query(self, Demand demand, Demand fit_demand, Column one_off) except -1
+    cdef int prepare(self, Demand demand, Demand fit_demand, Column fallback) except -1
+    cdef int set_query(self, Demand demand, Demand fit_demand, Column fallback) except -1
     cdef void score(self) noexcept
     cdef const double *block_maxima(self) except NULL
     cdef bint can_search(self) except -1
     cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit)
     cdef int set_allocation(self, Demand demand) except -1
     cdef int set_balance(self, Demand demand) except -1
-    cdef Column column_for(self, Demand demand, Column one_off)
+    cdef Column column_for(self, Demand demand, Column fallback)

@@ -1,16 +1,16 @@
-"""Compute the resource filter and both resource scores of one Pod on all nodes, in one pass over float64 copies of the node table.
+"""Compute the plugins NodeResourcesFit and NodeResourcesBalancedAllocation for one Pod on all nodes at once.
 
-The result is a *total* for each row (node): its weighted score, or -inf if the Pod does not fit. Requests that recur get a cached column
-of totals, in which only changed rows are recomputed. Other requests cost one full pass and no memory. ``Scan`` calls this module, and
-kernels.h has the loops (*kernels*). The reference implementations are the plugins NodeResourcesFit and NodeResourcesBalancedAllocation.
+The result is a *total* for each row (node) of the node table: its weighted score, or -inf if the Pod does not fit. ``Scan`` calls
+``ResourceScores.prepare``, which has four steps:
 
-- A ``Demand`` holds a Pod's requests. A ``Query`` is the input of a kernel, with one ``Term`` for each resource that it reads.
-- ``Rows.position`` counts the changes to the table. A ``Column`` stores the position at which it was computed, or -1 if it is invalid.
-- Changes are tracked per *block* of 64 rows, and per group of ``LANES_MAX`` rows (one SIMD vector).
-- *Nominal* usage includes the default requests that upstream assumes, when scoring, for containers that request no cpu or memory.
-- ``slots`` is how many more Pods fit on each row, and ``base`` is each row's balance score without the Pod.
+1. ``sync`` copies the changed rows of the table into float64 arrays (``Column``).
+2. ``set_query`` translates the Pod's requests (``Demand``) into a ``Query``, with one ``Term`` for each resource that is checked or scored.
+3. ``column_for`` chooses the array for the totals. Requests that recur, such as those of a Deployment's Pods, get a cached array.
+4. ``score`` runs the vectorized C loops (*kernels*) of kernels.h. In a cached array, it recomputes only the rows that have changed.
 
-Array suffixes give the dimensions: N rows, R resources. resources.pxd describes all fields.
+``Rows.position`` counts the changes to the table, and each ``Column`` stores the position at which it was computed. Changes are tracked
+per *block* of 64 rows and per *group* of LANES_MAX rows. Array suffixes give the dimensions: N rows, R resources.
+The reference implementations are the two Python plugins.
 """
 
 cimport cython
@@ -32,18 +32,20 @@ from kubesim._core.support.memo import make_room
 cdef enum:
     NOMINAL_COLUMNS = 2    # cpu and memory
     FIXED_COLUMNS = 3      # cpu, memory and ephemeral storage, which are scored even if the Pod does not request them
-    RECENT_MAX = 128       # the size of the caches ``recent`` and ``bases``
+    RECENT_MAX = 128       # the size of the caches ``cached_totals`` and ``bases``
     RECURRING = 2          # requests get their own column of totals once they have recurred this often
     SEARCH_ROWS_MIN = 512  # with fewer rows, a full pass is about as cheap as ``Kernels.search``
     LINE_BYTES = 64        # the size of a cache line
 
 # The amounts up to which float64 gives upstream's int64 results: in sums, in products with 100, and in the two-resource kernel.
-cdef double FIT_MAX = 2.0**52, SCORED_MAX = 2.0**46, PAIR_MAX = 2.0**43
+cdef double FIT_MAX = 2.0**52
+cdef double SCORED_MAX = 2.0**46
+cdef double PAIR_MAX = 2.0**43
 
 LEAST, MOST, RATIO = LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO
 ROWS_PER_BLOCK = BLOCK_ROWS
 
-ctypedef void (*Pass)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
+ctypedef void (*Kernel)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
 
 
 cdef class Column:
@@ -52,14 +54,19 @@ cdef class Column:
     def __cinit__(self, Py_ssize_t size, double fill=0.0):
         padded = np.full(size + LINE_BYTES // sizeof(double), fill)
         cdef double[::1] view = padded
-        cdef Py_ssize_t start = (LINE_BYTES - <size_t> &view[0] % LINE_BYTES) % LINE_BYTES // sizeof(double)
+        cdef size_t address = <size_t> &view[0]
+        cdef size_t bytes_to_next_line = (LINE_BYTES - address % LINE_BYTES) % LINE_BYTES
+        cdef Py_ssize_t start = bytes_to_next_line // sizeof(double)
         self.array = padded[start : start + size]
         self.values = &view[start]
         self.position = -1
 
 
 cdef class Resource:
-    """The allocatable and used amounts of one resource on all rows."""
+    """The allocatable and used amounts of one resource on all rows.
+
+    ``nominal`` is ``used`` plus the default requests that upstream assumes, when scoring, for containers that request no cpu or memory.
+    """
 
     def __cinit__(self, Py_ssize_t capacity, bint has_nominal):
         self.allocatable, self.used = Column(capacity), Column(capacity)
@@ -67,6 +74,7 @@ cdef class Resource:
         self.is_on_all_nodes = True
 
     cdef void store(self, Column column, Py_ssize_t row, int64_t amount) noexcept:
+        """Write one amount, and track the largest so far. A negative amount counts as infinite, which disables the kernels."""
         column.values[row] = amount
         self.largest = INFINITY if amount < 0 else max(self.largest, <double> amount)
 
@@ -91,9 +99,14 @@ cdef class ResourceScores:
             raise ValueError(f"rows: {self.capacity} is no multiple of {BLOCK_ROWS}")
         self.kernels = choose_kernels(is_portable)
         self.rows = rows
-        self.allocated, self.balanced, self.resources = [(column, float(weight)) for column, weight in allocated], list(balanced), []
-        self.slots, self.scratch = Column(self.capacity, -INFINITY), Column(self.capacity, -INFINITY)
-        self.recent, self.bases, self.percents_5N = {}, {}, None
+        self.allocated = [(column, float(weight)) for column, weight in allocated]
+        self.balanced = list(balanced)
+        self.resources = []
+        self.slots = Column(self.capacity, -INFINITY)  # how many more Pods fit on each row
+        self.scratch = Column(self.capacity, -INFINITY)
+        self.cached_totals = {}
+        self.bases = {}
+        self.percents_5N = None
         self.block_changed_at = np.zeros(self.capacity // BLOCK_ROWS, np.int64)
         self.group_changed_at = np.zeros(self.capacity // LANES_MAX, np.int64)
         self.query.slots = self.slots.values
@@ -116,7 +129,9 @@ cdef class ResourceScores:
         while len(self.resources) < rows.column_count:
             self.resources.append(Resource(self.capacity, len(self.resources) < NOMINAL_COLUMNS))
             self.slots.position = -1
-        if self.slots.position < 0 or rows.position - self.slots.position > min(RING_SIZE, self.capacity):
+        # ``slots.position`` is the table's position at the last call, or -1 if all rows must be copied.
+        cdef int64_t change_count = rows.position - self.slots.position
+        if self.slots.position < 0 or change_count > min(RING_SIZE, self.capacity):
             for index in range(self.capacity):
                 self.copy_row(index)
         else:
@@ -151,22 +166,25 @@ cdef class ResourceScores:
 
         For cpu and memory, they hold the used percentage of the node, and the percentage that one unit of the resource amounts to.
         """
+        if not self.search.bounds:
+            return
         cdef Py_ssize_t column
-        cdef bint is_open = self.slots.values[row] >= 1
-        for column in range(NOMINAL_COLUMNS if self.search.bounds else 0):
+        cdef bint accepts_pods = self.slots.values[row] >= 1
+        for column in range(NOMINAL_COLUMNS):
             percent = 100.0 / max(self.rows.allocatable_NR[row, column], 1)
-            self.percents_5N[column, row] = self.rows.used_NR[row, column] * percent if is_open else INFINITY
+            self.percents_5N[column, row] = self.rows.used_NR[row, column] * percent if accepts_pods else INFINITY
             self.percents_5N[NOMINAL_COLUMNS + column, row] = percent
 
     cdef bint can_search(self) except -1:
-        """Return whether ``Kernels.search`` applies to the current query and is worthwhile. Allocate its arrays if so."""
+        """Return whether to use ``Kernels.search``, which finds the best rows without scoring all. Allocate its arrays if so."""
         cdef Py_ssize_t column, row
         if self.size < SEARCH_ROWS_MIN or not is_common_case(&self.query):
             return False
-        for column in range(NOMINAL_COLUMNS):
+        for column in range(NOMINAL_COLUMNS):  # the two requested resources must be cpu and memory
             if self.query.fit[column].used != (<Resource> self.resources[column]).used.values:
                 return False
         if not self.search.bounds:
+            # The five arrays: the used percentage of cpu and of memory, the percentage per unit of each, and the upper bounds.
             self.percents_5N = np.empty((2 * NOMINAL_COLUMNS + 1, self.capacity), np.float32)
             for column in range(NOMINAL_COLUMNS):
                 self.search.used[column] = &self.percents_5N[column, 0]
@@ -176,18 +194,18 @@ cdef class ResourceScores:
                 self.copy_percents(row)
         return True
 
-    cdef int prepare(self, Demand demand, Demand fit_demand, Column one_off) except -1:
+    cdef int prepare(self, Demand demand, Demand fit_demand, Column fallback) except -1:
         """Compute a Pod's totals in ``self.current``. Return False if float64 arithmetic would not be exact.
 
-        ``demand`` is what is scored, and ``fit_demand`` is what must fit, or None to skip the filter. ``one_off`` is a column of the
+        ``demand`` is what is scored, and ``fit_demand`` is what must fit, or None to skip the filter. ``fallback`` is a column of the
         caller, which receives the totals of requests that have no cached column.
         """
-        if self.set_query(demand, fit_demand, one_off):
+        if self.set_query(demand, fit_demand, fallback):
             self.score()
         return self.is_exact
 
     cdef void score(self) noexcept:
-        compute(self, self.current, self.kernels.resources)
+        update_column(self, self.current, self.kernels.resources)
 
     cdef const double *block_maxima(self) except NULL:
         """Return the highest total in each block of 64 rows of ``current``. Call ``score`` first."""
@@ -201,7 +219,7 @@ cdef class ResourceScores:
         column.maxima.position = column.position
         return column.maxima.values
 
-    cdef int set_query(self, Demand demand, Demand fit_demand, Column one_off) except -1:
+    cdef int set_query(self, Demand demand, Demand fit_demand, Column fallback) except -1:
         """Do everything that ``prepare`` does except computing the totals."""
         cdef Query *query = &self.query
         cdef Py_ssize_t index
@@ -210,15 +228,15 @@ cdef class ResourceScores:
             self.is_exact = False
             return False
         self.is_exact = True
-        query.slots_min = -DBL_MAX if fit_demand is None else 1
+        query.slots_min = -DBL_MAX if fit_demand is None else 1  # without the filter, only rows without a node (-inf) are rejected
         query.fit_count = 0 if fit_demand is None else fit_demand.size
         for index in range(query.fit_count):
             self.set_term(&query.fit[index], fit_demand.columns[index], fit_demand.amounts[index], FIT_MAX)
         self.set_allocation(demand)
         self.set_balance(demand)
         if self.is_exact:
-            self.current = self.column_for(demand, one_off)
-            compute(self, self.base, self.kernels.base)
+            self.current = self.column_for(demand, fallback)
+            update_column(self, self.base, self.kernels.base)
         return self.is_exact
 
     @cython.boundscheck(True)
@@ -251,83 +269,86 @@ cdef class ResourceScores:
         return 0
 
     cdef int set_balance(self, Demand demand) except -1:
-        """Fill the query's terms for NodeResourcesBalancedAllocation, and select the matching ``base`` column."""
+        """Fill the query's terms for NodeResourcesBalancedAllocation, and select ``base``, the balance scores without the Pod."""
         cdef Query *query = &self.query
         cdef Py_ssize_t index, column, count = 0
-        cdef uint64_t chosen = 0  # a bit per entry of ``balanced``
+        cdef uint64_t resource_bits = 0  # which entries of ``balanced`` are scored for this Pod
         cdef int64_t request
         cdef bint requests_any = False
         for index in range(len(self.balanced)):
             column = self.balanced[index]
             request = demand.amount_of(column)
             if request or column < FIXED_COLUMNS:
-                query.is_pair &= self.set_term(&query.balance[count], column, request, FIT_MAX).is_on_all_nodes
+                resource = self.set_term(&query.balance[count], column, request, FIT_MAX)
+                query.is_pair &= resource.is_on_all_nodes
                 requests_any |= request != 0
-                chosen |= (<uint64_t> 1) << index
+                resource_bits |= (<uint64_t> 1) << index
                 count += 1
-        if not requests_any:
-            count = chosen = 0
+        if not requests_any:  # a Pod that requests none of these resources gets no balance score
+            count = resource_bits = 0
         query.balance_count = count
         query.is_pair &= query.allocation_count == 2 and query.balance_count == 2
-        self.base = self.bases.get(chosen)
+        self.base = self.bases.get(resource_bits)
         if self.base is None:
             make_room(self.bases, RECENT_MAX)
-            self.base = self.bases[chosen] = Column(self.capacity, INFINITY)
+            self.base = self.bases[resource_bits] = Column(self.capacity, INFINITY)
         query.base = self.base.values
         return 0
 
-    cdef Column column_for(self, Demand demand, Column one_off):
+    cdef Column column_for(self, Demand demand, Column fallback):
         """Return the column that receives the totals of a demand.
 
         Requests that recur get a cached column. Until then they use ``self.scratch`` if the previous Pod had the same requests or
-        ``one_off`` is None, and otherwise ``one_off``.
+        ``fallback`` is None, and otherwise ``fallback``.
         """
         cdef uint32_t fingerprint = demand.fingerprint()
-        cdef bint is_new = self.seen[fingerprint % SEEN_MAX] != fingerprint
-        cdef bint repeats = fingerprint == self.last_seen
-        self.last_seen = self.seen[fingerprint % SEEN_MAX] = fingerprint
-        if is_new and one_off is not None:
-            one_off.position = -1
-            return one_off
+        # A small hash table of fingerprints detects new requests cheaply, before a dictionary key is built for them.
+        cdef bint is_new = self.recent_fingerprints[fingerprint % FINGERPRINTS_MAX] != fingerprint
+        cdef bint repeats = fingerprint == self.last_fingerprint
+        self.last_fingerprint = self.recent_fingerprints[fingerprint % FINGERPRINTS_MAX] = fingerprint
+        if is_new and fallback is not None:
+            fallback.position = -1
+            return fallback
         key = demand.key()
         if key == self.scratch_key:
             return self.scratch
-        cached = self.recent.get(key, 0)  # a column, or how often these requests have recurred
+        cached = self.cached_totals.get(key, 0)  # a column, or how often these requests have recurred
         if type(cached) is Column:
             return cached
         if cached == RECURRING:
-            self.recent[key] = Column(self.capacity, -INFINITY)
-            return self.recent[key]
-        make_room(self.recent, RECENT_MAX)
-        self.recent[key] = cached + 1
-        self.scratch_key, self.scratch.position = key, -1
-        if one_off is None or repeats:
+            self.cached_totals[key] = Column(self.capacity, -INFINITY)
+            return self.cached_totals[key]
+        make_room(self.cached_totals, RECENT_MAX)
+        self.cached_totals[key] = cached + 1
+        self.scratch_key = key
+        self.scratch.position = -1  # -1 makes ``update_column`` compute all rows
+        if fallback is None or repeats:
             return self.scratch
-        one_off.position = -1
-        return one_off
+        fallback.position = -1
+        return fallback
 
 
-cdef void compute(ResourceScores scores, Column column, Pass run) noexcept:
-    """Run a pass over the rows that changed since the column was computed, or over all."""
+cdef void update_column(ResourceScores scores, Column column, Kernel kernel) noexcept:
+    """Run a kernel on the rows that changed since the column was computed, or on all rows if its position is -1."""
     cdef Py_ssize_t block
     if column.position < 0:
-        run(&scores.query, column.values, 0, scores.size)
+        kernel(&scores.query, column.values, 0, scores.size)
         if column.maxima is not None:
             column.maxima.position = -1
     elif column.position != scores.rows.position:
         for block in range(scores.size // BLOCK_ROWS):
             if scores.block_changed_at[block] > column.position:
-                compute_block(scores, column, run, block * BLOCK_ROWS)
+                update_block(scores, column, kernel, block * BLOCK_ROWS)
     column.position = scores.rows.position
 
 
-cdef inline void compute_block(ResourceScores scores, Column column, Pass run, Py_ssize_t first_row) noexcept:
-    """Run a pass over each stretch of changed rows in a block."""
+cdef inline void update_block(ResourceScores scores, Column column, Kernel kernel, Py_ssize_t first_row) noexcept:
+    """Run a kernel on each range of consecutive changed groups in a block."""
     cdef Py_ssize_t start, row = first_row, end = first_row + BLOCK_ROWS
     while row < end:
         start = row
         while row < end and scores.group_changed_at[row // LANES_MAX] > column.position:
             row += LANES_MAX
         if row > start:
-            run(&scores.query, column.values, start, row)
-        row += LANES_MAX
+            kernel(&scores.query, column.values, start, row)
+        row += LANES_MAX  # skip the unchanged group that ended the range

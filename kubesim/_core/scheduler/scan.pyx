@@ -1,14 +1,14 @@
 """Filter and score all nodes for one Pod with vector operations, and select the best node.
 
-A cycle starts with the *resource pass* (``ResourceScores``), which applies NodeResourcesFit and both resource scores. Each further filter
-or score is a ``Step``. The state of a cycle is one column of *totals*: the summed score of each row (node), or -inf if it is infeasible.
-Scores that are equal on all feasible rows are left out, so totals differ from upstream's by a constant. A block is 64 consecutive rows.
-A ``Demand`` is a Pod's resource requests.
+A scheduling cycle works on one array of *totals*, which holds the summed score of each row (node), or -inf if the row is infeasible:
 
-``resources.current`` has the result of the resource pass. It is either ``totals`` itself, computed for this Pod alone, or a column of
-*cached totals* that is reused for Pods with the same requests, and that must be copied before a step changes it.
+1. ``start`` runs the *resource pass*, which applies NodeResourcesFit and both resource scores to the Pod's requests (``Demand``).
+2. ``apply`` runs each further filter or score (``Step``). Scores that are equal on all feasible rows are left out.
+3. ``select`` finds the highest total in each *block* of 64 rows, and then picks one of the best rows.
 
-The reference implementation is ``kubesim.scheduler.runtime.cycle``.
+``choose`` does all three for one Pod, and ``place`` for several identical Pods. Both skip work that cannot change the result.
+The resource pass writes either directly to ``totals``, or to *cached totals* that Pods with the same requests share. Cached totals must be
+copied before a step changes them. The reference implementation is ``kubesim.scheduler.runtime.cycle``.
 """
 
 from libc.math cimport INFINITY
@@ -52,7 +52,9 @@ cdef class Scan:
     def __cinit__(self, ResourceScores resources not None, Stream stream):
         cdef Py_ssize_t capacity = resources.capacity
         self.resources, self.kernels, self.stream = resources, resources.kernels, stream
-        self.totals, self.raw, self.scored = Column(capacity, -INFINITY), Column(capacity), Column(capacity, -INFINITY)
+        self.totals = Column(capacity, -INFINITY)
+        self.raw = Column(capacity)  # scratch space for the steps, like ``scored``
+        self.scored = Column(capacity, -INFINITY)
         self.maxima = Column(capacity // BLOCK_ROWS)
         self.ties = np.zeros(capacity // BLOCK_ROWS, np.int32)
         self.sums_pool = []
@@ -76,6 +78,7 @@ cdef class Scan:
         return True
 
     cdef void copy_resource_totals(self) noexcept:
+        """Begin a cycle with the result of the resource pass, which is in ``resources.current``."""
         self.size, self.sums_used = self.resources.size, 0
         if self.resources.current is not self.totals:
             memcpy(self.totals.values, self.resources.current.values, self.size * sizeof(double))
@@ -96,7 +99,7 @@ cdef class Scan:
     cpdef Py_ssize_t select(self) noexcept:
         """Return the row with the highest total, or NO_ROW if no row is feasible."""
         self.kernels.block_maxima(self.totals.values, self.maxima.values, self.size)
-        memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
+        clear_tie_counts(self)
         return self.pick_best_row()
 
     cpdef Py_ssize_t choose(self, Demand demand, tuple filters, tuple later) except -3:
@@ -110,15 +113,17 @@ cdef class Scan:
             raise TypeError("demand: expected a Demand, got None")
         if not resources.set_query(demand, demand, self.totals):
             return UNDECIDED
-        # First shortcut: there are no cached totals, so use upper bounds to score only the rows that may win.
-        if not later and resources.current is self.totals and resources.can_search() and self.set_masks(filters):
-            self.size, resources.search.needs_ties = resources.size, self.stream is not None
+        cdef bint has_cached_totals = resources.current is not self.totals
+        # First shortcut: use upper bounds to score only the rows that may win.
+        if not later and not has_cached_totals and resources.can_search() and self.set_masks(filters):
+            self.size = resources.size
+            resources.search.needs_ties = self.stream is not None
             self.kernels.search(&resources.query, &resources.search, self.totals.values, self.maxima.values, self.size)
-            memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
+            clear_tie_counts(self)
             return self.pick_best_row()
         resources.score()
-        # Second shortcut: there are cached totals, so filter only the blocks that may contain the winner.
-        if not later and resources.current is not self.totals and prepare_blocks(self, filters):
+        # Second shortcut: filter only the blocks that may contain the winner.
+        if not later and has_cached_totals and prepare_blocks(self, filters):
             self.search_blocks(filters)
             return self.pick_best_row()
         self.copy_resource_totals()
@@ -138,7 +143,8 @@ cdef class Scan:
         cdef double top_total = self.filter_block(filters, top) if block_count else -INFINITY
         cdef double threshold = top_total
         for block in range(block_count):
-            self.ties[block], maxima[block] = 0, -INFINITY
+            self.ties[block] = 0
+            maxima[block] = -INFINITY
             if bounds[block] >= threshold and bounds[block] > -INFINITY:
                 maxima[block] = top_total if block == top else self.filter_block(filters, block)
             if maxima[block] >= threshold:
@@ -173,29 +179,25 @@ cdef class Scan:
     cdef Py_ssize_t pick_best_row(self) noexcept:
         """Return one of the rows with the highest total, chosen at random, or NO_ROW. ``self.maxima`` must be up to date."""
         cdef const double *maxima = self.maxima.values
-        cdef Py_ssize_t block, row, tie_count = 0, skipped = 0, block_count = self.size // BLOCK_ROWS
+        cdef Py_ssize_t block, row, ties_to_skip = 0, block_count = self.size // BLOCK_ROWS
         cdef double best = -INFINITY
         for block in range(block_count):
             best = max(best, maxima[block])
         if best == -INFINITY:
             return NO_ROW
-        # With random tie-breaking, count the rows that have the best total, and draw how many of them to skip.
-        for block in range(block_count if self.stream is not None else 0):
-            if maxima[block] == best:
-                if self.ties[block] == 0:
-                    self.ties[block] = self.kernels.count_equal(self.totals.values + block * BLOCK_ROWS, best, BLOCK_ROWS)
-                tie_count += self.ties[block]
+        # With random tie-breaking, draw how many of the rows with the best total to skip.
+        cdef Py_ssize_t tie_count = 0 if self.stream is None else count_ties(self, best)
         if tie_count > 1:
-            skipped = self.stream.draw_below(tie_count)
+            ties_to_skip = self.stream.draw_below(tie_count)
         # Find the block that contains the chosen row, and then the row within it.
         for block in range(block_count):
             if maxima[block] == best:
-                if skipped == 0 or skipped < self.ties[block]:
+                if ties_to_skip == 0 or ties_to_skip < self.ties[block]:
                     break
-                skipped -= self.ties[block]
+                ties_to_skip -= self.ties[block]
         for row in range(block * BLOCK_ROWS, (block + 1) * BLOCK_ROWS):
-            skipped -= self.totals.values[row] == best
-            if skipped < 0:
+            ties_to_skip -= self.totals.values[row] == best  # subtracts 1 for each of the best rows
+            if ties_to_skip < 0:
                 return row
         return NO_ROW
 
@@ -209,8 +211,8 @@ cdef class Scan:
         cdef bint is_static = all([(<Step?> step).is_static for step in steps])
         cdef Py_ssize_t count, row = NO_ROW
         for count in range(len(pods)):
-            # If all steps are static, only the total of the previous Pod's row has changed, so a full cycle is not needed.
-            if row != NO_ROW and is_static and update_row(self, row, demand, fit_demand, len(scores) > 0):
+            # A step is static if placing a Pod does not affect it. If all are, only the total of the previous Pod's row has changed.
+            if row != NO_ROW and is_static and update_row(self, row, demand, fit_demand, is_normalized=len(scores) > 0):
                 row = self.pick_best_row()
             elif self.start(demand, fit_demand, True):
                 self.apply(steps)
@@ -244,7 +246,24 @@ cdef class Scan:
         return <double *> memset(self.raw.values, 0, self.size * sizeof(double))
 
 
+cdef inline void clear_tie_counts(Scan scan) noexcept:
+    memset(&scan.ties[0], 0, scan.ties.shape[0] * sizeof(int32_t))
+
+
+cdef inline Py_ssize_t count_ties(Scan scan, double best) noexcept:
+    """Return how many rows have the highest total, ``best``. Each block's count is cached in ``scan.ties``, where 0 means unknown."""
+    cdef const double *maxima = scan.maxima.values
+    cdef Py_ssize_t block, tie_count = 0
+    for block in range(scan.size // BLOCK_ROWS):
+        if maxima[block] == best:
+            if scan.ties[block] == 0:
+                scan.ties[block] = scan.kernels.count_equal(scan.totals.values + block * BLOCK_ROWS, best, BLOCK_ROWS)
+            tie_count += scan.ties[block]
+    return tie_count
+
+
 cdef bint prepare_blocks(Scan scan, tuple filters) except -1:
+    """Prepare all filters to run on single blocks. Return False if one of them cannot."""
     for step in filters:
         if not (<Step?> step).prepare_blocks(scan):
             return False
@@ -258,9 +277,12 @@ cdef bint update_row(Scan scan, Py_ssize_t row, Demand demand, Demand fit_demand
     """
     cdef Py_ssize_t block = row // BLOCK_ROWS
     cdef double before = scan.resources.current.values[row]
-    if not scan.resources.prepare(demand, fit_demand, None) or (is_normalized and scan.resources.current.values[row] == -INFINITY):
+    if not scan.resources.prepare(demand, fit_demand, None):
         return False
-    scan.totals.values[row] += scan.resources.current.values[row] - before
+    cdef double after = scan.resources.current.values[row]
+    if is_normalized and after == -INFINITY:
+        return False
+    scan.totals.values[row] += after - before  # replace the resource score, and keep the scores of the steps
     scan.kernels.block_maxima(scan.totals.values + block * BLOCK_ROWS, scan.maxima.values + block, BLOCK_ROWS)
     scan.ties[block] = 0
     return True

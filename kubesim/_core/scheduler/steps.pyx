@@ -1,15 +1,14 @@
-"""The compiled filters and scores that a ``Scan`` applies after the resource filter and scores.
+"""The compiled filter and score plugins that the scheduler's ``Scan`` applies to all nodes at once, after the resource filter and scores.
 
-Each step makes a few vector passes over the scan's *totals*, which hold the summed score of each row (node). A filter rejects a row by
-setting its total to -inf. Steps that count Pods per topology domain (such as a zone) cost almost nothing while no Pod matches.
+Each step updates ``scan.totals``, the summed score of each row (node), with the vector loops in ``scan.kernels``:
+
+- A filter sets the total of a rejected row to -inf. For example, ``keep_between`` rejects the rows whose value is outside a range.
+- A score first computes a raw score for each row. ``extremes`` then stores the lowest and highest one in a ``Scale``, and ``add_scaled``
+  adds the normalized score ``weight * floor(outer * (offset + slope * raw) / divisor)`` to the totals.
+
+Affinity and spread steps count Pods. ``Counts`` has the matching Pods on each row, a ``Topology`` assigns the rows to domains (such as
+zones), and ``DomainCounts`` has the sum per domain. Arrays that end in ``_N`` have an entry per row, and those in ``_V`` one per domain.
 The reference implementations are the numpy plugins that create these steps.
-
-``Counts`` has the number of matching Pods on each row, a ``Topology`` assigns the rows to domains, and ``DomainCounts`` has the sum per
-domain; a domain is *occupied* if its sum is not 0. Arrays that end in ``_N`` have an entry per row, and those in ``_V`` one per domain.
-
-``scan.kernels`` has the vector loops. ``keep_between`` rejects the rows whose value is outside a range. ``extremes`` stores the lowest and
-highest raw score in a ``Scale(weight, outer, offset, slope, divisor, low, high)``, and ``add_scaled`` adds the normalized score
-``weight * floor(outer * (offset + slope * raw) / divisor)`` to the totals.
 """
 
 cimport cython
@@ -22,7 +21,7 @@ from kubesim._core.scheduler.kernels cimport SCORE_MAX, Scale
 from kubesim._core.scheduler.scan cimport Scan, Step
 
 cdef enum:
-    SPARSE_MAX = 128  # with more occupied domains, one pass over all rows is cheaper than visiting the rows of each domain
+    SPARSE_MAX = 128  # if more domains are occupied (have a matching Pod), one pass over all rows is cheaper than one per domain
 
 
 cdef int require_key(Scan scan, double *totals, Topology topology) except -1:
@@ -120,12 +119,12 @@ cdef class AffinityFilter(Step):
 
     cdef int apply(self, Scan scan) except -1:
         cdef bint is_first_pod = self.allows_first_pod
-        cdef Py_ssize_t first = scan.sums_used
+        cdef Py_ssize_t pool_position = scan.sums_used
         for topology in self.topologies:
             require_key(scan, scan.totals.values, <Topology?> topology)
             is_first_pod &= scan.sum_by_domain(self.counts, topology).occupied_count == 0
         if not is_first_pod:
-            scan.sums_used = first  # rewind the scan's pool, so that the sums computed above are reused
+            scan.sums_used = pool_position  # rewind the scan's pool, so that the sums computed above are reused
             for topology in self.topologies:
                 sums = scan.sum_by_domain(self.counts, topology)
                 scan.kernels.keep_between(scan.totals.values, sums.dense(), 1, INFINITY, scan.size)
@@ -175,9 +174,11 @@ cdef class Sample(Step):
     cdef int apply(self, Scan scan) except -1:
         if self.order is None or self.order.shape[0] == 0:
             return 0
-        cdef Py_ssize_t row, found = 0, count = self.order.shape[0], position = <size_t> self.start % count
+        cdef Py_ssize_t row, found = 0
+        cdef Py_ssize_t count = self.order.shape[0]
+        cdef Py_ssize_t position = <size_t> self.start % count
         cdef double *totals = scan.totals.values
-        cdef double *kept = scan.scored.values
+        cdef double *kept = scan.scored.values  # scratch space for the new totals; rows that are not examined stay at -inf
         for row in range(scan.size):
             kept[row] = -INFINITY
         for _ in range(count):
@@ -206,13 +207,13 @@ cdef class Score(Step):
 
     cdef int apply(self, Scan scan) except -1:
         cdef double *totals = scan.totals.values
-        cdef Scale scale = Scale(self.weight, 1, 0, SCORE_MAX, 0, 0, 0)
+        cdef Scale scale = Scale(weight=self.weight, outer=1, offset=0, slope=SCORE_MAX, divisor=0, low=0, high=0)
         scan.check_row_count(self.raw_N.shape[0])
         if not self.by_maximum:
             scan.kernels.add(totals, &self.raw_N[0], self.weight, 0, NULL, scan.size)
             return 0
         scan.kernels.extremes(&self.raw_N[0], totals, &scale, scan.size)
-        if scale.low < scale.high and scale.high != 0:
+        if scale.low < scale.high and scale.high != 0:  # a score that is equal on all feasible rows cannot change the choice
             scale.divisor = scale.high
             scan.kernels.add_scaled(totals, &self.raw_N[0], totals, &scale, scan.size)
         return 0
@@ -229,7 +230,7 @@ cdef class ImageLocalityScore(Step):
 
     def __cinit__(self, double weight, list images not None, double low, double high):
         self.images, self.is_static = images, True
-        self.scale = Scale(weight, 1, -low * SCORE_MAX, SCORE_MAX, high - low, low, high)
+        self.scale = Scale(weight=weight, outer=1, offset=-low * SCORE_MAX, slope=SCORE_MAX, divisor=high - low, low=low, high=high)
 
     cdef int apply(self, Scan scan) except -1:
         cdef double *raw = scan.zeroed_raw()
@@ -258,14 +259,16 @@ cdef class AffinityScore(Step):
         self.weight, self.terms = weight, terms
 
     cdef int apply(self, Scan scan) except -1:
-        cdef double *raw = NULL
-        cdef Scale scale = Scale(self.weight, SCORE_MAX, 0, 1, 0, 0, 0)
+        cdef double *raw = NULL  # stays NULL if no Pod matches any term
+        cdef Scale scale = Scale(weight=self.weight, outer=SCORE_MAX, offset=0, slope=1, divisor=0, low=0, high=0)
         for counts, topology, term_weight in self.terms:
             if (<Counts?> counts).size:
-                raw = raw if raw else scan.zeroed_raw()
+                if not raw:
+                    raw = scan.zeroed_raw()
                 add_counts(scan, raw, scan.sum_by_domain(counts, <Topology?> topology), term_weight)
-        if raw:
-            scan.kernels.extremes(raw, scan.totals.values, &scale, scan.size)
+        if not raw:
+            return 0
+        scan.kernels.extremes(raw, scan.totals.values, &scale, scan.size)
         if scale.low < scale.high:
             scale.offset, scale.divisor = -scale.low, scale.high - scale.low
             scan.kernels.add_scaled(scan.totals.values, raw, scan.totals.values, &scale, scan.size)
@@ -292,13 +295,14 @@ cdef class SpreadScore(Step):
     cdef int apply(self, Scan scan) except -1:
         cdef double *scored = scan.totals.values  # the rows that take part in the score are those where this is finite
         cdef bint has_pods = False, lacks_keys = False
-        cdef Scale scale = Scale(self.weight, 1, SCORE_MAX, -SCORE_MAX, 1, 0, 0)
+        # These coefficients give every row 100. They are replaced below unless the highest raw score is 0.
+        cdef Scale scale = Scale(weight=self.weight, outer=1, offset=SCORE_MAX, slope=-SCORE_MAX, divisor=1, low=0, high=0)
         for counts, topology, _ in self.terms:
             has_pods |= (<Counts?> counts).size > 0
             lacks_keys |= (<Topology?> topology).has_key is not None
         if not has_pods and not lacks_keys:
             return 0
-        if lacks_keys and self.needs_all_keys:
+        if lacks_keys and self.needs_all_keys:  # exclude the rows without a label in a copy, because they remain feasible
             scored = <double *> memcpy(scan.scored.values, scored, scan.size * sizeof(double))
             for _, topology, _ in self.terms:
                 require_key(scan, scored, topology)
@@ -310,13 +314,14 @@ cdef class SpreadScore(Step):
         return 0
 
     cdef double *raw_scores(self, Scan scan, const double *scored) except NULL:
+        """Return ``sum(count * ln(domains + 2) + slack)`` for each row, over the terms whose topology label the row has."""
         cdef double *raw = scan.zeroed_raw()
         cdef const double *has_key
         cdef Topology topology
         cdef Py_ssize_t domain_count
         for counts, topology, slack in self.terms:
             sums = scan.sum_by_domain(counts, topology)
-            if topology.is_per_row:
+            if topology.is_per_row:  # each row is a domain, as with kubernetes.io/hostname, so count the scored rows
                 domain_count = scan.size - scan.kernels.count_equal(scored, -INFINITY, scan.size)
             else:
                 domain_count = topology.domains_among(scored)

@@ -1,12 +1,12 @@
 """The entries of the scheduling queue, and the list of unschedulable entries in the order of their last failures.
 
 Upstream retries every Pod that lacks resources whenever any Pod ends. To avoid that cost, such Pods are merged into *cohorts* here, and a
-cohort moves through the active and back-off queues as one entry. When it reaches the head of the queue, the ``Backlog`` selects the Pods
-that may now fit, and only those are retried. The others are treated as if they had failed at that moment, so timestamps, back-off and
-order develop as they do upstream. Pods that are in no cohort (*single* Pods) are requeued by their queueing hints.
+cohort moves through the active and back-off queues as one entry. When it reaches the head of the queue, only the Pods that may now fit
+are retried. If that is only C in the cohort [A, B, C, D], ``take_from`` returns C and leaves [D]. A and B form a new cohort as if they had
+just failed, so timestamps, back-off and order develop as they do upstream. *Single* Pods, which are in no cohort, use queueing hints.
 
-The backlog is an index of the requests of the Pods in cohorts. Each such Pod has a numbered record there, its *slot*, and each cohort has
-a *sequence*, the list of its Pods' slots. EMPTY means no slot or no sequence. A slot in RETRY_CLASS is selected by the next search.
+The ``Backlog`` finds the Pods that may fit. It stores each Pod's requests in a numbered record, a *slot*, and each cohort as a list of
+slots, a *sequence*. EMPTY stands for no slot and for the empty sequence.
 """
 
 cimport cython
@@ -26,10 +26,15 @@ cdef enum:
 cdef enum:
     GAPS_MIN = 32  # the entries are compacted when they have more gaps than this, and more gaps than entries
 
-# The values of ``QueuedPod.place``. GONE: not in the queue. WAITING: unschedulable. IN_FLIGHT: popped and being scheduled.
-# PARKED: set aside while another Pod of its gang (PodGroup) waits in the queue for all of them.
-GONE, ACTIVE, BACKOFF, ERROR_BACKOFF = "gone", "active", "backoff", "error-backoff"
-WAITING, GATED, IN_FLIGHT, PARKED = "waiting", "gated", "in-flight", "parked"
+# The values of ``QueuedPod.place``, which says in which part of the queue an entry is.
+GONE = "gone"  # not in the queue
+ACTIVE = "active"
+BACKOFF = "backoff"
+ERROR_BACKOFF = "error-backoff"
+WAITING = "waiting"  # unschedulable
+GATED = "gated"  # blocked by a PreEnqueue plugin
+IN_FLIGHT = "in-flight"  # popped and being scheduled
+PARKED = "parked"  # set aside while another Pod represents its gang (PodGroup) in the queue
 cdef object ticket_of = attrgetter("ticket")
 
 
@@ -49,7 +54,11 @@ cdef class Cohort(QueuedPod):
 
 cdef QueuedPod new_entry(type kind, PodInfo info, int64_t now_ns):
     cdef QueuedPod entry = Cohort.__new__(Cohort) if kind is Cohort else QueuedPod.__new__(QueuedPod)
-    entry.info, entry.place, entry.timestamp_ns, entry.plugins, entry.slot = info, GONE, now_ns, (), EMPTY
+    entry.info = info
+    entry.place = GONE
+    entry.timestamp_ns = now_ns
+    entry.plugins = ()
+    entry.slot = EMPTY
     return entry
 
 
@@ -65,8 +74,10 @@ cdef class Ordering:
         cdef int64_t count = entry.error_count or entry.failure_count
         if not count:
             return 0
-        count = min(count - 1, 40)
-        return self.max_ns if self.initial_ns > self.max_ns >> count else self.initial_ns << count
+        cdef int64_t doublings = min(count - 1, 40)
+        if self.initial_ns > (self.max_ns >> doublings):  # compared this way because the doubled value could overflow
+            return self.max_ns
+        return self.initial_ns << doublings
 
     cdef bint can_share_cohort(self, QueuedPod one, QueuedPod other) except -1:
         """Return whether two entries have the same sort key and back-off, so that they can share a cohort."""
@@ -81,7 +92,8 @@ cdef class Ordering:
 cdef class Unschedulable:
     """The Pods that wait for a cluster event. Without a ``backlog`` there are no cohorts.
 
-    When a Pod is removed from a cohort, its slot (its record in the backlog) remains until the next search of that cohort frees it.
+    ``entries`` lists the single Pods and the cohorts, the oldest first. ``members`` maps each slot to its Pod. ``groups`` evaluates the
+    queueing hints of the single Pods.
     """
 
     def __init__(self, groups, Backlog backlog, Ordering ordering not None):
@@ -100,8 +112,9 @@ cdef class Unschedulable:
         ``copies`` is how many Pods like it must fit before a retry is worthwhile, which is more than 1 for a gang. With 0, the Pod joins no
         cohort, and only its queueing hints decide when it is retried.
         """
-        if self.backlog is not None and copies and (queued.attempts > FIRST_ATTEMPTS or self.size + len(self.members) >= FEW_PODS):
-            queued.slot = self.backlog.admit(queued.info, queued.plugins, copies)
+        if self.backlog is not None and copies:
+            if queued.attempts > FIRST_ATTEMPTS or self.size + len(self.members) >= FEW_PODS:
+                queued.slot = self.backlog.admit(queued.info, queued.plugins, copies)
         if queued.slot == EMPTY:
             self.groups.add(queued)
             return self.append(queued)
@@ -112,7 +125,9 @@ cdef class Unschedulable:
     cdef int add_cohort(self, PodInfo info, int64_t now_ns, int64_t failure_count, int64_t sequence) except -1:
         """Append a sequence of backlog slots as a cohort, or merge it into the last entry if that is an equivalent cohort."""
         cdef Cohort cohort = <Cohort> new_entry(Cohort, info, now_ns)
-        cohort.failure_count, cohort.sequence, cohort.since = failure_count, sequence, self.backlog.changes.clock
+        cohort.failure_count = failure_count
+        cohort.sequence = sequence
+        cohort.since = self.backlog.changes.clock  # only nodes that change after this can help these Pods
         last = self.entries[len(self.entries) - 1] if self.size else None
         if type(last) is Cohort and self.ordering.can_share_cohort(<Cohort> last, cohort):
             (<Cohort> last).sequence = self.backlog.joined((<Cohort> last).sequence, sequence)
@@ -121,20 +136,25 @@ cdef class Unschedulable:
         return self.append(cohort)
 
     cdef int append(self, QueuedPod entry) except -1:
-        self.ticket -= 1  # negative, so that any leftover item for this entry in the active or back-off heap counts as stale
-        entry.place, entry.ticket, entry.position = WAITING, self.ticket, len(self.entries)
+        # An item in the active or back-off heap is stale if its ticket (a sequence number) differs from its entry's.
+        # Tickets here are negative, so that they match no such item.
+        self.ticket -= 1
+        entry.ticket = self.ticket
+        entry.place = WAITING
+        entry.position = len(self.entries)
         self.entries.append(entry)
         self.size += 1
         return 0
 
     cdef int drop_entry(self, Py_ssize_t position) except -1:
-        """Drop the entry at a position. O(1), amortized."""
+        """Replace an entry with a gap (None), and compact the list if it has too many gaps. O(1), amortized."""
         self.entries[position] = None
         self.size -= 1
         while self.entries and self.entries[len(self.entries) - 1] is None:
             self.entries.pop()
         if not self.size or len(self.entries) > 2 * self.size + GAPS_MIN:
-            self.entries, self.start = [entry for entry in self.entries if entry is not None], 0
+            self.entries = [entry for entry in self.entries if entry is not None]
+            self.start = 0
             for position in range(self.size):
                 (<QueuedPod> self.entries[position]).position = position
         while self.size and self.entries[self.start] is None:
@@ -144,6 +164,7 @@ cdef class Unschedulable:
     cdef int remove(self, QueuedPod entry) except -1:
         """Take out a Pod, a cohort, or a member of a cohort."""
         if entry.slot != EMPTY:
+            # The slot stays in its sequence. RETRY_CLASS makes the next search select it, and ``take_from`` then frees it.
             self.backlog.assign(entry.slot, RETRY_CLASS)
             del self.members[entry.slot]
             entry.slot = EMPTY
@@ -163,7 +184,7 @@ cdef class Unschedulable:
             self.groups.add(queued)
             return 0
         if queued.info.nominated_node != info.nominated_node or backlog_inputs(queued.info) != backlog_inputs(info):
-            self.backlog.assign(queued.slot, RETRY_CLASS)
+            self.backlog.assign(queued.slot, RETRY_CLASS)  # the slot is out of date, so have the next search retry the Pod
         queued.info = info
         return 0
 
@@ -195,8 +216,9 @@ cdef class Unschedulable:
             if slot != EMPTY:
                 self.backlog.release(slot)
                 queued = self.members.pop(slot, None)
-                if queued is not None:
-                    queued.slot, queued.timestamp_ns, queued.failure_count = EMPTY, cohort.timestamp_ns, cohort.failure_count
+                if queued is not None:  # otherwise the Pod was removed, and only its slot was left
+                    queued.slot = EMPTY
+                    queued.timestamp_ns, queued.failure_count = cohort.timestamp_ns, cohort.failure_count
                     return queued
         return None
 
