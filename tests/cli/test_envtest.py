@@ -18,6 +18,7 @@ import jwt
 from kubesim.cli.main import main
 from kubesim.server.apiserver.auth import certificates
 from kubesim.server.apiserver.flags import BadFlags, Flags
+from kubesim.server.apiserver.protocol import CoalescingTransport
 from kubesim.server.envtest.arguments import translate
 from tests.server.live import CORE, Live
 
@@ -108,6 +109,28 @@ def test_a_watch_shows_a_pod_as_terminating_before_its_immediate_deletion():
         response = watch.getresponse()
         served.ok("DELETE", f"{CORE}/pods/web")
         assert [json.loads(response.read1())["type"] for _ in range(2)] == ["MODIFIED", "DELETED"]  # each in a chunk of its own
+
+
+def test_the_event_of_a_write_is_sent_before_its_response(monkeypatch):
+    sent = []
+    flush = CoalescingTransport.flush
+
+    def record_and_flush(transport):
+        sent.append(b"".join(transport._parts))
+        flush(transport)
+
+    with Live(nodes=0, components="apiserver", for_envtest=True) as served:
+        version = served.ok("GET", MAPS)["metadata"]["resourceVersion"]
+        watch = served.connect()
+        watch.request("GET", f"{MAPS}?watch=true&resourceVersion={version}")
+        events = watch.getresponse()
+        monkeypatch.setattr(CoalescingTransport, "flush", record_and_flush)
+        served.create(MAPS, "ordered")
+        served.ok("PATCH", f"{MAPS}/ordered", {"data": {"key": "value"}})
+        served.ok("DELETE", f"{MAPS}/ordered")
+        assert [json.loads(events.readline())["type"] for _ in range(3)] == ["ADDED", "MODIFIED", "DELETED"]
+    order = ["response" if data.startswith(b"HTTP/") else "event" for data in sent if b"ordered" in data]
+    assert order == ["event", "response"] * 3
 
 
 def test_a_pod_watch_does_not_fall_behind_a_series_of_deletions():

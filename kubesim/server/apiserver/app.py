@@ -129,6 +129,8 @@ class App:
         except Exception as error:
             traceback.print_exception(error)
             outcome = self.error_response(call, ApiError(500, "InternalError", f"Internal error occurred: {error}"))
+        if self.streams and call.method not in READ_METHODS:
+            await self._let_watches_send_first()
         if self.journal is not None and not isinstance(outcome, WatchStream):
             outcome = await self._wait_until_durable(self.journal, call, outcome)
         if isinstance(outcome, DroppedConnection):
@@ -151,6 +153,17 @@ class App:
                 status = 200 if isinstance(outcome, WatchStream) else outcome.status
                 self._audit_response(call, status)
                 self.requests.add(call, status, time.perf_counter() - call.start)
+
+    async def _let_watches_send_first(self) -> None:
+        """Let the watches send the events of a write before its response, as upstream's mostly do.
+
+        Operators read from their informers' caches right after a write. If the response comes first, they miss their own write more often.
+        """
+        if isinstance(asyncio.get_running_loop(), SteppedLoop):  # in virtual time, the kernel decides when events arrive
+            return
+        self.server.watch_cache.drain()
+        if self.has_pending_watch_events:
+            await asyncio.sleep(0)  # the tasks of the watches that were just woken run before this one continues
 
     async def _wait_until_durable(
         self, journal: Journal, call: Call, outcome: Response | StreamingResponse | DroppedConnection
