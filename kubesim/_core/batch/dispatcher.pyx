@@ -1,15 +1,17 @@
 """A batch queue in front of the scheduler, like Slurm's or Kueue's, for the replay of a recorded trace of jobs.
 
-The ``Dispatcher`` tracks the jobs, and starts or suspends them as a ``Strategy`` decides. Jobs and Pods are identified by their indexes in
-the trace. Array suffixes give the dimensions: J jobs, P Pods, N nodes, C resource columns.
+The ``Dispatcher`` queues jobs as they arrive, and starts or suspends them as a ``Strategy`` decides. It works on *units*: a whole gang
+(Pods that must start together), or one Pod of any other job. When jobs arrive or end, it makes a *decision*, one pass over the queue:
 
-- A *unit* is a set of Pods that start together: a whole gang, or one Pod of a job of independent Pods. It is identified by its first Pod.
-- To *release* a unit is to create its Pods, so that the scheduler can place them. Its state goes from WAITING to SUBMITTED, and to RUNNING
-  once all of its Pods are bound.
-- A *decision* is one pass over the queue. It runs after all other events of the same simulated time. It releases one unit at a time, and
-  lets the scheduler place that unit before it considers the next. Pods that end during a decision are accounted for in the next one.
-- In a *warm start*, the trace begins with jobs that are already running. The first decision then has only those jobs, so that no other
-  job can take their nodes.
+1. ``begin_decision`` frees the resources of the Pods that have ended.
+2. ``_step`` gets the next unit from the strategy and *releases* it, which means that it creates the unit's Pods. It then waits until the
+   scheduler has had time to bind them, and repeats. The unit goes from WAITING to SUBMITTED, and to RUNNING once all its Pods are bound.
+3. ``finish_decision`` handles the first unit that could not start, and requests the next decision if one is needed.
+
+If the trace begins with jobs that are already running (a *warm start*), the first decision has only those, so that they get their nodes.
+
+Jobs and Pods are indexes into the trace, and a unit is the index of its first Pod. Array suffixes give the dimensions: J jobs, P Pods,
+N nodes, C resource columns.
 """
 
 cimport cython
@@ -28,8 +30,8 @@ from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT
 import numpy as np
 
 cdef enum:
-    # An event priority that runs after the other events of the same time, including deadlines. It is in the range of background timers,
-    # but the event loop still runs such an event.
+    # The priority of a decision's steps in the event loop. They run after the other events of the same time, including deadlines.
+    # The value is in the range of background timers, but the loop runs these events like any others.
     LAST = 2000
     NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
 
@@ -67,14 +69,16 @@ cdef class Dispatcher:
     cdef Order order                   # the queued jobs, in the order in which they are considered
     cdef Quota quota
     cdef Timeline timeline             # when the running Pods are expected to end; None without backfilling
-    cdef list ended                    # the Pods that have ended since the last decision, and ~unit for each unit that must be queued again
-    cdef list deferred                 # in a warm start, the jobs that wait for the first decision to end; otherwise None
-    cdef bint is_due                   # something has happened since the last decision began
-    cdef bint is_deciding, is_step_scheduled, nodes_may_change
+    cdef list ended_pods               # the Pods that ``process_ends`` has yet to handle; a negative entry, ~unit, is a unit to requeue
+    cdef list deferred_jobs            # in a warm start, the jobs that wait for the first decision to end; otherwise None
+    cdef bint needs_decision           # something has happened since the last decision began
+    cdef bint is_deciding              # a decision has begun and not finished
+    cdef bint is_step_scheduled        # a call of ``_step`` is pending
+    cdef bint nodes_may_change         # nodes may be added or removed, so a job that does not fit the cluster now may fit later
     cdef bint has_one_row              # ``resources`` has a single, fixed row, so a Pod's node need not be looked up
     cdef int64_t alarm_ns              # the time of the last timer that ``wake`` has set
-    cdef Py_ssize_t released           # the unit that the scheduler is placing, or -1
-    cdef int64_t stuck_ns              # since when a unit has been blocked although no running unit will ever end, or -1
+    cdef Py_ssize_t released_unit      # the unit that the scheduler is placing, or -1
+    cdef int64_t stuck_since_ns        # since when a unit has been blocked although no running unit will ever end, or -1
     cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
     cdef public bint pauses
     cdef readonly bint is_paused
@@ -89,22 +93,24 @@ cdef class Dispatcher:
         self.jobs, self.resources, self.order = strategy.jobs, strategy.resources, strategy.order
         self.in_order = strategy if isinstance(strategy, InOrderStrategy) else None
         self.timeline = None if self.in_order is None else self.in_order.timeline
-        self.ended = []
-        self.deferred = [] if player.trace.done_ns_J.any() else None
-        self.alarm_ns = self.released = self.stuck_ns = -1
+        self.ended_pods = []
+        is_warm_start = player.trace.done_ns_J.any()  # ``done_ns_J`` is how long each job had run before the trace began
+        self.deferred_jobs = [] if is_warm_start else None
+        self.alarm_ns = self.released_unit = self.stuck_since_ns = -1
         self.step_call, self.alarm_call = self._step, self._alarm
-        player.gate = self._arrived
-        player.requeue = self._requeued
-        player.on_bind.append(self._bound)
-        player.on_end.append(self._ended)
+        player.gate = self._on_job_arrival
+        player.requeue = self._on_requeue
+        player.on_bind.append(self._on_pod_bound)
+        player.on_end.append(self._on_pod_end)
 
     cdef inline int64_t now_ns(self) noexcept:
         return self.kernel.now_ns - self.origin_ns
 
     cdef int set_state(self, Py_ssize_t unit, int state) except -1:
+        """Set a unit's state, and update its job's place in ``order`` and its charge against the quota."""
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         self.jobs.set_state(unit, state)
-        if self.in_order is None:
+        if self.in_order is None:  # a strategy that suspends jobs also ranks the running ones, and charges the quota itself
             return self.order.update(job, self.jobs.queued_J[job] or self.jobs.active_J[job])
         if self.quota is not None:
             self.quota.set_charged(job, self.jobs.active_J[job] > 0)
@@ -112,17 +118,18 @@ cdef class Dispatcher:
 
     # ---- callbacks of the replay ---------------------------------------------------------------------------------------------
 
-    def _arrived(self, Py_ssize_t job):
+    def _on_job_arrival(self, Py_ssize_t job):
         """Queue the units of a job that has arrived, and request a decision."""
-        cdef Py_ssize_t unit, first = self.jobs.first_pod_J[job]
+        cdef Py_ssize_t unit, first_pod = self.jobs.first_pod_J[job]
+        cdef Py_ssize_t unit_count = 1 if self.jobs.gang_J[job] else self.jobs.size_J[job]
         cdef UnitRequest request
-        if self.deferred is not None and not self.jobs.done_ns_J[job]:  # a warm start, and this job was not running at its beginning
-            self.deferred.append(job)
+        if self.deferred_jobs is not None and not self.jobs.done_ns_J[job]:  # a warm start, and this job was not running at its beginning
+            self.deferred_jobs.append(job)
             self.wake(0)
             return
         if self.quota is not None and not self.quota.is_possible(job):  # the job can never fit its owner's quota
             return
-        for unit in range(first, first + (1 if self.jobs.gang_J[job] else self.jobs.size_J[job])):
+        for unit in range(first_pod, first_pod + unit_count):
             request = self.resources.lower_request(unit)  # a lower bound: each Pod counts as the unit's smallest
             self.set_state(unit, WAITING)
             # Give up at once if the unit would not even fit on the empty cluster.
@@ -130,39 +137,42 @@ cdef class Dispatcher:
                 self.give_up(unit)
         self.wake(0)
 
-    def _bound(self, Py_ssize_t pod, node_name):
+    def _on_pod_bound(self, Py_ssize_t pod, node_name):
         """Record that the scheduler has bound a Pod. Its unit is running once all of the unit's Pods are bound."""
         cdef Py_ssize_t unit = self.jobs.unit_of(pod), job = self.jobs.job_P[pod]
         if self.resources.row_P[pod] >= 0:  # it is already recorded on a node
             return
         cdef Py_ssize_t row = 0 if self.has_one_row else self.nodes.row_of(node_name)
-        # Columns beyond ``resource_count`` are individual GPUs. The Pod's GPUs are needed only if there are such columns.
-        self.resources.add_pod(pod, row, self.nodes.devices_of(pod, row) if self.resources.width > self.resources.resource_count else ())
+        cdef bint tracks_single_gpus = self.resources.width > self.resources.resource_count  # each GPU then has an extra column
+        gpus = self.nodes.devices_of(pod, row) if tracks_single_gpus else ()
+        self.resources.add_pod(pod, row, gpus)
         if self.timeline is not None:
             self.timeline.add_pod(pod, min(self.now_ns() + self.jobs.estimate_ns_J[job], ENDLESS))
         self.jobs.bound_P[unit] += 1
         if self.jobs.bound_P[unit] == self.jobs.unit_size(job):
             self.jobs.started_ns_P[unit] = self.now_ns()
             self.set_state(unit, RUNNING)
-            self.stuck_ns = -1
-            if unit != self.released:
+            self.stuck_since_ns = -1
+            if unit != self.released_unit:
                 self.wake(0)
 
-    def _ended(self, Py_ssize_t pod, int state):
+    def _on_pod_end(self, Py_ssize_t pod, int state):
         """Note that a Pod has ended. ``process_ends`` frees its resources later."""
-        self.ended.append(pod)
+        self.ended_pods.append(pod)
         if state == COMPLETED or state == TIMED_OUT:
-            self.jobs.left_ns_P[pod] = self.no_progress_count = 0
+            self.jobs.left_ns_P[pod] = 0  # it has no work left
+            self.no_progress_count = 0
         if state != SUSPENDED:
             self.wake(self.latency_ns)
 
-    def _requeued(self, Py_ssize_t unit):
-        self.ended.append(~unit)
+    def _on_requeue(self, Py_ssize_t unit):
+        """Note that an interrupted unit must be queued again. ``~unit`` is negative, which distinguishes it from a Pod."""
+        self.ended_pods.append(~unit)
 
     cdef int process_ends(self) except -1:
-        """Process ``self.ended``: free the resources of the Pods that ended, and queue interrupted units again."""
+        """Process ``self.ended_pods``: free the resources of the Pods that ended, and queue interrupted units again."""
         cdef Py_ssize_t pod, unit
-        for pod in self.ended:
+        for pod in self.ended_pods:
             if pod < 0:  # ~unit
                 self.set_state(~pod, WAITING)
                 continue
@@ -174,7 +184,7 @@ cdef class Dispatcher:
                 self.jobs.bound_P[unit] -= 1
             if not self.jobs.bound_P[unit]:
                 self.set_state(unit, ABSENT)
-        self.ended.clear()
+        self.ended_pods.clear()
         return 0
 
     # ---- timers --------------------------------------------------------------------------------------------------------------
@@ -185,8 +195,8 @@ cdef class Dispatcher:
         if self.interval_ns:
             time_ns = (time_ns + self.interval_ns - 1) // self.interval_ns * self.interval_ns
         if time_ns == self.now_ns():
-            self.is_due = True
-            return self.step_now()
+            self.needs_decision = True
+            return self.schedule_step()
         if time_ns != self.alarm_ns:
             self.alarm_ns = time_ns
             self.kernel.insert(self.origin_ns + time_ns, 0, self.alarm_call, (True,))
@@ -195,12 +205,12 @@ cdef class Dispatcher:
     def _alarm(self, bint is_new_decision):
         """The timer callback, which either requests a new decision or continues the current one."""
         if is_new_decision:
-            self.is_due = True
+            self.needs_decision = True
         else:
             self.is_step_scheduled = False
-        self.step_now()
+        self.schedule_step()
 
-    cdef int step_now(self) except -1:
+    cdef int schedule_step(self) except -1:
         """Schedule ``_step`` for the end of this instant, unless it is scheduled already or the queue is paused."""
         if not self.is_step_scheduled and not self.is_paused:
             self.is_step_scheduled = True
@@ -210,7 +220,7 @@ cdef class Dispatcher:
     cdef int step_after(self, int64_t delay_ns) except -1:
         """Continue the current decision after a delay, which gives the scheduler time to act."""
         if not delay_ns:
-            return self.step_now()
+            return self.schedule_step()
         self.is_step_scheduled = True
         self.kernel.insert(self.kernel.now_ns + delay_ns, 0, self.alarm_call, (False,))
         return 0
@@ -220,34 +230,36 @@ cdef class Dispatcher:
     def _step(self):
         """Begin or continue a decision, and carry out its next action: release one unit, suspend units, or finish."""
         self.is_step_scheduled = False
-        if self.released >= 0 and self.jobs.state_P[self.released] == SUBMITTED:  # the scheduler did not place it
-            self.is_deciding, self.is_due = False, True
-        self.released = -1
-        if self.is_deciding and self.in_order is None:
+        if self.released_unit >= 0 and self.jobs.state_P[self.released_unit] == SUBMITTED:
+            # The scheduler did not place the previous unit, so abandon this decision and begin a new one.
+            self.is_deciding = False
+            self.needs_decision = True
+        self.released_unit = -1
+        if self.is_deciding and self.in_order is None:  # free the resources of the units that this decision has suspended
             self.process_ends()
         if not self.is_deciding:
-            if not self.is_due or not self.begin():
+            if not self.needs_decision or not self.begin_decision():
                 return
         cdef Py_ssize_t unit = self.strategy.next_start()  # a unit, or one of the codes FINISHED and SUSPEND
         if unit == FINISHED:
-            self.finish()
+            self.finish_decision()
         elif unit == SUSPEND:
             self.suspend()
         else:
             self.release(unit, self.resources.limit_N if self.strategy.is_limited else None)
-            self.released = unit
+            self.released_unit = unit
             # Allow for two writes (creation and binding) to be seen, and for one scheduling cycle per Pod.
             self.step_after(2 * self.latency_ns + self.cycle_ns * self.jobs.unit_size(self.jobs.job_P[unit]))
 
-    cdef bint begin(self) except -1:
+    cdef bint begin_decision(self) except -1:
         """Begin a decision. Return False if no unit is queued, or if the simulation was paused for the user to choose."""
-        self.is_due = False
+        self.needs_decision = False
         self.process_ends()
         if not self.jobs.queued_count:
             self.admit_deferred()
             return False
         self.strategy.begin(self.now_ns())
-        if self.pauses and self.deferred is None and self.has_choice():
+        if self.pauses and self.deferred_jobs is None and self.has_choice():
             self.is_paused = self.kernel.stop_requested = True
             return False
         self.is_deciding = True
@@ -255,9 +267,9 @@ cdef class Dispatcher:
 
     cdef int admit_deferred(self) except -1:
         """End a warm start by queueing the jobs that it has deferred."""
-        deferred, self.deferred = self.deferred, None
-        for job in deferred or ():
-            self._arrived(job)
+        deferred_jobs, self.deferred_jobs = self.deferred_jobs, None
+        for job in deferred_jobs or ():
+            self._on_job_arrival(job)
         return 0
 
     cdef int release(self, Py_ssize_t unit, limit_N) except -1:
@@ -271,24 +283,28 @@ cdef class Dispatcher:
     cdef int suspend(self) except -1:
         """Suspend the running units that the strategy has chosen as victims, and save their progress."""
         cdef Py_ssize_t unit, job
-        cdef int64_t cost_ns = self.timing.resume_cost_ns
+        cdef int64_t done_ns, cost_ns = self.timing.resume_cost_ns
         for unit in self.strategy.victims:
             job = self.jobs.job_P[unit]
-            self.no_progress_count = 0 if self.jobs.save_progress(unit, self.now_ns(), cost_ns) else self.no_progress_count + 1
-            self.player.suspend(unit, self.jobs.work_ns_J[job] - self.jobs.left_ns_P[unit])
+            if self.jobs.save_progress(unit, self.now_ns(), cost_ns):
+                self.no_progress_count = 0
+            else:
+                self.no_progress_count += 1
+            done_ns = self.jobs.work_ns_J[job] - self.jobs.left_ns_P[unit]
+            self.player.suspend(unit, done_ns)
         if self.no_progress_count > NO_PROGRESS_MAX and self.interval_ns:
             raise ValueError("the queue keeps suspending jobs before they make progress; expected an interval above resume_cost")
         return self.step_after(2 * self.latency_ns)
 
-    cdef int finish(self) except -1:
+    cdef int finish_decision(self) except -1:
         """End the current decision, and request the next one if it is needed."""
         self.is_deciding = False
         # If the decision was limited to the jobs of a warm start, or to the job that the user chose, decide again for the others.
-        if self.deferred is not None or (self.in_order is not None and self.in_order.is_chosen_only):
+        if self.deferred_jobs is not None or (self.in_order is not None and self.in_order.is_chosen_only):
             self.admit_deferred()
-            self.is_due = True
-        if self.is_due:
-            return self.step_now()
+            self.needs_decision = True
+        if self.needs_decision:
+            return self.schedule_step()
         if self.strategy.first_blocked >= 0:
             self.handle_blocked(self.strategy.first_blocked)
         # If the order of the queue changes with time (``is_ranked``), decide again at the next interval, as long as some unit will end.
@@ -303,15 +319,18 @@ cdef class Dispatcher:
         """
         if self.timing.shows_first and self.jobs.state_P[unit] == WAITING:
             self.release(unit, None)
-        if self.jobs.ending_count or (self.in_order is None and not self.strategy.blocking):
+        if self.jobs.ending_count:  # some running unit will end, which triggers another decision
             return 0
+        if self.in_order is None and not self.strategy.blocking:  # the unit holds up no other unit
+            return 0
+        # Waiting can help only if nodes may be added, or if the scheduler has the Pods and may still place them.
         cdef int64_t patience_ns = self.timing.patience_ns if self.nodes_may_change or self.jobs.state_P[unit] == SUBMITTED else 0
-        if self.stuck_ns < 0:
-            self.stuck_ns = self.now_ns()
-        if self.now_ns() < self.stuck_ns + patience_ns:
-            return self.wake(self.stuck_ns + patience_ns - self.now_ns())
+        if self.stuck_since_ns < 0:
+            self.stuck_since_ns = self.now_ns()
+        if self.now_ns() < self.stuck_since_ns + patience_ns:
+            return self.wake(self.stuck_since_ns + patience_ns - self.now_ns())
         self.give_up(unit)
-        self.stuck_ns = -1
+        self.stuck_since_ns = -1
         return self.wake(0)
 
     cdef int give_up(self, Py_ssize_t unit) except -1:
@@ -323,6 +342,7 @@ cdef class Dispatcher:
     # ---- decisions made by the user ------------------------------------------------------------------------------------------
 
     cdef bint can_start(self, Py_ssize_t job) except -1:
+        """Return whether a job's quota admits it, and its first queued unit fits now."""
         cdef Py_ssize_t unit = self.jobs.next_queued(job, 0)
         if self.quota is not None and not self.quota.admits(job, self.quota.borrowing):
             return False
@@ -352,7 +372,7 @@ cdef class Dispatcher:
         """Start ``job``, which must be able to start, and then decide again. With -1, let the strategy make the whole decision."""
         self.in_order.start_over(job)
         self.is_paused, self.is_deciding = False, True
-        self.step_now()
+        self.schedule_step()
 
     def skip(self):
         """Start nothing until the next decision."""

@@ -20,13 +20,13 @@ cdef class InOrderStrategy(Strategy):
     cdef const uint8_t[::1] preempts_J  # whether the scheduler may preempt for the job
     cdef Py_ssize_t job, pod        # the current position in the queue; ``job`` is -1 between two jobs
     cdef bint is_over               # the decision has ended
-    cdef bint is_stale              # the free resources have changed since the bounds of ``job_filter`` were set
+    cdef bint filter_is_stale       # the free resources have changed since the bounds of ``job_filter`` were set
     cdef bint is_chosen_only        # the user's policy chose the current job; if it can start, the decision ends with it
     cdef list blocked               # the blocked units that are entitled to a reservation, in order
     cdef Py_ssize_t reserved_count  # how many of them have been given one
     # The start of the first reservation, if only a dry run of the scheduler can tell where its unit fits. Otherwise ENDLESS (never).
-    cdef int64_t head_ns
-    # The pass in which each job was last blocked. ``resources.generation`` is the number of the current pass.
+    cdef int64_t trial_reservation_ns
+    # The pass in which each job was last blocked. ``resources.pass_number`` is the number of the current pass.
     cdef int64_t[::1] blocked_J
 
     cdef int start_over(self, Py_ssize_t chosen) except -1

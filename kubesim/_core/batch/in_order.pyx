@@ -1,18 +1,19 @@
 """The strategy of a batch queue (like Slurm's or Kueue's) that goes through the waiting jobs in order, and starts each one that may start.
 
-A *decision* is one pass over the queue: the caller calls ``begin``, and then ``next_start`` until it returns FINISHED. A *unit* is a set of
-Pods that must start together: a gang, or one Pod of a job of independent Pods. It is identified by the index of its first Pod.
+Jobs start in *units*: a whole gang (Pods that must start together), or one Pod of any other job. A unit is identified by the index of its
+first Pod. In each *decision* (pass over the queue), the caller calls ``begin``, and then ``next_start`` until it returns FINISHED.
 
-A unit that does not fit is *blocked*, and a blocking queue stops there. With backfilling, the first blocked unit (EASY backfilling) or
-every blocked unit (conservative backfilling) gets a *reservation*, a future start time on certain nodes. A later unit starts only if it
-delays no reservation. Reservations are computed lazily, once a later unit fits in the free resources. If owners may borrow each other's
-quota, the queue is traversed twice: first for the jobs within their owner's quota, and then for the others.
+What happens after a unit that does not fit (a *blocked* unit) depends on the queue:
 
-Usually, resource amounts show whether a unit fits. The Pods of a gang may differ, so there are two bounds: ``least`` counts all of them as
-the smallest Pod, and ``most`` as the largest. Where that is not enough, a *trial* (a dry run of the scheduler) decides. A *verdict* says
-where a unit may start: NOWHERE, ANYWHERE, or WITHIN_LIMITS, which is with at most ``resources.limit_N`` of its Pods on each node.
+- A blocking queue stops there, and a non-blocking queue skips the unit.
+- With backfilling, the first blocked unit (EASY) or every blocked unit (conservative) gets a *reservation*: a future start time on certain
+  nodes. A later unit starts only if it delays no reservation. For example, with 2 CPUs free and the whole node reserved in an hour, a job
+  of 2 CPUs may start if it takes 30 minutes, but not if it takes two hours.
 
-ENDLESS is a time that never comes. Array suffixes give the dimensions: J jobs, P Pods, O quota owners, N nodes (rows), C resource columns.
+Resource amounts usually show whether a unit fits. Where they do not, a *trial* (a dry run of the scheduler) decides. If job owners may
+borrow each other's quota, the queue is traversed twice: first for the jobs within their owner's quota, and then for the others.
+
+ENDLESS is the time "never". Array suffixes give the dimensions: J jobs, P Pods, O quota owners, N nodes (rows), C resource columns.
 """
 
 cimport cython
@@ -53,16 +54,16 @@ cdef class InOrderStrategy(Strategy):
     cdef int start_over(self, Py_ssize_t chosen) except -1:
         """Return to the front of the queue; nothing may have started yet. Unless ``chosen`` is -1, that job is tried first."""
         self.order.rewind()
-        self.resources.generation += 1  # numbers the passes; incrementing it clears ``blocked_J`` and the cached failures to fit
-        self.job_filter.reset(not self.blocking, False)
+        self.resources.pass_number += 1  # this invalidates ``blocked_J`` and the cache of requests that did not fit
+        self.job_filter.reset(not self.blocking, False)  # the arguments are ``checks_quota`` and ``may_borrow``
         self.job, self.pod = chosen, 0
         self.first_blocked = -1
         self.is_over = False
-        self.is_stale = True
+        self.filter_is_stale = True
         self.is_chosen_only = chosen >= 0
         self.blocked.clear()
         self.reserved_count = 0
-        self.head_ns = ENDLESS
+        self.trial_reservation_ns = ENDLESS
         return 0
 
     cdef Py_ssize_t next_start(self) except -3:
@@ -80,7 +81,7 @@ cdef class InOrderStrategy(Strategy):
                 continue
             if may_start(self, unit):
                 self.pod = unit + self.jobs.unit_size(self.job)
-                self.is_stale = True  # the free resources are about to change, so ``set_bounds`` must run again
+                self.filter_is_stale = True  # the free resources are about to change, so ``update_filter`` must run again
                 return unit
             if self.is_chosen_only and self.pod:  # some Pods of the chosen job have started, which ends the decision
                 break
@@ -92,7 +93,7 @@ cdef class InOrderStrategy(Strategy):
 
 cdef Py_ssize_t next_job(InOrderStrategy strategy) except -2:
     """Return the next job that its quota admits and that may fit or needs a reservation, or -1."""
-    cdef Py_ssize_t job
+    cdef Py_ssize_t job, owner
     while True:
         job = take_job(strategy)
         if job < 0:
@@ -100,25 +101,27 @@ cdef Py_ssize_t next_job(InOrderStrategy strategy) except -2:
                 return -1
             strategy.job_filter.reset(not strategy.blocking, True)  # traverse the queue again, now with borrowing
             strategy.order.rewind()
-            strategy.is_stale = True
+            strategy.filter_is_stale = True
         elif strategy.quota is not None and not strategy.quota.admits(job, strategy.job_filter.may_borrow):
             # In a blocking queue, a job that exceeds its quota blocks the other jobs of its owner.
-            strategy.job_filter.skipped_O[strategy.quota.owner_J[job]] = strategy.job_filter.generation
-        elif strategy.blocked_J[job] != strategy.resources.generation:  # it has not been blocked in this decision
+            owner = strategy.quota.owner_J[job]
+            strategy.job_filter.skipped_O[owner] = strategy.job_filter.generation  # skip them until the filter is reset
+        elif strategy.blocked_J[job] != strategy.resources.pass_number:  # it has not been blocked in this decision
             return job
 
 
 cdef Py_ssize_t take_job(InOrderStrategy strategy) except -2:
     """Take the next job from the order, or return -1. Once a unit is blocked, jobs that cannot fit are filtered out."""
-    if strategy.first_blocked >= 0 and strategy.is_stale:
-        set_bounds(strategy)
+    if strategy.first_blocked >= 0 and strategy.filter_is_stale:
+        update_filter(strategy)
+        # Conservative backfilling must also visit the jobs that do not fit, to reserve for them, but only while some job may still fit.
         if strategy.reserves_for_all and not strategy.order.has_any():
             return -1
         strategy.job_filter.checks_resources = not strategy.reserves_for_all
     return strategy.order.take()
 
 
-cdef void set_bounds(InOrderStrategy strategy) noexcept:
+cdef void update_filter(InOrderStrategy strategy) noexcept:
     """Give the job filter the free resources: what is free now, and what stays free even when the first reservation begins.
 
     A job that ends before that reservation must fit in the former, and a longer job in the latter.
@@ -131,15 +134,15 @@ cdef void set_bounds(InOrderStrategy strategy) noexcept:
     for row in range(strategy.resources.row_count):
         job_filter.free_now.add(&strategy.resources.free_NC[row, 0])
         if first_ns != ENDLESS:
-            job_filter.free_beyond.add(strategy.timeline.lowest(row, first_ns + 1))
+            job_filter.free_beyond.add(strategy.timeline.min_free_until(row, first_ns + 1))
     job_filter.until_reservation_ns = ENDLESS if first_ns == ENDLESS else first_ns - strategy.timeline.now_ns
     job_filter.checks_resources = True
-    strategy.is_stale = False
+    strategy.filter_is_stale = False
 
 
 cdef int mark_blocked(InOrderStrategy strategy, Py_ssize_t unit) except -1:
     """Record that a unit cannot start now."""
-    strategy.blocked_J[strategy.job] = strategy.resources.generation
+    strategy.blocked_J[strategy.job] = strategy.resources.pass_number
     if strategy.timeline is not None and (strategy.reserves_for_all or strategy.first_blocked < 0):
         strategy.blocked.append(unit)
     if strategy.first_blocked < 0:
@@ -153,20 +156,28 @@ cdef int mark_blocked(InOrderStrategy strategy, Py_ssize_t unit) except -1:
 cdef bint may_start(InOrderStrategy strategy, Py_ssize_t unit) except -1:
     """Return whether a unit of the current job may start now, and set ``is_limited`` if it must avoid some nodes."""
     cdef NodeResources resources = strategy.resources
-    cdef UnitRequest least = resources.lower_request(unit)
-    cdef int verdict = ANYWHERE
+    cdef UnitRequest lower = resources.lower_request(unit)  # a lower bound: each of its Pods counts as the smallest
     strategy.is_limited = False
-    if strategy.jobs.state_P[unit] != WAITING or resources.was_refused(strategy.job):
+    if strategy.jobs.state_P[unit] != WAITING or resources.is_known_not_to_fit(strategy.job):
         return False
-    if resources.count(resources.free_NC, &least) < least.count:
-        resources.refuse(strategy.job, 0)  # cache that no job with these requests fits in this pass, however short it is
-        return may_preempt(strategy, &least)
+
+    # 1. Do all its Pods fit in what is free now?
+    if resources.count(resources.free_NC, &lower) < lower.count:
+        resources.record_no_fit(strategy.job, 0)  # no job with these requests fits in this pass, however short it is
+        return may_preempt(strategy, &lower)
+
+    # 2. Where can it run without delaying a reservation? WITHIN_LIMITS means with at most ``resources.limit_N`` Pods on each node.
+    cdef int verdict = ANYWHERE
     if strategy.blocked:
-        verdict = fits_around(strategy, unit, &least)
-    if (verdict == ANYWHERE and strategy.needs_trial(unit)) or (verdict == WITHIN_LIMITS and strategy.needs_trial_J[strategy.job]):
+        verdict = fits_around(strategy, unit, &lower)
+
+    # 3. If resource amounts are not conclusive, does the scheduler agree?
+    if verdict == ANYWHERE and strategy.needs_trial(unit):
+        verdict = confirm_by_trial(strategy, unit, verdict)
+    elif verdict == WITHIN_LIMITS and strategy.needs_trial_J[strategy.job]:
         verdict = confirm_by_trial(strategy, unit, verdict)
     strategy.is_limited = verdict == WITHIN_LIMITS
-    return verdict != NOWHERE or may_preempt(strategy, &least)
+    return verdict != NOWHERE or may_preempt(strategy, &lower)
 
 
 cdef bint may_preempt(InOrderStrategy strategy, const UnitRequest *request) except -1:
@@ -181,51 +192,65 @@ cdef bint may_preempt(InOrderStrategy strategy, const UnitRequest *request) exce
     return strategy.is_over
 
 
-cdef int fits_around(InOrderStrategy strategy, Py_ssize_t unit, const UnitRequest *least) except -1:
-    """Return the verdict on where a unit can run without delaying a reservation.
+cdef int fits_around(InOrderStrategy strategy, Py_ssize_t unit, const UnitRequest *lower) except -1:
+    """Return where a unit can run without delaying a reservation: NOWHERE, ANYWHERE or WITHIN_LIMITS.
 
-    Blocked units that have no reservation yet get one here, one at a time, for as long as this unit still fits.
+    Reservations are computed lazily. Blocked units that have none yet get one here, one at a time, for as long as this unit still fits.
     """
-    cdef UnitRequest most = strategy.resources.request_like(unit, unit)
+    cdef UnitRequest upper = strategy.resources.request_like(unit, unit)  # an upper bound: each Pod counts as the first and largest
     cdef int64_t estimate_ns = strategy.jobs.estimate_ns_J[strategy.job]
-    cdef int verdict = strategy.timeline.fits_around(least, &most, estimate_ns) if strategy.reserved_count else ANYWHERE
+    cdef int verdict = strategy.timeline.fits_around(lower, &upper, estimate_ns) if strategy.reserved_count else ANYWHERE
     while verdict != NOWHERE and strategy.reserved_count < len(strategy.blocked):
         reserve(strategy, strategy.blocked[strategy.reserved_count])
         strategy.reserved_count += 1
-        strategy.is_stale = True
-        verdict = strategy.timeline.fits_around(least, &most, estimate_ns)
+        strategy.filter_is_stale = True
+        verdict = strategy.timeline.fits_around(lower, &upper, estimate_ns)
     if verdict == NOWHERE:
-        strategy.resources.refuse(strategy.job, estimate_ns)
+        strategy.resources.record_no_fit(strategy.job, estimate_ns)
     return verdict
 
 
 cdef int reserve(InOrderStrategy strategy, Py_ssize_t unit) except -1:
     """Make a reservation for a blocked unit, unless it will never fit. Only the first blocked unit may use a trial for this."""
-    cdef Py_ssize_t pod, job = strategy.jobs.job_P[unit]
+    cdef Py_ssize_t job = strategy.jobs.job_P[unit]
     cdef Timeline timeline = strategy.timeline
-    cdef bint always_needs_trial = strategy.needs_trial_J[job] == TRIAL_ALWAYS
     cdef int64_t length_ns = strategy.jobs.estimate_ns_J[job]
-    cdef UnitRequest request = strategy.resources.upper_request(unit)
-    cdef UnitRequest least = strategy.resources.lower_request(unit)
+    cdef UnitRequest upper = strategy.resources.upper_request(unit)
+    cdef UnitRequest lower = strategy.resources.lower_request(unit)
     cdef bint may_use_trial = strategy.needs_trial_J[job] and unit == strategy.first_blocked
-    cdef int64_t lower_bound_ns = timeline.earliest(&least, length_ns) if may_use_trial else 0
-    cdef int64_t start_ns = timeline.earliest(&request, length_ns)
+    cdef int64_t lower_bound_ns = timeline.earliest(&lower, length_ns) if may_use_trial else 0
+    cdef int64_t start_ns = timeline.earliest(&upper, length_ns)
     # For a gang of unequal Pods, a trial adds nothing if the upper and the lower bound of its request give the same start.
-    cdef bint bounds_agree = start_ns == lower_bound_ns and not always_needs_trial and request.amounts != least.amounts
-    if not may_use_trial or lower_bound_ns == ENDLESS or bounds_agree:
-        return 0 if start_ns == ENDLESS else timeline.reserve(&request, start_ns, length_ns)
-    # Let a trial find the start time and each Pod's node, and reserve exactly those.
-    start_ns, rows = strategy.trials.earliest(unit, lower_bound_ns, timeline.ends())
-    strategy.head_ns = start_ns if always_needs_trial else ENDLESS
+    cdef bint only_sizes_differ = strategy.needs_trial_J[job] != TRIAL_ALWAYS and upper.amounts != lower.amounts
+    cdef bint bounds_agree = only_sizes_differ and start_ns == lower_bound_ns
+    if may_use_trial and lower_bound_ns != ENDLESS and not bounds_agree:
+        return reserve_by_trial(strategy, unit, lower_bound_ns)
+    if start_ns != ENDLESS:
+        timeline.reserve(&upper, start_ns, length_ns)
+    return 0
+
+
+cdef int reserve_by_trial(InOrderStrategy strategy, Py_ssize_t unit, int64_t lower_bound_ns) except -1:
+    """Let a trial find a unit's start time and the node of each of its Pods, and reserve exactly those."""
+    cdef Py_ssize_t pod, job = strategy.jobs.job_P[unit]
+    cdef int64_t start_ns, length_ns = strategy.jobs.estimate_ns_J[job]
+    cdef UnitRequest request
+    start_ns, rows = strategy.trials.earliest(unit, lower_bound_ns, strategy.timeline.ends())
+    strategy.trial_reservation_ns = start_ns if strategy.needs_trial_J[job] == TRIAL_ALWAYS else ENDLESS
     for pod, row in enumerate(rows, unit):
         request = strategy.resources.request_like(unit, pod)
-        timeline.book(row, &request, 1, start_ns, length_ns)
+        strategy.timeline.book(row, &request, 1, start_ns, length_ns)  # reserves for one Pod
     return 0
 
 
 cdef int confirm_by_trial(InOrderStrategy strategy, Py_ssize_t unit, int verdict) except -1:
-    """Confirm a verdict with a trial. A unit that outlasts the first reservation is confined to the nodes that the trial used."""
-    if strategy.head_ns == ENDLESS or strategy.timeline.now_ns + strategy.jobs.estimate_ns_J[strategy.job] <= strategy.head_ns:
-        return verdict if strategy.trials.fits(unit, strategy.resources.limit_N if verdict == WITHIN_LIMITS else None) else NOWHERE
-    ended_pods = [pod for end_ns, pod in strategy.timeline.ends() if end_ns <= strategy.head_ns]
-    return WITHIN_LIMITS if strategy.trials.fits_beside(unit, strategy.resources.limit_N, strategy.first_blocked, ended_pods) else NOWHERE
+    """Test with a trial whether a unit that fits by its resource amounts can start. Return the corrected verdict."""
+    cdef int64_t reserved_ns = strategy.trial_reservation_ns  # the first reservation's start, if only a trial shows where that unit fits
+    limit_N = strategy.resources.limit_N
+    if reserved_ns == ENDLESS or strategy.timeline.now_ns + strategy.jobs.estimate_ns_J[strategy.job] <= reserved_ns:
+        fits = strategy.trials.fits(unit, limit_N if verdict == WITHIN_LIMITS else None)
+        return verdict if fits else NOWHERE
+    # The unit would still be running at that time, so the trial must place both units. It sets ``limit_N`` to the nodes that it used.
+    ended_pods = [pod for end_ns, pod in strategy.timeline.ends() if end_ns <= reserved_ns]
+    both_fit = strategy.trials.fits_beside(unit, limit_N, strategy.first_blocked, ended_pods)
+    return WITHIN_LIMITS if both_fit else NOWHERE

@@ -1,7 +1,6 @@
 # Declarations for node_resources.pyx, with which a batch queue checks whether a job fits without calling the scheduler.
-# A unit is a set of Pods that must start together (a gang), or a single Pod. A mask is a set of nodes that a job may use, and a shape is a
-# class of jobs with equal requests. Array suffixes give the dimensions: N nodes (rows), R resources, C columns (the resources, then
-# individual GPUs), P Pods, J jobs, M masks, S shapes.
+# A unit is a set of Pods that must start together (a gang), or a single Pod. Array suffixes give the dimensions: N nodes (rows),
+# R resources, C columns (the resources, then individual GPUs), P Pods, J jobs, M distinct sets of allowed nodes, S distinct job requests.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -26,38 +25,44 @@ cdef class NodeResources:
     cdef Jobs jobs
     cdef Py_ssize_t row_count, resource_count, width  # N, R and C
     cdef int64_t[:, ::1] size_NC, free_NC  # each node's capacity, and what is free of it
-    cdef int64_t[:, ::1] scratch_NC
+    cdef int64_t[:, ::1] scratch_NC       # scratch space for ``fits_after_preemption``
     cdef readonly object limit_N          # with WITHIN_LIMITS: how many Pods of the unit each node may take
     cdef int64_t[::1] limits              # a typed view of ``limit_N``
+
+    # What the jobs request:
     cdef const int64_t[:, ::1] request_PR
-    cdef const int64_t[::1] gpu_milli_P
-    cdef const uint8_t[:, ::1] allowed_MN
+    cdef const int64_t[::1] gpu_milli_P   # each Pod's GPU request, in thousandths of a GPU
+    cdef const uint8_t[:, ::1] allowed_MN # the distinct sets of nodes that the jobs' selectors and tolerations allow
     cdef const int64_t[::1] mask_J        # each job's index into ``allowed_MN``
     cdef const int64_t[::1] shape_J       # an id that is equal for jobs with equal requests
-    cdef int64_t[:, ::1] refused_S2       # per shape, the last job that did not fit: (its ``generation``, its estimated run time)
-    cdef int64_t generation               # incremented for each pass over the queue, which invalidates all cached refusals
+
+    # A cache of the requests that did not fit, indexed by the ids in ``shape_J``:
+    cdef int64_t[:, ::1] no_fit_S2        # two columns: the pass in which a job did not fit, and the run time for which it was tested
+    cdef int64_t pass_number              # incremented for each pass over the queue, which invalidates the cache
+
+    # The Pods that are on nodes:
     cdef int32_t[::1] row_P               # the row of each Pod's node, or -1
     cdef dict devices                     # by Pod: the GPUs that it uses
     cdef int32_t[::1] placed, position_P  # the Pods that have a node, and the index of each Pod in that array
     cdef Py_ssize_t placed_count
-    cdef int64_t[::1] vector_C            # scratch space for ``footprint``
+    cdef int64_t[::1] usage_C             # scratch space for ``usage_of``
 
     cdef UnitRequest request_like(self, Py_ssize_t unit, Py_ssize_t pod) noexcept
     cdef UnitRequest lower_request(self, Py_ssize_t unit) noexcept
     cdef UnitRequest upper_request(self, Py_ssize_t unit) noexcept
-    cdef int64_t copies(self, const int64_t *free_C, const UnitRequest *request) noexcept
+    cdef int64_t count_on_node(self, const int64_t *free_C, const UnitRequest *request) noexcept
     cdef int64_t count(self, int64_t[:, ::1] amounts_NC, const UnitRequest *request) noexcept
     cdef bint fits_after_preemption(self, const UnitRequest *request, int64_t priority) except -1
-    cdef const int64_t *footprint(self, Py_ssize_t pod) except NULL
-    cdef void take(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint is_later) noexcept
+    cdef const int64_t *usage_of(self, Py_ssize_t pod) except NULL
+    cdef void subtract_pod(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint starts_later) noexcept
     cdef int add_pod(self, Py_ssize_t pod, Py_ssize_t row, devices) except -1
     cdef int remove_pod(self, Py_ssize_t pod) except -1
-    cdef bint was_refused(self, Py_ssize_t job) noexcept
-    cdef void refuse(self, Py_ssize_t job, int64_t estimate_ns) noexcept
+    cdef bint is_known_not_to_fit(self, Py_ssize_t job) noexcept
+    cdef void record_no_fit(self, Py_ssize_t job, int64_t estimate_ns) noexcept
 
 
-cdef inline void add(int64_t *free_C, const int64_t *vector, int64_t sign, Py_ssize_t width) noexcept:
-    """Add ``vector`` to a node's free resources, or subtract it if ``sign`` is -1."""
+cdef inline void add_scaled(int64_t *free_C, const int64_t *vector, int64_t factor, Py_ssize_t width) noexcept:
+    """Add ``factor * vector`` to a node's free resources."""
     cdef Py_ssize_t column
     for column in range(width):
-        free_C[column] += sign * vector[column]
+        free_C[column] += factor * vector[column]

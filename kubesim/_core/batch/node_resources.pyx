@@ -1,10 +1,13 @@
 """The batch queue's model of the free resources on each node, which lets it check whether a job fits without calling the scheduler.
 
-Each node is one row, with a column for each resource. If Pods share GPUs, there is also a column for each individual GPU, in thousandths.
-A *unit* is a set of Pods that must start together (a gang), or a single Pod. It is identified by the index of its first Pod. A *mask* is
-the set of nodes that a job's selectors and tolerations allow, and a *shape* is a class of jobs with equal requests.
+The model is a matrix, ``free_NC``, with a row for each node and a column for each resource. If Pods share GPUs, there is also a column for
+each individual GPU, in thousandths.
 
-Array suffixes give the dimensions: N nodes, R resources, C columns, P Pods, J jobs, M masks, S shapes.
+The queue starts Pods in *units*: a whole gang (Pods that must start together), or a single Pod. A unit is identified by the index of its
+first Pod. To test whether a unit fits, its Pods are treated as identical, and the numbers that fit on each node are added up. For example,
+nodes with 5 and 3 free CPUs take 2 + 1 Pods of 2 CPUs each, so a gang of three such Pods fits and a gang of four does not.
+
+Array suffixes give the dimensions: N nodes, R resources, C columns, P Pods, J jobs, M distinct sets of allowed nodes, S distinct requests.
 """
 
 cimport cython
@@ -15,12 +18,19 @@ from kubesim._core.batch.jobs cimport Jobs
 
 import numpy as np
 
+cdef enum:  # the columns of ``no_fit_S2``
+    PASS_NUMBER, RUN_TIME_NS
+
 
 @cython.final
 cdef class NodeResources:
     """The capacity and the free resources of all nodes. Call ``resize`` before any other method.
 
-    In ``request_PR``, the first Pod of a gang must request the most of each resource, and the last Pod the least.
+    Args:
+        request_PR: Each Pod's requests. The first Pod of a gang must request the most of each resource, and the last Pod the least.
+        gpu_milli_P: Each Pod's GPU request, in thousandths of a GPU.
+        mask_J: Each job's row in ``allowed_MN`` (see ``resize``), which marks the nodes that its selectors and tolerations allow.
+        shape_J: An id that is equal for jobs with equal requests.
     """
 
     def __init__(self, Jobs jobs not None, request_PR, gpu_milli_P, mask_J, shape_J):
@@ -30,15 +40,15 @@ cdef class NodeResources:
         self.mask_J = mask_J
         self.shape_J = shape_J
         self.resource_count = request_PR.shape[1]
-        self.refused_S2 = np.zeros((len(shape_J), 2), np.int64)
-        self.generation = 1
+        self.no_fit_S2 = np.zeros((len(shape_J), 2), np.int64)
+        self.pass_number = 1
         self.row_P = np.full(len(request_PR), -1, np.int32)
         self.placed = np.empty(len(request_PR), np.int32)
         self.position_P = np.empty(len(request_PR), np.int32)
         self.devices = {}
 
     def resize(self, size_NC, allowed_MN):
-        """Set the capacity of each node, and which nodes each mask allows. Rows and columns can be added, but not removed."""
+        """Set each node's capacity and the sets of allowed nodes. Rows and columns can be added, but not removed."""
         cdef Py_ssize_t pod
         self.row_count, self.width = size_NC.shape
         self.size_NC = size_NC
@@ -46,9 +56,9 @@ cdef class NodeResources:
         self.free_NC = size_NC.copy()
         self.scratch_NC = size_NC.copy()
         self.limits = self.limit_N = np.zeros(self.row_count, np.int64)
-        self.vector_C = np.zeros(self.width, np.int64)
+        self.usage_C = np.zeros(self.width, np.int64)
         for pod in self.placed_pods():
-            add(&self.free_NC[self.row_P[pod], 0], self.footprint(pod), -1, self.width)
+            add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), -1, self.width)
 
     def placed_pods(self):
         """Return the Pods that have a node."""
@@ -68,26 +78,30 @@ cdef class NodeResources:
 
     cdef UnitRequest upper_request(self, Py_ssize_t unit) noexcept:
         """Return an upper bound of a unit's request, or the lower bound if the upper one would not fit even on empty nodes."""
-        cdef UnitRequest most = self.request_like(unit, unit)
-        return most if self.count(self.size_NC, &most) >= most.count else self.lower_request(unit)
+        cdef UnitRequest upper = self.request_like(unit, unit)  # all its Pods count as the first, which is the largest
+        if self.count(self.size_NC, &upper) >= upper.count:
+            return upper
+        return self.lower_request(unit)
 
-    cdef int64_t copies(self, const int64_t *free_C, const UnitRequest *request) noexcept:
+    cdef int64_t count_on_node(self, const int64_t *free_C, const UnitRequest *request) noexcept:
         """Return how many of the requested Pods fit in the free resources of one node, up to ``request.count``."""
-        cdef int64_t amount, found = request.count, gpu_fit_count = 0
+        cdef int64_t amount, pod_count = request.count
         cdef Py_ssize_t column
         for column in range(self.resource_count):
             amount = request.amounts[column]
             if amount and free_C[column] < amount:
                 return 0
-            if amount and found > 1:
-                found = min(found, free_C[column] // amount)
+            if amount and pod_count > 1:
+                pod_count = min(pod_count, free_C[column] // amount)
         if not request.gpu_milli:
-            return found
-        # A Pod needs ``amount`` on each of ``gpu_milli // amount`` GPUs: either a share of one GPU, or some whole GPUs.
-        amount = min(request.gpu_milli, <int64_t> WHOLE_GPU)
+            return pod_count
+        # A Pod needs either a share of one GPU, or some whole GPUs.
+        cdef int64_t milli_per_gpu = min(request.gpu_milli, <int64_t> WHOLE_GPU)
+        cdef int64_t gpus_per_pod = request.gpu_milli // milli_per_gpu
+        cdef int64_t free_shares = 0  # how many times ``milli_per_gpu`` fits on the node's GPUs
         for column in range(self.resource_count, self.width):
-            gpu_fit_count += max(free_C[column], 0) // amount
-        return min(found, gpu_fit_count // (request.gpu_milli // amount))
+            free_shares += max(free_C[column], 0) // milli_per_gpu
+        return min(pod_count, free_shares // gpus_per_pod)
 
     cdef int64_t count(self, int64_t[:, ::1] amounts_NC, const UnitRequest *request) noexcept:
         """Return how many of the requested Pods fit on the allowed nodes. Counting stops once all of them fit."""
@@ -95,7 +109,7 @@ cdef class NodeResources:
         cdef int64_t total = 0
         for row in range(self.row_count):
             if request.allowed_N[row]:
-                total += self.copies(&amounts_NC[row, 0], request)
+                total += self.count_on_node(&amounts_NC[row, 0], request)
                 if total >= request.count:
                     break
         return total
@@ -107,55 +121,60 @@ cdef class NodeResources:
         for position in range(self.placed_count):
             pod = self.placed[position]
             if self.jobs.priority_J[self.jobs.job_P[pod]] < priority:
-                add(&self.scratch_NC[self.row_P[pod], 0], self.footprint(pod), 1, self.width)
+                add_scaled(&self.scratch_NC[self.row_P[pod], 0], self.usage_of(pod), 1, self.width)
         return self.count(self.scratch_NC, request) >= request.count
 
-    cdef void take(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint is_later) noexcept:
-        """Subtract one requested Pod from the free resources ``free_C`` of a node. ``free_now_C`` is what is free on that node now.
+    cdef void subtract_pod(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint starts_later) noexcept:
+        """Subtract one requested Pod from ``free_C``, a node's free resources. ``free_now_C`` is what is free on that node now.
 
-        Of the GPUs on which the Pod fits, it gets those that are fullest now. For a Pod that starts now, the fit is tested against
-        ``free_now_C`` and the first GPU wins a tie, as in the scheduler. For a Pod that starts later (``is_later``), the fit is tested
-        against ``free_C`` and the last GPU wins a tie.
+        Of the GPUs on which the Pod fits, it gets those that are fullest now. The details depend on when it starts:
+
+        - Now: the fit is tested against ``free_now_C``, and the first GPU wins a tie, as in the scheduler.
+        - Later (in a reservation): the fit is tested against ``free_C``, and the last GPU wins a tie.
         """
-        cdef int64_t gpu_free, amount = min(request.gpu_milli, <int64_t> WHOLE_GPU)
-        cdef Py_ssize_t column, best, after = self.resource_count
-        add(free_C, request.amounts, -1, self.resource_count)
-        for _ in range(request.gpu_milli // amount if amount else 0):
+        cdef int64_t gpu_free, milli_per_gpu = min(request.gpu_milli, <int64_t> WHOLE_GPU)
+        cdef int64_t gpus_per_pod = request.gpu_milli // milli_per_gpu if milli_per_gpu else 0
+        cdef Py_ssize_t column, best, first_candidate = self.resource_count
+        add_scaled(free_C, request.amounts, -1, self.resource_count)
+        for _ in range(gpus_per_pod):
             best = -1
-            for column in range(after, self.width):
-                gpu_free = free_C[column] if is_later else free_now_C[column]
-                # Adding ``is_later`` (0 or 1) turns < into <=, so that the last GPU wins a tie.
-                if gpu_free >= amount and (best < 0 or free_now_C[column] < free_now_C[best] + is_later):
+            for column in range(first_candidate, self.width):
+                gpu_free = free_C[column] if starts_later else free_now_C[column]
+                if gpu_free < milli_per_gpu:
+                    continue
+                if best < 0 or free_now_C[column] < free_now_C[best] or (starts_later and free_now_C[column] == free_now_C[best]):
                     best = column
             if best >= 0:
-                free_C[best] -= amount
-                after = after if is_later else best + 1
+                free_C[best] -= milli_per_gpu
+                if not starts_later:  # ``free_now_C`` may still show this GPU as free, so continue after it
+                    first_candidate = best + 1
 
     # ---- Pods ----------------------------------------------------------------------------------------------------------------
 
-    cdef const int64_t *footprint(self, Py_ssize_t pod) except NULL:
+    cdef const int64_t *usage_of(self, Py_ssize_t pod) except NULL:
         """Return what a placed Pod uses of each column of its node. The result is valid until the next call."""
         cdef Py_ssize_t device
         if self.width == self.resource_count:
             return &self.request_PR[pod, 0]
-        self.vector_C[:] = 0
-        memcpy(&self.vector_C[0], &self.request_PR[pod, 0], self.resource_count * sizeof(int64_t))
+        self.usage_C[:] = 0
+        memcpy(&self.usage_C[0], &self.request_PR[pod, 0], self.resource_count * sizeof(int64_t))
         for device in self.devices.get(pod, ()):
-            self.vector_C[self.resource_count + device] = min(self.gpu_milli_P[pod], <int64_t> WHOLE_GPU)
-        return &self.vector_C[0]
+            self.usage_C[self.resource_count + device] = min(self.gpu_milli_P[pod], <int64_t> WHOLE_GPU)
+        return &self.usage_C[0]
 
     cdef int add_pod(self, Py_ssize_t pod, Py_ssize_t row, devices) except -1:
+        """Record that a Pod is on the node ``row``, where it uses the GPUs whose indexes are in ``devices``."""
         if devices:
             self.devices[pod] = devices
         self.row_P[pod] = row
         self.position_P[pod] = self.placed_count
         self.placed[self.placed_count] = pod
         self.placed_count += 1
-        add(&self.free_NC[row, 0], self.footprint(pod), -1, self.width)
+        add_scaled(&self.free_NC[row, 0], self.usage_of(pod), -1, self.width)
         return 0
 
     cdef int remove_pod(self, Py_ssize_t pod) except -1:
-        add(&self.free_NC[self.row_P[pod], 0], self.footprint(pod), 1, self.width)
+        add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), 1, self.width)
         self.placed_count -= 1
         # Fill the gap in ``placed`` with its last Pod.
         cdef Py_ssize_t last = self.placed[self.placed_count]
@@ -168,15 +187,18 @@ cdef class NodeResources:
 
     # ---- jobs that did not fit -----------------------------------------------------------------------------------------------
 
-    cdef bint was_refused(self, Py_ssize_t job) noexcept:
+    cdef bint is_known_not_to_fit(self, Py_ssize_t job) noexcept:
         """Return whether a job with the same requests and at most this job's estimated run time did not fit in this pass.
 
         Free resources only shrink during a pass over the queue, so this job cannot fit either.
         """
         cdef Py_ssize_t shape = self.shape_J[job]
-        return self.refused_S2[shape, 0] == self.generation and self.refused_S2[shape, 1] <= self.jobs.estimate_ns_J[job]
+        if self.no_fit_S2[shape, <Py_ssize_t> PASS_NUMBER] != self.pass_number:
+            return False
+        return self.no_fit_S2[shape, <Py_ssize_t> RUN_TIME_NS] <= self.jobs.estimate_ns_J[job]
 
-    cdef void refuse(self, Py_ssize_t job, int64_t estimate_ns) noexcept:
+    cdef void record_no_fit(self, Py_ssize_t job, int64_t estimate_ns) noexcept:
         """Record that jobs with these requests do not fit in this pass if they run for at least ``estimate_ns``."""
-        self.refused_S2[self.shape_J[job], 0] = self.generation
-        self.refused_S2[self.shape_J[job], 1] = estimate_ns
+        cdef Py_ssize_t shape = self.shape_J[job]
+        self.no_fit_S2[shape, <Py_ssize_t> PASS_NUMBER] = self.pass_number
+        self.no_fit_S2[shape, <Py_ssize_t> RUN_TIME_NS] = estimate_ns

@@ -1,9 +1,12 @@
 """Yield the jobs of a batch queue in priority order, skipping those that certainly cannot start.
 
-``IndexedOrder`` implements an order that is fixed in advance, and ``RankedOrder`` one that is recomputed for each *decision* (pass over
-the queue). Both use a ``JobFilter``, a cheap test of a job's *profile*: a vector of its estimated run time, its requests and its demand
-for quota. The profile without the quota demand is the job's *size*. A *member* is a job that is currently in the order. A *reservation* is
-a future start time that backfilling has promised to a waiting job, and that other jobs must not delay.
+A queue may be long while the cluster is nearly full, so testing every job on every node would be slow. Instead:
+
+- ``ParetoFront`` reduces the nodes' free resources to a few vectors.
+- ``JobFilter`` compares them, and the remaining quota, with a job's *profile*. That is a vector of the job's *size* (its estimated run time
+  and its requests), followed by its demand for quota.
+- An ``Order`` yields its *members* (the jobs that are currently in it) that pass the filter. ``IndexedOrder`` is for priorities that are
+  known in advance, and ``RankedOrder`` for priorities that are recomputed for each *decision* (pass over the queue).
 
 Array suffixes give the dimensions: J jobs, Q members, O quota owners, K resources with a quota, X columns of a job's size, R resources,
 F points of a Pareto front, T nodes of a tree.
@@ -28,8 +31,8 @@ cdef enum:
 cdef class ParetoFront:
     """A summary of the nodes' free resources: the few vectors (points) that no other node equals or exceeds in every resource.
 
-    A Pod can fit on a node only if it fits within one of these points. ``largest_R`` is the largest request of any job; capping the
-    free amounts at it leaves fewer points.
+    For nodes with (4, 8), (2, 16) and (2, 4) of free cpu and memory, the points are (4, 8) and (2, 16). A Pod can fit on a node only if it
+    fits within a point. ``largest_R`` is the largest request of any job; capping the free amounts at it leaves fewer points.
     """
 
     def __init__(self, largest_R):
@@ -45,24 +48,27 @@ cdef class ParetoFront:
             self.total_R[column] = 0
 
     cdef void add(self, const int64_t *free_R) noexcept:
-        """Add the free resources of one node, and drop the points that it dominates."""
+        """Add the free resources of one node, and drop the points that lie within them."""
         cdef int64_t *new = &self.points_FR[FRONT_MAX, 0]  # the extra last row is scratch space
-        cdef Py_ssize_t column, position, kept = 0
+        cdef int64_t free
+        cdef Py_ssize_t column, position, kept_count = 0
         for column in range(self.width):
-            new[column] = min(max(free_R[column], 0), self.largest_R[column])
-            self.total_R[column] += min(max(free_R[column], 0), INT64_MAX - self.total_R[column])
-        if self.fits(new, False):
+            free = max(free_R[column], 0)
+            new[column] = min(free, self.largest_R[column])
+            self.total_R[column] += min(free, INT64_MAX - self.total_R[column])  # a sum that saturates instead of overflowing
+        if self.fits(new, False):  # an existing point covers the new one
             return
         for position in range(self.count):
             if not is_within(&self.points_FR[position, 0], new, self.width):
-                memmove(&self.points_FR[kept, 0], &self.points_FR[position, 0], self.width * sizeof(int64_t))
-                kept += 1
-        self.count = min(kept + 1, <Py_ssize_t> FRONT_MAX)
-        for column in range(self.width):
-            if kept < FRONT_MAX:
-                self.points_FR[self.count - 1, column] = new[column]
-            else:
-                self.points_FR[self.count - 1, column] = max(new[column], self.points_FR[kept - 1, column])
+                memmove(&self.points_FR[kept_count, 0], &self.points_FR[position, 0], self.width * sizeof(int64_t))
+                kept_count += 1
+        if kept_count < FRONT_MAX:  # append the new point
+            self.count = kept_count + 1
+            for column in range(self.width):
+                self.points_FR[kept_count, column] = new[column]
+        else:  # the front is full, so enlarge its last point to cover the new one
+            for column in range(self.width):
+                self.points_FR[kept_count - 1, column] = max(new[column], self.points_FR[kept_count - 1, column])
 
     cdef bint fits(self, const int64_t *size, bint has_totals) noexcept:
         """Return whether the Pod requests at the start of ``size`` fit within some point of the front.
@@ -90,6 +96,7 @@ cdef class JobFilter:
         self.quota = quota
         self.size_width = size_JX.shape[1]
         self.width = self.size_width + (0 if quota is None else quota.width)
+        # The columns of a size: the run time, the requests of the job's smallest Pod, and optionally the summed requests of a gang.
         largest_R = size_JX[:, 1 : 1 + resource_count].max(axis=0)
         self.free_now, self.free_beyond = ParetoFront(largest_R), ParetoFront(largest_R)
         self.skipped_O = np.zeros(0 if quota is None else quota.left_OK.shape[0], np.int64)
@@ -119,9 +126,12 @@ cdef class JobFilter:
         if not self.checks_resources:
             return True
         cdef bint has_totals = self.size_width > 1 + self.free_now.width
-        if profile[0] <= self.until_reservation_ns:  # the job is expected to end before the first reservation begins
-            return self.free_now.fits(profile + 1, has_totals)
-        return self.free_beyond.fits(profile + 1, has_totals)
+        cdef int64_t run_time_ns = profile[0]
+        cdef const int64_t *requests = profile + 1
+        # Backfilling reserves resources for a waiting job from some future time. Only a job that ends by then may use them.
+        if run_time_ns <= self.until_reservation_ns:
+            return self.free_now.fits(requests, has_totals)
+        return self.free_beyond.fits(requests, has_totals)
 
 
 cdef inline bint is_within(const int64_t *values, const int64_t *bounds, Py_ssize_t width) noexcept:
@@ -176,10 +186,11 @@ cdef class IndexedOrder(Order):
     cdef int64_t[:, ::1] minimum_TX  # by tree node: the minimum rank (INT64_MAX without members), followed by the minimum profile
     cdef const int32_t[::1] owner_T  # the owner of all jobs below a tree node, or -1 if they have several
     cdef const int64_t[::1] rank_J, node_J, leaves_J
-    cdef Py_ssize_t first_leaf
+    cdef Py_ssize_t first_leaf       # the number of the first leaf: the job count, rounded up to a power of two
     cdef uint8_t[::1] is_taken_J
-    cdef int64_t[::1] taken
-    cdef Py_ssize_t taken_count, best_node
+    cdef int64_t[::1] taken          # the jobs that ``take`` has returned since the last ``rewind``
+    cdef Py_ssize_t taken_count
+    cdef Py_ssize_t best_node        # the best leaf that the current search has found, and its rank
     cdef int64_t best_rank
 
     def __init__(self, JobFilter job_filter not None, rank_J, leaves_J):
@@ -187,7 +198,7 @@ cdef class IndexedOrder(Order):
         self.job_filter = job_filter
         self.rank_J, self.leaves_J = rank_J, leaves_J
         self.first_leaf = 1 << (count - 1).bit_length()
-        self.node_J = self.first_leaf + np.argsort(leaves_J)
+        self.node_J = self.first_leaf + np.argsort(leaves_J)  # argsort inverts the permutation: job -> its index in ``leaves_J``
         self.minimum_TX = np.full((2 * self.first_leaf, 1 + job_filter.width), INT64_MAX)
         self.is_member_J, self.is_taken_J = np.zeros((2, count), np.uint8)
         self.taken = np.empty(count, np.int64)
@@ -196,7 +207,8 @@ cdef class IndexedOrder(Order):
             owner_T[self.node_J] = job_filter.quota.owner_J
             # Fill the tree level by level, from the bottom up. ``start`` is the first node of a level.
             for start in self.first_leaf >> np.arange(1, self.first_leaf.bit_length()):
-                left, right = owner_T[2 * start : 4 * start].reshape(-1, 2).T
+                children = owner_T[2 * start : 4 * start]
+                left, right = children[0::2], children[1::2]
                 owner_T[start : 2 * start] = np.where(left == right, left, -1)
         self.owner_T = owner_T
 
@@ -233,14 +245,21 @@ cdef class IndexedOrder(Order):
     cdef void search(self, Py_ssize_t node) noexcept:
         """Find the lowest rank below a tree node that passes the filter, and store it in ``best_rank`` and ``best_node``."""
         cdef const int64_t *minimum = &self.minimum_TX[node, 0]
-        if minimum[0] >= self.best_rank or not self.job_filter.passes(minimum + 1, self.owner_T[node]):
+        cdef int64_t min_rank = minimum[0]
+        cdef const int64_t *min_profile = minimum + 1
+        if min_rank >= self.best_rank or not self.job_filter.passes(min_profile, self.owner_T[node]):
             return
         if node >= self.first_leaf:
-            self.best_rank, self.best_node = minimum[0], node
+            self.best_rank, self.best_node = min_rank, node
             return
-        cdef Py_ssize_t first = 2 * node + (self.minimum_TX[2 * node, 0] != minimum[0])  # the child with the lower rank
-        self.search(first)
-        self.search(first ^ 1)  # the other child
+        # Search the child with the lower rank first, since its result often rules out the other child.
+        cdef Py_ssize_t left = 2 * node, right = 2 * node + 1
+        if self.minimum_TX[left, 0] == min_rank:
+            self.search(left)
+            self.search(right)
+        else:
+            self.search(right)
+            self.search(left)
 
     cdef void set_leaf(self, Py_ssize_t job, bint is_shown) noexcept:
         """Show a job to searches or hide it, and update the minima of its ancestors."""
@@ -272,14 +291,14 @@ cdef class RankedOrder(Order):
     """
 
     cdef object keys, members_array
-    cdef int64_t[::1] members
+    cdef int64_t[::1] members       # a typed view of ``members_array``, sorted by job index
     cdef Py_ssize_t member_count
-    cdef int64_t[:, ::1] ranked_Q2  # rows are ``Item``s of a key and a job, sorted
+    cdef int64_t[:, ::1] ranked_Q2  # sorted rows of (sort key, job), which are also accessed as ``Item`` structs of (key, value)
     cdef Py_ssize_t ranked_count
     cdef Py_ssize_t cursor          # the jobs before this index were taken, or have failed the filter
-    cdef int64_t[::1] key_J
-    cdef uint8_t[::1] is_ranked_J
-    cdef int64_t[::1] profile
+    cdef int64_t[::1] key_J         # each member's sort key, converted by ``sortable``
+    cdef uint8_t[::1] is_ranked_J   # whether the job is in ``ranked_Q2``
+    cdef int64_t[::1] profile       # scratch space for one job's profile
 
     def __init__(self, JobFilter job_filter not None, keys):
         count = job_filter.size_JX.shape[0]
@@ -295,15 +314,15 @@ cdef class RankedOrder(Order):
         if is_member == self.is_member_J[job]:
             return 0
         # Keep ``members`` sorted by job index. Search from the end, where new jobs belong.
-        cdef int64_t *position = &self.members[0] + self.member_count
-        cdef int64_t *end = position
-        while position != &self.members[0] and (position - 1)[0] >= job:
+        cdef int64_t *members = &self.members[0]
+        cdef Py_ssize_t position = self.member_count
+        while position and members[position - 1] >= job:
             position -= 1
         if is_member:
-            memmove(position + 1, position, (end - position) * sizeof(int64_t))
-            position[0] = job
+            memmove(&members[position + 1], &members[position], (self.member_count - position) * sizeof(int64_t))
+            members[position] = job
         else:
-            memmove(position, position + 1, (end - position - 1) * sizeof(int64_t))
+            memmove(&members[position], &members[position + 1], (self.member_count - position - 1) * sizeof(int64_t))
         self.is_member_J[job] = is_member
         self.member_count += 1 if is_member else -1
         return 0
@@ -318,8 +337,9 @@ cdef class RankedOrder(Order):
         for position in range(self.ranked_count):
             job = ranked[position].value
             self.is_ranked_J[job] = self.is_member_J[job]
-            ranked[count] = Item(self.key_J[job], job)
-            count += self.is_member_J[job]
+            if self.is_member_J[job]:
+                ranked[count] = Item(self.key_J[job], job)
+                count += 1
         # Append the new members.
         for position in range(self.member_count):
             job = self.members[position]
@@ -344,10 +364,12 @@ cdef class RankedOrder(Order):
 
     cdef Py_ssize_t take(self) except -2:
         cdef Py_ssize_t job = self.peek()
-        self.cursor += job >= 0
+        if job >= 0:
+            self.cursor += 1
         return job
 
     cdef Py_ssize_t next_passing(self) noexcept:
+        """Return the position of the first member from ``cursor`` on that passes the filter, or ``ranked_count``."""
         cdef Py_ssize_t position, job
         cdef bint passes_all = not self.job_filter.checks_resources and self.job_filter.quota is None
         for position in range(self.cursor, self.ranked_count):
@@ -385,4 +407,5 @@ cdef inline int64_t sortable(double key) noexcept:
     """Return an integer that sorts in the same order as the float ``key``."""
     cdef int64_t bits
     memcpy(&bits, &key, sizeof(double))
+    # The bits of a non-negative double sort like its value. A negative double is a sign bit plus its magnitude, so negate the magnitude.
     return bits if bits >= 0 else -(bits & INT64_MAX)

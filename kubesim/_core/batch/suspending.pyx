@@ -8,6 +8,9 @@ The decision is planned before anything is suspended. The plan hands out the nod
 - A running unit keeps running if the earlier units have left enough on its nodes. Otherwise it becomes a *victim* and is suspended.
 - A waiting unit takes free resources first, and then those of the running units at the end of the order.
 
+For example, a node has 8 CPUs, and the order is A (waiting, 4 CPUs), B (running, 4), C (running, 4). A takes the CPUs of C, which comes
+last. B keeps running. Nothing is left for C, so it is suspended before A starts.
+
 If the scheduler deviates from the plan, the rest of the decision is planned again.
 
 The suffix of an array names its axes: N nodes (rows), C columns (resources, then individual GPUs), J jobs, P Pods.
@@ -30,11 +33,12 @@ cdef class SuspendingStrategy(Strategy):
     """Plans starts and suspensions. ``order`` includes the running jobs. ``quota`` limits each job owner's usage, or is None."""
 
     cdef Quota quota
-    cdef int64_t[::1] ranked           # the units of this decision, in order
-    cdef Py_ssize_t ranked_count
-    cdef int64_t[::1] decided_P        # per unit, the number (``resources.generation``) of the last plan that handled it
-    cdef int64_t[:, ::1] unclaimed_NC  # the nodes' capacity minus what the plan has assigned so far
-    cdef int64_t[:, ::1] free_NC       # ``unclaimed_NC`` minus the running units not handled yet; negative where one must be suspended
+    cdef int64_t[::1] ordered_units    # the units of this decision, in order
+    cdef Py_ssize_t unit_count
+    cdef int64_t[::1] decided_P        # per unit, the number (``resources.pass_number``) of the last plan that handled it
+    # What the unit that is being planned can get on each node, with and without suspending units that come later in the order:
+    cdef int64_t[:, ::1] unclaimed_NC  # the capacity minus what the plan has assigned to earlier units
+    cdef int64_t[:, ::1] free_NC       # that amount minus the usage of later running units; negative where one must be suspended
     cdef list starts                   # the planned starts as (unit, a row for each Pod), in reverse order
     cdef set refused                   # units that the scheduler has refused in this decision
     cdef bint needs_plan
@@ -43,21 +47,22 @@ cdef class SuspendingStrategy(Strategy):
     def __init__(self, NodeResources resources, Order order, trials, needs_trial_J, bint blocking, Quota quota):
         Strategy.__init__(self, resources, order, trials, needs_trial_J, blocking)
         self.quota = quota
-        self.ranked, self.decided_P = np.zeros((2, resources.row_P.shape[0]), np.int64)
+        self.ordered_units, self.decided_P = np.zeros((2, resources.row_P.shape[0]), np.int64)
         self.unclaimed_NC = self.free_NC = np.zeros((0, 0), np.int64)
         self.starts = []
         self.refused = set()
 
     cdef int begin(self, int64_t now_ns) except -1:
-        """Begin a decision: list the units of all jobs in ``ranked``."""
-        cdef Py_ssize_t job, unit, first
+        """Begin a decision: list the units of all jobs in ``ordered_units``."""
+        cdef Py_ssize_t job, unit, first_pod, job_unit_count
         self.order.begin(now_ns)
-        self.ranked_count = 0
+        self.unit_count = 0
         while (job := self.order.take()) >= 0:
-            first = self.jobs.first_pod_J[job]
-            for unit in range(first, first + (1 if self.jobs.gang_J[job] else self.jobs.size_J[job])):
-                self.ranked[self.ranked_count] = unit
-                self.ranked_count += 1
+            first_pod = self.jobs.first_pod_J[job]
+            job_unit_count = 1 if self.jobs.gang_J[job] else self.jobs.size_J[job]
+            for unit in range(first_pod, first_pod + job_unit_count):
+                self.ordered_units[self.unit_count] = unit
+                self.unit_count += 1
         self.refused.clear()
         self.needs_plan = True
         return 0
@@ -77,6 +82,8 @@ cdef class SuspendingStrategy(Strategy):
                 self.has_started = True
                 self.set_limits(rows)
                 return unit
+            # The unit cannot start as planned, so plan again. If nothing has started since the plan was made, the new plan would be
+            # the same, so leave this unit out of it.
             if not self.has_started:
                 self.refused.add(unit)
             self.needs_plan = True
@@ -101,8 +108,8 @@ cdef class SuspendingStrategy(Strategy):
         if self.quota is not None and self.quota.borrowing:
             self.plan_pass(True)
         if self.quota is not None:
-            for position in range(self.ranked_count):
-                unit = self.ranked[position]
+            for position in range(self.unit_count):
+                unit = self.ordered_units[position]
                 if self.is_undecided(unit) and self.jobs.state_P[unit] == RUNNING:  # earlier jobs have taken its quota
                     self.victims.append(unit)
         self.starts.reverse()
@@ -115,7 +122,7 @@ cdef class SuspendingStrategy(Strategy):
             self.unclaimed_NC, self.free_NC = np.empty((2, resources.row_count, resources.width), np.int64)
         self.unclaimed_NC[:, :] = resources.size_NC
         self.free_NC[:, :] = resources.free_NC
-        resources.generation += 1
+        resources.pass_number += 1
         if self.quota is not None:
             self.quota.reset()
         self.victims.clear()
@@ -125,20 +132,24 @@ cdef class SuspendingStrategy(Strategy):
         return 0
 
     cdef bint is_undecided(self, Py_ssize_t unit) noexcept:
+        """Return whether a unit is queued or running, and the current plan has not handled it yet."""
         cdef int state = self.jobs.state_P[unit]
-        return self.decided_P[unit] != self.resources.generation and (state == WAITING or state == RUNNING or state == SUBMITTED)
+        return self.decided_P[unit] != self.resources.pass_number and (state == WAITING or state == RUNNING or state == SUBMITTED)
 
     cdef int plan_pass(self, bint may_borrow) except -1:
         """Go through the undecided units that their quota admits, and plan to keep, start or suspend each."""
         cdef Py_ssize_t position, unit, job
-        for position in range(self.ranked_count):
-            unit = self.ranked[position]
+        cdef bint keeps_running
+        for position in range(self.unit_count):
+            unit = self.ordered_units[position]
             job = self.jobs.job_P[unit]
-            if not self.is_undecided(unit) or (self.quota is not None and not self.quota.admits(job, may_borrow)):
+            if not self.is_undecided(unit):
                 continue
-            self.decided_P[unit] = self.resources.generation
-            # A running unit that loses its nodes may still be started on others.
-            if (self.jobs.state_P[unit] == RUNNING and self.keep_running(unit)) or self.plan_start(unit):
+            if self.quota is not None and not self.quota.admits(job, may_borrow):
+                continue
+            self.decided_P[unit] = self.resources.pass_number
+            keeps_running = self.jobs.state_P[unit] == RUNNING and self.keep_running(unit)
+            if keeps_running or self.plan_start(unit):  # a running unit that loses its nodes may still be started on others
                 if self.quota is not None:
                     self.quota.set_charged(job, True)
             elif self.first_blocked < 0:
@@ -147,10 +158,11 @@ cdef class SuspendingStrategy(Strategy):
 
     cdef bint keep_running(self, Py_ssize_t unit) except -1:
         """Let a running unit keep its resources and return True, or make it a victim if earlier units have claimed them."""
-        if self.add_usage(unit, self.unclaimed_NC, -1):
+        cdef bint is_enough = self.add_usage(unit, self.unclaimed_NC, -1)
+        if is_enough:
             return True
         self.add_usage(unit, self.unclaimed_NC, 1)  # undo the subtraction above
-        self.add_usage(unit, self.free_NC, 1)
+        self.add_usage(unit, self.free_NC, 1)  # its suspension frees its resources
         self.victims.append(unit)
         return False
 
@@ -162,10 +174,11 @@ cdef class SuspendingStrategy(Strategy):
         cdef bint is_enough = True
         for pod in range(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit])):
             if self.resources.row_P[pod] >= 0:
-                used, free_C = self.resources.footprint(pod), &amounts_NC[self.resources.row_P[pod], 0]
+                used, free_C = self.resources.usage_of(pod), &amounts_NC[self.resources.row_P[pod], 0]
                 for column in range(self.resources.width):
                     free_C[column] += sign * used[column]
-                    is_enough &= free_C[column] >= 0 or not used[column]
+                    if used[column] and free_C[column] < 0:
+                        is_enough = False
         return is_enough
 
     cdef bint plan_start(self, Py_ssize_t unit) except -1:
@@ -173,55 +186,63 @@ cdef class SuspendingStrategy(Strategy):
         cdef NodeResources resources = self.resources
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         cdef const uint8_t[::1] allowed_N
-        # A SUBMITTED unit is with the scheduler already. With ``blocking``, no unit may overtake one that could not start.
-        if self.jobs.state_P[unit] == SUBMITTED or (self.blocking and self.first_blocked >= 0) or resources.was_refused(job):
+        if self.jobs.state_P[unit] == SUBMITTED:  # its Pods are with the scheduler already
+            return False
+        if self.blocking and self.first_blocked >= 0:  # it may not overtake a unit that could not start
+            return False
+        if resources.is_known_not_to_fit(job):
             return False
         cdef UnitRequest request = resources.upper_request(unit)  # treats all its Pods as equal, normally to the largest
         if resources.count(self.unclaimed_NC, &request) < request.count:  # not all its Pods fit
-            resources.refuse(job, 0)  # skip the later jobs that have the same requests
+            resources.record_no_fit(job, 0)  # skip the later jobs that have the same requests
             return False
         if self.needs_trial_J[job] == TRIAL_ALWAYS:  # only the scheduler can tell on which nodes the job may run
             allowed_N = self.trials.possible_rows(unit, resources.row_count).view(np.uint8)
             request.allowed_N = &allowed_N[0]
         if unit in self.refused or resources.count(self.unclaimed_NC, &request) < request.count:
             return False
-        displaced = self.displace(&request)
-        self.starts.append((unit, self.claim(&request)))
-        for other in displaced:  # ``keep_running`` decides later whether each of them must be suspended
+        # Choose the nodes as if the last running units were gone. Then count those units again, since some of them may still fit;
+        # ``keep_running`` decides that when the plan reaches them.
+        freed_units = self.free_last_units(&request)
+        self.starts.append((unit, self.claim_nodes(&request)))
+        for other in freed_units:
             self.add_usage(other, self.free_NC, -1)
         return True
 
-    cdef list displace(self, const UnitRequest *request):
+    cdef list free_last_units(self, const UnitRequest *request):
         """Add the resources of running units to ``free_NC``, the last unit first, until a request fits. Return those units."""
-        cdef Py_ssize_t unit, position = self.ranked_count
-        cdef list displaced = []
+        cdef Py_ssize_t unit, position = self.unit_count
+        cdef list freed_units = []
         cdef bint fits = self.resources.count(self.free_NC, request) >= request.count
         while not fits and position:
             position -= 1
-            unit = self.ranked[position]
+            unit = self.ordered_units[position]
             if self.is_undecided(unit) and self.jobs.state_P[unit] == RUNNING:
                 self.add_usage(unit, self.free_NC, 1)
-                displaced.append(unit)
+                freed_units.append(unit)
                 fits = self.fits_on_nodes_of(unit, request) and self.resources.count(self.free_NC, request) >= request.count
-        return displaced
+        return freed_units
 
     cdef bint fits_on_nodes_of(self, Py_ssize_t unit, const UnitRequest *request) noexcept:
-        """Return whether a requested Pod fits on a node of a displaced unit. If not, there is no need to recount all nodes."""
+        """Return whether a requested Pod fits on one of the nodes of ``unit``. If not, there is no need to recount all nodes."""
         cdef Py_ssize_t pod, row
         for pod in range(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit])):
             row = self.resources.row_P[pod]
-            if row >= 0 and self.resources.copies(&self.free_NC[row, 0], request):
+            if row >= 0 and self.resources.count_on_node(&self.free_NC[row, 0], request):
                 return True
         return False
 
-    cdef list claim(self, const UnitRequest *request):
+    cdef list claim_nodes(self, const UnitRequest *request):
         """Assign the requested Pods to the first nodes on which they fit, and return the row of each Pod."""
         cdef NodeResources resources = self.resources
         cdef Py_ssize_t row
         cdef list rows = []
         for row in range(resources.row_count):
-            while len(rows) < request.count and request.allowed_N[row] and resources.copies(&self.free_NC[row, 0], request):
-                resources.take(&self.unclaimed_NC[row, 0], request, &self.free_NC[row, 0], False)
-                resources.take(&self.free_NC[row, 0], request, &self.free_NC[row, 0], False)
+            if not request.allowed_N[row]:
+                continue
+            while len(rows) < request.count and resources.count_on_node(&self.free_NC[row, 0], request):
+                # The last two arguments make it choose the GPUs that the scheduler would choose for a Pod that starts now.
+                resources.subtract_pod(&self.unclaimed_NC[row, 0], request, &self.free_NC[row, 0], False)
+                resources.subtract_pod(&self.free_NC[row, 0], request, &self.free_NC[row, 0], False)
                 rows.append(row)
         return rows

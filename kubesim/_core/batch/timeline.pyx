@@ -1,17 +1,18 @@
 """Predict the free resources of each node over time, so that a batch queue can backfill without delaying the jobs at its head.
 
-Each node has a ``Track``: a list, sorted by time, of the expected changes to its free resources. The end of a running Pod frees resources.
-A reservation for a blocked job takes them at its start and frees them at its end. A Pod that has outlasted its estimate is expected to end
-immediately. Since each node has its own list, adding a Pod costs the same for any number of nodes.
+Each node has a ``Track``: the expected changes to its free resources, sorted by time. The end of a running Pod frees resources. A
+*reservation* for a job that does not fit yet takes them at its start and frees them at its end. For example, a node has 2 free CPUs, a Pod
+with 6 CPUs ends at t=10, and 7 CPUs are reserved from t=10 to t=30. The changes are then (10, -1) and (30, +7). A job that needs 2 CPUs may
+start now only if it ends by t=10. A Pod that has outlasted its estimate is expected to end immediately.
 
 In one pass over its jobs, the queue calls:
 
 1. ``clear``, to remove the reservations of the previous pass;
-2. ``earliest`` and ``reserve``, to find and reserve the first possible start of a blocked job;
+2. ``earliest`` and ``reserve``, to find and reserve the first possible start of a job that does not fit now;
 3. ``fits_around``, to test whether a later job can start now without delaying any reservation.
 
-A *unit* is a set of Pods that must start together: a gang, or a single Pod of any other job. ``copies`` is a number of its Pods. ENDLESS is
-the time "never". The suffix of an array's name gives its dimensions: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
+A *unit* is a set of Pods that must start together: a gang, or a single Pod of any other job. ENDLESS is the time "never". Array suffixes
+give the dimensions: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
 """
 
 cimport cython
@@ -21,12 +22,21 @@ from libc.string cimport memcpy, memmove, memset
 
 from kubesim._core.batch.heap cimport Item, heapify, pop, sift_down
 from kubesim._core.batch.jobs cimport ENDLESS
-from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest, NodeResources, add
+from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest, NodeResources, add_scaled
 
 import numpy as np
 
 cdef enum:  # the columns of ``booked``
     ROW, START_NS, END_NS, AMOUNTS
+
+
+# ``Track.changes`` is a flat array in which each change has 1 + ``width`` integers: its time, and the amounts that become free then.
+cdef inline int64_t change_time(const Track *track, Py_ssize_t index, Py_ssize_t width) noexcept:
+    return track.changes[index * (width + 1)]
+
+
+cdef inline const int64_t *change_amounts(const Track *track, Py_ssize_t index, Py_ssize_t width) noexcept:
+    return track.changes + index * (width + 1) + 1
 
 
 @cython.final
@@ -47,12 +57,13 @@ cdef class Timeline:
         free_tracks(self.tracks, self.row_count)
         self.tracks, self.row_count = NULL, 0
         self.heap = <Item *> reallocate(self.heap, count * sizeof(Item))
-        self.tracks = <Track *> memset(reallocate(NULL, count * sizeof(Track)), 0, count * sizeof(Track))
+        self.tracks = <Track *> reallocate(NULL, count * sizeof(Track))
+        memset(self.tracks, 0, count * sizeof(Track))
         self.row_count, self.width = count, self.resources.width
         for row in range(count):
             self.tracks[row].first_ns = ENDLESS
         self.search_free_NC = np.zeros((count, self.width), np.int64)
-        self.low_C, self.step_C, self.other_C = np.zeros((3, self.width), np.int64)
+        self.min_free_C, self.running_free_C, self.free_now_C = np.zeros((3, self.width), np.int64)
         self.booked = np.zeros((1, AMOUNTS + self.width), np.int64)
         self.booked_count, self.first_ns = 0, ENDLESS
         for pod in self.resources.placed_pods():
@@ -67,11 +78,11 @@ cdef class Timeline:
     cdef int add_pod(self, Py_ssize_t pod, int64_t end_ns) except -1:
         """Record the expected end of a Pod. Call this after adding the Pod to the ``NodeResources``."""
         self.end_ns_P[pod] = end_ns
-        return add_change(&self.tracks[self.resources.row_P[pod]], end_ns, self.resources.footprint(pod), 1, self.width)
+        return add_change(&self.tracks[self.resources.row_P[pod]], end_ns, self.resources.usage_of(pod), 1, self.width)
 
     cdef int remove_pod(self, Py_ssize_t pod) except -1:
         """Remove the expected end of a Pod. Call this before removing the Pod from the ``NodeResources``."""
-        return add_change(&self.tracks[self.resources.row_P[pod]], self.end_ns_P[pod], self.resources.footprint(pod), -1, self.width)
+        return add_change(&self.tracks[self.resources.row_P[pod]], self.end_ns_P[pod], self.resources.usage_of(pod), -1, self.width)
 
     cdef int clear(self, int64_t now_ns) except -1:
         """Remove all reservations, to begin a new pass over the queue."""
@@ -89,84 +100,87 @@ cdef class Timeline:
 
     # ---- starting now --------------------------------------------------------------------------------------------------------
 
-    cdef const int64_t *lowest(self, Py_ssize_t row, int64_t until_ns) noexcept:
+    cdef const int64_t *min_free_until(self, Py_ssize_t row, int64_t until_ns) noexcept:
         """Return what remains free on a node from now until just before ``until_ns``. The result is valid until the next call."""
         if self.tracks[row].first_ns >= until_ns:
             return &self.resources.free_NC[row, 0]
-        return free_during(self, row, self.now_ns, until_ns)
+        return min_free_during(self, row, self.now_ns, until_ns)
 
-    cdef int fits_around(self, const UnitRequest *least, const UnitRequest *most, int64_t length_ns) noexcept:
+    cdef int fits_around(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns) noexcept:
         """Return where a unit can run from now for ``length_ns`` without delaying a reservation: NOWHERE, ANYWHERE or WITHIN_LIMITS.
 
-        ``least`` and ``most`` are the lower and upper bound of its request. This sets ``self.resources.limits`` to the number of its Pods
-        that each node can take. WITHIN_LIMITS means that reservations make this number lower on some nodes than what fits there now.
+        ``lower`` and ``upper`` are the bounds of its request, whose Pods may differ. This sets ``resources.limits`` to the number of its
+        Pods that each node can take. WITHIN_LIMITS means that on some node a reservation makes that number less than what fits now.
         """
         cdef NodeResources resources = self.resources
         cdef Py_ssize_t row
-        cdef int64_t copies, total = 0, until_ns = self.now_ns + length_ns
+        cdef int64_t fit_now_count, total = 0, until_ns = self.now_ns + length_ns
         cdef int verdict = ANYWHERE
         for row in range(self.row_count):
-            copies = resources.copies(&resources.free_NC[row, 0], least) if least.allowed_N[row] else 0
-            resources.limits[row] = copies
-            if copies and self.tracks[row].first_ns < until_ns:
-                free_during(self, row, self.now_ns, until_ns)
-                resources.limits[row] = count_in_window(self, row, most)
-                verdict = WITHIN_LIMITS if resources.limits[row] < copies else verdict
+            fit_now_count = resources.count_on_node(&resources.free_NC[row, 0], lower) if lower.allowed_N[row] else 0
+            resources.limits[row] = fit_now_count
+            if fit_now_count and self.tracks[row].first_ns < until_ns:  # a reservation begins here before the unit would end
+                min_free_during(self, row, self.now_ns, until_ns)  # sets ``min_free_C`` for the next line
+                resources.limits[row] = count_starting_now(self, row, upper)
+                if resources.limits[row] < fit_now_count:
+                    verdict = WITHIN_LIMITS
             total += resources.limits[row]
-        return verdict if total >= least.count else NOWHERE
+        return verdict if total >= lower.count else NOWHERE
 
     # ---- reserving -----------------------------------------------------------------------------------------------------------
 
     cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) noexcept:
         """Return the first time after now from which a request fits for ``length_ns``, or ENDLESS.
 
-        The heap orders the nodes by the next start time at which they may fit more Pods, so only those nodes are examined again.
+        This tries later and later start times, until the Pods that fit on the nodes add up to the request. A min-heap of (next time at
+        which more Pods may fit, row) gives the next start time to try, and the nodes that must be counted again for it.
         """
-        cdef Py_ssize_t row, count = 0
-        cdef int64_t total = 0, start_ns = self.now_ns + 1
+        cdef Py_ssize_t row, heap_size = 0
+        cdef int64_t retry_ns, total = 0, start_ns = self.now_ns + 1
         memcpy(&self.search_free_NC[0, 0], &self.resources.free_NC[0, 0], self.row_count * self.width * sizeof(int64_t))
         for row in range(self.row_count):
-            self.tracks[row].cursor = self.tracks[row].copies = 0
+            self.tracks[row].cursor = self.tracks[row].pod_count = 0
             if request.allowed_N[row]:
-                self.heap[count] = Item(count_from(self, row, request, start_ns, length_ns), row)
-                total += self.tracks[row].copies
-                count += 1
-        heapify(self.heap, count)
-        while count:
-            if total >= request.count:
-                total = recount(self, count, request, start_ns, length_ns)
-            if total >= request.count:
-                return start_ns
+                retry_ns = update_pod_count(self, row, request, start_ns, length_ns)
+                total += self.tracks[row].pod_count
+                self.heap[heap_size] = Item(retry_ns, row)
+                heap_size += 1
+        heapify(self.heap, heap_size)
+        while heap_size:
+            if total >= request.count:  # ``total`` is only an upper bound, so confirm it
+                total = recount_stale_nodes(self, heap_size, request, start_ns, length_ns)
+                if total >= request.count:
+                    return start_ns
             start_ns = self.heap[0].key
             if start_ns >= ENDLESS:
                 break
-            while self.heap[0].key == start_ns:
+            while self.heap[0].key == start_ns:  # count again on each node where more Pods may fit from this time
                 row = self.heap[0].value
-                total -= self.tracks[row].copies
-                self.heap[0].key = count_from(self, row, request, start_ns, length_ns)
-                total += self.tracks[row].copies
-                sift_down(self.heap, count, 0)
+                total -= self.tracks[row].pod_count
+                self.heap[0].key = update_pod_count(self, row, request, start_ns, length_ns)
+                total += self.tracks[row].pod_count
+                sift_down(self.heap, heap_size, 0)
         return ENDLESS
 
     cdef int reserve(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1:
         """Reserve what ``earliest`` has just found. Prefer the nodes with the least free now, which are of least use to other jobs."""
-        cdef Py_ssize_t row, count = 0
-        cdef int64_t copies, left = request.count
+        cdef Py_ssize_t row, heap_size = 0
+        cdef int64_t pod_count, unreserved_count = request.count
         for row in range(self.row_count):
-            if self.tracks[row].copies:
-                self.heap[count] = Item(free_fraction_sum(self.resources, row), row)
-                count += 1
-        heapify(self.heap, count)
-        while left:
-            row = pop(self.heap, count).value
-            count -= 1
-            copies = min(self.tracks[row].copies, left)
-            self.book(row, request, copies, start_ns, length_ns)
-            left -= copies
+            if self.tracks[row].pod_count:
+                self.heap[heap_size] = Item(free_fraction_sum(self.resources, row), row)
+                heap_size += 1
+        heapify(self.heap, heap_size)
+        while unreserved_count:
+            row = pop(self.heap, heap_size).value
+            heap_size -= 1
+            pod_count = min(self.tracks[row].pod_count, unreserved_count)
+            self.book(row, request, pod_count, start_ns, length_ns)
+            unreserved_count -= pod_count
         return 0
 
-    cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t copies, int64_t start_ns, int64_t length_ns) except -1:
-        """Reserve the resources of ``copies`` requested Pods on one node."""
+    cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t start_ns, int64_t length_ns) except -1:
+        """Reserve the resources of ``pod_count`` requested Pods on one node."""
         cdef Track *track = &self.tracks[row]
         cdef int64_t end_ns = min(start_ns + length_ns, ENDLESS)
         if self.booked_count == self.booked.shape[0]:
@@ -176,14 +190,14 @@ cdef class Timeline:
         self.booked_count += 1
         booking[<int> ROW], booking[<int> START_NS], booking[<int> END_NS] = row, start_ns, end_ns
         if request.gpu_milli:
-            # Assign GPUs to the Pods one by one. The reserved amounts are what was free before, minus what is left in ``low_C``.
-            memcpy(amounts, free_during(self, row, start_ns, end_ns), self.width * sizeof(int64_t))
-            for _ in range(copies):
-                self.resources.take(&self.low_C[0], request, &self.resources.free_NC[row, 0], True)
-            add(amounts, &self.low_C[0], -1, self.width)
+            # Assign GPUs to the Pods one by one. The reserved amounts are what was free before, minus what is left in ``min_free_C``.
+            memcpy(amounts, min_free_during(self, row, start_ns, end_ns), self.width * sizeof(int64_t))
+            for _ in range(pod_count):
+                self.resources.subtract_pod(&self.min_free_C[0], request, &self.resources.free_NC[row, 0], True)
+            add_scaled(amounts, &self.min_free_C[0], -1, self.width)
         else:
             memset(amounts, 0, self.width * sizeof(int64_t))
-            add(amounts, request.amounts, copies, self.resources.resource_count)
+            add_scaled(amounts, request.amounts, pod_count, self.resources.resource_count)
         add_change(track, start_ns, amounts, -1, self.width)
         add_change(track, end_ns, amounts, 1, self.width)
         track.first_ns, track.last_ns = min(track.first_ns, start_ns), max(track.last_ns, start_ns)
@@ -191,97 +205,110 @@ cdef class Timeline:
         return 0
 
 
-cdef const int64_t *free_during(Timeline timeline, Py_ssize_t row, int64_t start_ns, int64_t end_ns) noexcept:
-    """Set ``timeline.low_C`` to what is free on a node throughout [start_ns, end_ns), and return it."""
+cdef const int64_t *min_free_during(Timeline timeline, Py_ssize_t row, int64_t start_ns, int64_t end_ns) noexcept:
+    """Set ``timeline.min_free_C`` to what is free on a node throughout [start_ns, end_ns), and return it."""
     cdef Track *track = &timeline.tracks[row]
-    cdef Py_ssize_t width = timeline.width
-    cdef int64_t *free_C = &timeline.step_C[0]
-    cdef int64_t *low = &timeline.low_C[0]
-    cdef const int64_t *entry = track.changes
-    cdef const int64_t *stop = entry + track.count * (width + 1)
+    cdef Py_ssize_t index = 0, width = timeline.width
+    cdef int64_t *free_C = &timeline.running_free_C[0]
+    cdef int64_t *min_free_C = &timeline.min_free_C[0]
+    # Find what is free at the start.
     memcpy(free_C, &timeline.resources.free_NC[row, 0], width * sizeof(int64_t))
-    while entry != stop and start_ns > timeline.now_ns and entry[0] <= start_ns:
-        add(free_C, entry + 1, 1, width)
-        entry += width + 1
-    memcpy(low, free_C, width * sizeof(int64_t))
-    while entry != stop and entry[0] < end_ns and entry[0] <= track.last_ns:  # free amounts only rise after last_ns
-        add(free_C, entry + 1, 1, width)
-        lower_to(low, free_C, width)
-        entry += width + 1
-    return low
+    if start_ns > timeline.now_ns:
+        while index < track.count and change_time(track, index, width) <= start_ns:
+            add_scaled(free_C, change_amounts(track, index, width), 1, width)
+            index += 1
+    # Take the minimum over the changes that follow. After the last reservation has begun, the free amounts can only rise.
+    memcpy(min_free_C, free_C, width * sizeof(int64_t))
+    cdef int64_t scan_until_ns = min(end_ns - 1, track.last_ns)
+    while index < track.count and change_time(track, index, width) <= scan_until_ns:
+        add_scaled(free_C, change_amounts(track, index, width), 1, width)
+        update_minimum(min_free_C, free_C, width)
+        index += 1
+    return min_free_C
 
 
-cdef int64_t count_from(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept:
-    """Set ``track.copies`` to the number of Pods that fit on a node from ``start_ns`` for ``length_ns``.
+cdef int64_t update_pod_count(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept:
+    """Set the ``pod_count`` of a node's track to the number of Pods that fit there from ``start_ns`` for ``length_ns``.
 
     Return the next start time at which more may fit. Within one search, ``start_ns`` must not decrease from call to call.
     """
     cdef Track *track = &timeline.tracks[row]
-    # ``scarcest`` is the index of the change after the last one that lowered the count. No start before that change can fit more Pods.
-    cdef Py_ssize_t width = timeline.width, position, scarcest
-    cdef int64_t *free_C = &timeline.step_C[0]
-    cdef int64_t *low = &timeline.low_C[0]
-    # The scan stops once fewer than ``useful_count`` Pods fit. If there is only one node, it has to take the whole unit.
-    cdef int64_t copies, useful_count = request.count if timeline.row_count == 1 else 1
-    # Apply the changes up to the start time. Each change has width + 1 integers: its time, followed by the amounts.
-    while track.cursor < track.count and track.changes[track.cursor * (width + 1)] <= start_ns:
-        add(&timeline.search_free_NC[row, 0], track.changes + track.cursor * (width + 1) + 1, 1, width)
+    cdef Py_ssize_t width = timeline.width
+    cdef int64_t *free_C = &timeline.running_free_C[0]
+    cdef int64_t *min_free_C = &timeline.min_free_C[0]
+
+    # Count the Pods that fit at the start time.
+    while track.cursor < track.count and change_time(track, track.cursor, width) <= start_ns:
+        add_scaled(&timeline.search_free_NC[row, 0], change_amounts(track, track.cursor, width), 1, width)
         track.cursor += 1
     memcpy(free_C, &timeline.search_free_NC[row, 0], width * sizeof(int64_t))
-    memcpy(low, free_C, width * sizeof(int64_t))
-    track.copies, track.checked_ns = timeline.resources.copies(low, request), start_ns
-    scarcest = position = track.cursor
-    cdef int64_t last_ns = min(start_ns + length_ns - 1, track.last_ns)
-    # Scan the changes during the run for the minimum of the free resources. After the last reservation has begun, they can only rise.
-    while track.copies >= useful_count and position < track.count and track.changes[position * (width + 1)] <= last_ns:
-        add(free_C, track.changes + position * (width + 1) + 1, 1, width)
-        position += 1
-        if lower_to(low, free_C, width):
-            copies = timeline.resources.copies(low, request)
-            scarcest = position if copies < track.copies else scarcest
-            track.copies = copies
-    return track.changes[scarcest * (width + 1)] if scarcest < track.count else ENDLESS
+    memcpy(min_free_C, free_C, width * sizeof(int64_t))
+    track.pod_count = timeline.resources.count_on_node(min_free_C, request)
+    track.checked_ns = start_ns
+
+    # Reduce that count wherever a reservation begins while the Pods would run. Stop once it is too small to be of use.
+    cdef int64_t pod_count, useful_count = request.count if timeline.row_count == 1 else 1  # a single node must take the whole unit
+    cdef int64_t scan_until_ns = min(start_ns + length_ns - 1, track.last_ns)
+    cdef Py_ssize_t index = track.cursor
+    cdef Py_ssize_t after_bottleneck = index  # the change after the last one that reduced the count; no earlier start fits more Pods
+    while track.pod_count >= useful_count and index < track.count and change_time(track, index, width) <= scan_until_ns:
+        add_scaled(free_C, change_amounts(track, index, width), 1, width)
+        index += 1
+        if update_minimum(min_free_C, free_C, width):
+            pod_count = timeline.resources.count_on_node(min_free_C, request)
+            if pod_count < track.pod_count:
+                after_bottleneck = index
+            track.pod_count = pod_count
+    return change_time(track, after_bottleneck, width) if after_bottleneck < track.count else ENDLESS
 
 
-cdef int64_t recount(Timeline timeline, Py_ssize_t count, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept:
-    """Recount the nodes in the heap whose count may be too high because a later start overlaps a reservation. Return the sum."""
+cdef int64_t recount_stale_nodes(
+    Timeline timeline, Py_ssize_t heap_size, const UnitRequest *request, int64_t start_ns, int64_t length_ns
+) noexcept:
+    """Return exactly how many Pods fit from ``start_ns`` on the nodes in the heap.
+
+    A count that was made for an earlier start may be too high, since a run that starts later may overlap another reservation.
+    """
     cdef Py_ssize_t position, row
+    cdef Track *track
     cdef int64_t total = 0
-    for position in range(count):
+    for position in range(heap_size):
         row = timeline.heap[position].value
-        if timeline.tracks[row].copies and timeline.tracks[row].checked_ns < min(start_ns, timeline.tracks[row].last_ns):
-            timeline.heap[position].key = count_from(timeline, row, request, start_ns, length_ns)
-        total += timeline.tracks[row].copies
-    heapify(timeline.heap, count)
+        track = &timeline.tracks[row]
+        if track.pod_count and track.checked_ns < min(start_ns, track.last_ns):
+            timeline.heap[position].key = update_pod_count(timeline, row, request, start_ns, length_ns)
+        total += track.pod_count
+    heapify(timeline.heap, heap_size)
     return total
 
 
-cdef int64_t count_in_window(Timeline timeline, Py_ssize_t row, const UnitRequest *request) noexcept:
-    """Return how many Pods that start now fit in ``timeline.low_C``, given the GPUs that the scheduler will assign to them."""
+cdef int64_t count_starting_now(Timeline timeline, Py_ssize_t row, const UnitRequest *request) noexcept:
+    """Return how many Pods that start now fit in ``timeline.min_free_C``, given the GPUs that the scheduler will assign to them."""
     cdef NodeResources resources = timeline.resources
-    cdef int64_t *low = &timeline.low_C[0]
-    cdef int64_t *free_now = &timeline.other_C[0]
-    cdef int64_t taken, most = resources.copies(low, request)
+    cdef int64_t *min_free_C = &timeline.min_free_C[0]
+    cdef int64_t *free_now_C = &timeline.free_now_C[0]
+    cdef int64_t placed_count, count_max = resources.count_on_node(min_free_C, request)
     cdef Py_ssize_t column
     if not request.gpu_milli:
-        return most
-    memcpy(free_now, &resources.free_NC[row, 0], resources.width * sizeof(int64_t))
-    for taken in range(most):
-        resources.take(low, request, free_now, False)
-        resources.take(free_now, request, free_now, False)
+        return count_max
+    memcpy(free_now_C, &resources.free_NC[row, 0], resources.width * sizeof(int64_t))
+    # Assign GPUs Pod by Pod, as the scheduler will. Stop at the first Pod that overdraws a GPU that a reservation needs.
+    for placed_count in range(count_max):
+        resources.subtract_pod(min_free_C, request, free_now_C, False)
+        resources.subtract_pod(free_now_C, request, free_now_C, False)
         for column in range(resources.resource_count, resources.width):
-            if low[column] < 0 and free_now[column] < resources.free_NC[row, column]:
-                return taken
-    return most
+            if min_free_C[column] < 0 and free_now_C[column] < resources.free_NC[row, column]:
+                return placed_count
+    return count_max
 
 
-cdef inline bint lower_to(int64_t *low, const int64_t *free_C, Py_ssize_t width) noexcept:
-    """Set ``low`` to the elementwise minimum of both vectors. Return whether that changed anything."""
+cdef inline bint update_minimum(int64_t *min_free_C, const int64_t *free_C, Py_ssize_t width) noexcept:
+    """Set ``min_free_C`` to the elementwise minimum of both vectors. Return whether that changed anything."""
     cdef Py_ssize_t column
     cdef bint has_changed = False
     for column in range(width):
-        if free_C[column] < low[column]:
-            low[column] = free_C[column]
+        if free_C[column] < min_free_C[column]:
+            min_free_C[column] = free_C[column]
             has_changed = True
     return has_changed
 
@@ -309,17 +336,17 @@ cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_
     if track.count == track.capacity:
         track.changes = <int64_t *> reallocate(track.changes, (2 * track.capacity + 4) * stride * sizeof(int64_t))
         track.capacity = 2 * track.capacity + 4
-    cdef int64_t *entry = track.changes + low * stride
-    if low == track.count or entry[0] != time_ns:
+    cdef int64_t *entry = track.changes + low * stride  # entry[0] is the time, and the amounts follow
+    if low == track.count or entry[0] != time_ns:  # there is no change at this time yet, so insert an empty one
         memmove(entry + stride, entry, (track.count - low) * stride * sizeof(int64_t))
         memset(entry, 0, stride * sizeof(int64_t))
         entry[0] = time_ns
         track.count += 1
-    add(entry + 1, vector, sign, width)
+    add_scaled(entry + 1, vector, sign, width)
     for column in range(1, stride):
         if entry[column]:
             return 0
-    track.count -= 1
+    track.count -= 1  # all amounts are zero, so remove the change
     memmove(entry, entry + stride, (track.count - low) * stride * sizeof(int64_t))
     return 0
 
