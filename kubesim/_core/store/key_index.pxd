@@ -32,7 +32,7 @@ cdef class KeyIndex:
     cdef uint8_t* live              # slot -> 1 if the key exists at the newest revision
     cdef uint32_t free_slot         # the head of the free list; for a free slot, unsorted_at holds the next free slot
     cdef Py_ssize_t slot_count      # slots in use or free
-    cdef Py_ssize_t slot_max        # the allocated length of the arrays by slot
+    cdef Py_ssize_t slot_capacity   # the allocated length of the arrays by slot
     cdef Py_ssize_t free_count
     cdef Py_ssize_t live_count
 
@@ -47,12 +47,12 @@ cdef class KeyIndex:
     cdef Py_ssize_t table_size
 
     cdef Leaf** leaves
-    cdef PyObject** first           # leaf -> its first key, borrowed from keys
+    cdef PyObject** first_key       # leaf -> its first key, borrowed from keys
     cdef uint64_t* first_fragment   # leaf -> the fragment of its first key
     cdef Py_ssize_t prefix_size     # length of the prefix that all first keys share
-    cdef int32_t* leaf_live         # leaf -> the number of its live keys
+    cdef int32_t* leaf_live_count   # leaf -> the number of its live keys
     cdef Py_ssize_t leaf_count
-    cdef Py_ssize_t leaf_max        # the allocated length of the arrays by leaf
+    cdef Py_ssize_t leaf_capacity   # the allocated length of the arrays by leaf
     cdef Py_ssize_t leaf_hint       # the result of an earlier leaf_of, which is tried first
 
     cdef Entry* find(self, object key) noexcept
@@ -60,7 +60,7 @@ cdef class KeyIndex:
     cdef int sort_range(self, bytes start, bytes stop) except -1
     cdef void set_live(self, Py_ssize_t slot, bint live) noexcept
     cdef int remove(self, Py_ssize_t slot) except -1
-    cdef Cursor seek(self, const char* text, Py_ssize_t size) noexcept
+    cdef Cursor seek(self, const char* key_data, Py_ssize_t size) noexcept
     cdef Cursor end(self) noexcept
     cdef Py_ssize_t live_between(self, Cursor start, Cursor stop) noexcept
     cdef Py_ssize_t key_count(self) noexcept
@@ -72,10 +72,10 @@ cdef class KeyIndex:
     cdef int grow_leaves(self) except -1
     cdef void table_insert(self, Entry entry) noexcept
     cdef void table_remove(self, uint32_t hash, Py_ssize_t slot) noexcept
-    cdef Py_ssize_t leaf_of(self, const char* text, Py_ssize_t size) noexcept
-    cdef bint begins_after(self, Py_ssize_t leaf_index, const char* text, Py_ssize_t size) noexcept
+    cdef Py_ssize_t leaf_of(self, const char* key_data, Py_ssize_t size) noexcept
+    cdef bint begins_after(self, Py_ssize_t leaf_index, const char* key_data, Py_ssize_t size) noexcept
     cdef PyObject* key_with_prefix(self, Py_ssize_t leaf_index) noexcept
-    cdef Py_ssize_t position_in(self, Py_ssize_t leaf_index, const char* text, Py_ssize_t size) noexcept
+    cdef Py_ssize_t position_in(self, Py_ssize_t leaf_index, const char* key_data, Py_ssize_t size) noexcept
     cdef int tree_insert(self, Py_ssize_t slot) except -1
     cdef int split(self, Py_ssize_t leaf_index, Py_ssize_t keep) except -1
     cdef void tree_remove(self, Py_ssize_t slot) noexcept

@@ -1,18 +1,17 @@
 """The key index of the MVCC store (``revision_store.pyx``). It gives each key a small number, its *slot*. A hash table finds the slot of a
-key in O(1), and a B+ tree keeps the keys in order.
+key in O(1), and a B+ tree keeps the keys in order for range reads.
 
-The tree has two levels: leaves of up to 256 keys, and arrays with each leaf's first key and its number of live keys. A million keys make
-about 6,000 leaves. A search is one binary search in each level, and the exact count of a range is a sum over an array (0.3 ns a leaf). A
-third level would add a cache miss to every search. The price of two levels is that about one insert in a hundred shifts the arrays.
+The tree has only two levels, because each level costs a cache miss: leaves of up to 256 keys, and arrays with an entry per leaf. A search
+finds the leaf (``leaf_of``), and then the position in it (``position_in``).
 
-A search rarely reads the keys, since each would be a cache miss. The keys of a leaf share a prefix (``/registry/pods/default/web-``), and
-the leaf holds each key's next eight bytes as an integer, its *fragment*. Keys are compared only if their fragments are equal. The leaves'
-first keys have fragments too.
+Reading a key is a cache miss too, so searches compare *fragments* instead. A fragment is the eight bytes of a key that follow a shared
+prefix, as one integer. In a leaf whose keys all start with ``/pods/web-``, the fragment of ``/pods/web-5d78c9869d`` is ``5d78c986``. Keys
+are read only if their fragments are equal.
 
-Most of the cost of adding a key is finding its position in the tree, and most keys of a cluster are Events that expire without ever being
-listed. So a key can be added *unsorted*: it enters the tree only when a range that may contain it is read.
+Most keys of a cluster are Events that expire without ever being listed. So a key can be added *unsorted*: it goes into the hash table, and
+enters the tree only when a range that may contain it is read.
 
-A deleted key stays in the index, marked as not live, for reads at old revisions; compaction removes it. No result depends on hash values.
+A deleted key stays in the index, marked as not *live*, for reads at old revisions; compaction removes it. No result depends on hash values.
 """
 
 from cpython.mem cimport PyMem_Calloc, PyMem_Free, PyMem_Malloc, PyMem_Realloc
@@ -43,14 +42,15 @@ cdef extern from *:
 cdef enum:
     SLOT_MAX = 0x7FFFFFFF
     MAPPED_ENTRIES_MIN = 16384  # hash tables of at least this size are allocated with mmap
-    LEAF_SMALL = 64  # a leaf with fewer keys is merged with a neighbour if both fit
+    LEAF_SMALL = 64  # a leaf with fewer keys is merged with a neighbour, if they have at most MERGED_MAX keys together
+    MERGED_MAX = 192
 
 
 cdef inline int compare(const char* a, Py_ssize_t a_size, const char* b, Py_ssize_t b_size) noexcept nogil:
     cdef int order = memcmp(a, b, a_size if a_size < b_size else b_size)
     if order:
         return order
-    return (a_size > b_size) - (a_size < b_size)
+    return (a_size > b_size) - (a_size < b_size)  # 1, 0 or -1: a key sorts after its own prefix
 
 
 cdef inline bint is_below(bytes key, bytes other) noexcept:
@@ -59,51 +59,61 @@ cdef inline bint is_below(bytes key, bytes other) noexcept:
     return compare(bytes_data(left), bytes_size(left), bytes_data(right), bytes_size(right)) < 0
 
 
-cdef inline uint64_t fragment_at(const char* text, Py_ssize_t size, Py_ssize_t offset) noexcept nogil:
+cdef inline uint64_t fragment_at(const char* key_data, Py_ssize_t size, Py_ssize_t offset) noexcept nogil:
     """The eight bytes at ``offset`` as a big-endian integer, so that integers order as the bytes do."""
     cdef uint8_t part[8]
     cdef Py_ssize_t left = size - offset
     if left >= 8:
-        memcpy(part, text + offset, 8)
+        memcpy(part, key_data + offset, 8)
     else:
         memset(part, 0, 8)
         if left > 0:
-            memcpy(part, text + offset, left)
+            memcpy(part, key_data + offset, left)
     return big_endian(part)
 
 
-cdef inline Py_ssize_t lower_bound(const uint64_t* sorted_words, Py_ssize_t count, uint64_t word) noexcept nogil:
-    """Return how many of the 64-bit integers in ``sorted_words`` are less than ``word``."""
+cdef inline Py_ssize_t lower_bound(const uint64_t* fragments, Py_ssize_t count, uint64_t target) noexcept nogil:
+    """Return how many of the sorted ``fragments`` are less than ``target``."""
     cdef Py_ssize_t low = 0, half
-    while count > 1:  # without branches, which would be mispredicted
+    while count > 1:
         half = count >> 1
-        low += half * (sorted_words[low + half - 1] < word)
+        low += half * (fragments[low + half - 1] < target)  # multiplying by 0 or 1 avoids a branch, which would be mispredicted
         count -= half
-    return low + (count == 1 and sorted_words[low] < word)
+    return low + (count == 1 and fragments[low] < target)
 
 
-cdef inline Py_ssize_t strides_below(const uint64_t* sorted_words, Py_ssize_t count, uint64_t word, int size, int strides) noexcept nogil:
-    """Split the words into ``strides`` groups of ``size``, and count the words in the groups whose last word is below ``word``.
+cdef inline Py_ssize_t end_of_equal(const uint64_t* fragments, Py_ssize_t count, Py_ssize_t start, uint64_t target) noexcept nogil:
+    """Return the index after the last of the sorted ``fragments`` that equals ``target``. The first such one is at ``start``."""
+    if target == <uint64_t> -1:  # the largest value, for which target + 1 would overflow
+        return count
+    return start + lower_bound(fragments + start, count - start, target + 1)
 
-    The loads do not depend on one another, so their cache misses overlap.
+
+cdef inline Py_ssize_t count_in_lower_groups(
+    const uint64_t* fragments, Py_ssize_t count, uint64_t target, int group_size, int group_count
+) noexcept nogil:
+    """Split the sorted ``fragments`` into groups, and count the fragments in the full groups that lie entirely below ``target``.
+
+    The loop has no branches and its loads do not depend on one another, so their cache misses overlap.
     """
     cdef Py_ssize_t found = 0
-    cdef int i
-    for i in range(strides):
-        found += size * ((size * i + size <= count) & (sorted_words[size * i + size - 1] < word))
+    cdef int group, group_end
+    for group in range(group_count):
+        group_end = group_size * group + group_size
+        found += group_size * ((group_end <= count) & (fragments[group_end - 1] < target))
     return found
 
 
-cdef inline Py_ssize_t lower_bound_in_leaf(const uint64_t* fragment, Py_ssize_t count, uint64_t word) noexcept nogil:
+cdef inline Py_ssize_t lower_bound_in_leaf(const uint64_t* fragments, Py_ssize_t count, uint64_t target) noexcept nogil:
     """Like ``lower_bound``, for a leaf that is not in the CPU's cache: three rounds of cache misses, where bisection has five.
 
     The rounds narrow the position down to a group of 32 fragments, then to a group of 8, and then to one fragment.
     """
-    cdef Py_ssize_t low = strides_below(fragment, count, word, 32, LEAF_MAX // 32)
+    cdef Py_ssize_t low = count_in_lower_groups(fragments, count, target, 32, LEAF_MAX // 32)
     if low == LEAF_MAX:
         return low
-    low += strides_below(fragment + low, count - low, word, 8, 3)
-    return low + strides_below(fragment + low, count - low, word, 1, 7)
+    low += count_in_lower_groups(fragments + low, count - low, target, 8, 3)
+    return low + count_in_lower_groups(fragments + low, count - low, target, 1, 7)
 
 
 cdef inline Py_ssize_t common_prefix_size(PyObject* key, PyObject* other) noexcept nogil:
@@ -112,6 +122,11 @@ cdef inline Py_ssize_t common_prefix_size(PyObject* key, PyObject* other) noexce
     while shared < size and bytes_data(key)[shared] == bytes_data(other)[shared]:
         shared += 1
     return shared
+
+
+cdef inline bint shares_prefix(PyObject* key, PyObject* other, Py_ssize_t prefix_size) noexcept nogil:
+    """Return whether ``key`` starts with the first ``prefix_size`` bytes of ``other``."""
+    return bytes_size(key) >= prefix_size and memcmp(bytes_data(key), bytes_data(other), prefix_size) == 0
 
 
 cdef void* resized(void* block, Py_ssize_t size) except NULL:
@@ -150,11 +165,11 @@ cdef class KeyIndex:
         self.unsorted = self.unsorted_at = NULL
         self.table = NULL
         self.leaves = NULL
-        self.first = NULL
+        self.first_key = NULL
         self.first_fragment = NULL
-        self.leaf_live = NULL
-        self.slot_count = self.slot_max = self.free_count = 0
-        self.leaf_count = self.leaf_max = self.leaf_hint = self.prefix_size = 0
+        self.leaf_live_count = NULL
+        self.slot_count = self.slot_capacity = self.free_count = 0
+        self.leaf_count = self.leaf_capacity = self.leaf_hint = self.prefix_size = 0
         self.table_size = 0
         self.grow_table()
 
@@ -171,16 +186,16 @@ cdef class KeyIndex:
         PyMem_Free(self.unsorted_at)
         free_table(self.table, self.table_size)
         PyMem_Free(self.leaves)
-        PyMem_Free(self.first)
+        PyMem_Free(self.first_key)
         PyMem_Free(self.first_fragment)
-        PyMem_Free(self.leaf_live)
+        PyMem_Free(self.leaf_live_count)
 
     # -- by hash: open addressing, linear probes, at most 2/3 full
 
     cdef Entry* find(self, object key) noexcept:
         """Return the entry of ``key``, or NULL if there is none. The pointer is valid until a key is added or removed. O(1)."""
         cdef uint32_t hash = <uint32_t> hash_of(key)
-        cdef Py_ssize_t mask = self.table_size - 1
+        cdef Py_ssize_t mask = self.table_size - 1  # the size is a power of two, so ``& mask`` is modulo the size
         cdef Py_ssize_t at = hash & mask
         cdef Py_ssize_t size = bytes_size(<PyObject*> key)
         cdef Entry* entry = &self.table[at]
@@ -197,12 +212,12 @@ cdef class KeyIndex:
         """Add a new key as live, and return its slot. O(log n), or O(1) with ``is_unsorted``, which defers its insertion into the tree."""
         cdef Py_ssize_t slot
         cdef Entry entry
-        if self.free_count == 0 and self.slot_count == self.slot_max:
+        if self.free_count == 0 and self.slot_count == self.slot_capacity:
             self.grow_slots()
         if is_unsorted and self.unsorted_count == self.unsorted_capacity:
-            self.unsorted = <uint32_t*> resized(self.unsorted, self.slot_max * sizeof(uint32_t))
-            self.unsorted_capacity = self.slot_max
-        if 3 * (self.key_count() + 1) > 2 * self.table_size:
+            self.unsorted = <uint32_t*> resized(self.unsorted, self.slot_capacity * sizeof(uint32_t))
+            self.unsorted_capacity = self.slot_capacity
+        if 3 * (self.key_count() + 1) > 2 * self.table_size:  # it would be more than 2/3 full
             self.grow_table()
         if self.free_count:  # reuse a slot; the free slots form a linked list through ``unsorted_at``
             self.free_count -= 1
@@ -230,7 +245,7 @@ cdef class KeyIndex:
         """Set whether the key exists at the newest revision. O(log n)."""
         cdef PyObject* key = self.keys[slot]
         if not self.unsorted_at[slot]:  # the key is in the tree
-            self.leaf_live[self.leaf_of(bytes_data(key), bytes_size(key))] += <int32_t> live - self.live[slot]
+            self.leaf_live_count[self.leaf_of(bytes_data(key), bytes_size(key))] += <int32_t> live - self.live[slot]
         self.live_count += <int32_t> live - self.live[slot]
         self.live[slot] = live
 
@@ -246,7 +261,7 @@ cdef class KeyIndex:
         self.keys[slot] = NULL
         self.live[slot] = 0
         Py_DECREF(key)
-        self.unsorted_at[slot] = self.free_slot
+        self.unsorted_at[slot] = self.free_slot  # push the slot on the free list, which is linked through ``unsorted_at``
         self.free_slot = <uint32_t> slot
         self.free_count += 1
         return 0
@@ -266,13 +281,15 @@ cdef class KeyIndex:
         """Backward-shift deletion: later entries of the probe sequence move up, so that no search stops early."""
         cdef Py_ssize_t mask = self.table_size - 1
         cdef Py_ssize_t hole = hash & mask
-        cdef Py_ssize_t at
+        cdef Py_ssize_t at, distance_from_home, distance_from_hole
         while self.table[hole].slot != slot or self.table[hole].key is NULL:
             hole = (hole + 1) & mask
         at = (hole + 1) & mask
         while self.table[at].key is not NULL:
-            # An entry may move into the hole if the hole lies between the entry's home position and its current one.
-            if ((at - <Py_ssize_t> self.table[at].hash) & mask) >= ((at - hole) & mask):
+            # An entry may move back into the hole, unless that is before its home position (hash & mask). Distances wrap around.
+            distance_from_home = (at - <Py_ssize_t> self.table[at].hash) & mask
+            distance_from_hole = (at - hole) & mask
+            if distance_from_home >= distance_from_hole:
                 self.table[hole] = self.table[at]
                 hole = at
             at = (at + 1) & mask
@@ -292,23 +309,26 @@ cdef class KeyIndex:
         return 0
 
     cdef int grow_slots(self) except -1:
-        cdef Py_ssize_t size = self.slot_max + (self.slot_max >> 1) + 16
+        cdef Py_ssize_t size = self.slot_capacity + (self.slot_capacity >> 1) + 16
         if size > SLOT_MAX:
             raise MemoryError(f"a store holds at most {SLOT_MAX} keys")
         self.keys = <PyObject**> resized(self.keys, size * sizeof(PyObject*))
         self.live = <uint8_t*> resized(self.live, size)
         self.unsorted_at = <uint32_t*> resized(self.unsorted_at, size * sizeof(uint32_t))
-        self.slot_max = size
+        self.slot_capacity = size
         return 0
 
     # -- unsorted keys
 
     cdef int sort_range(self, bytes start, bytes stop) except -1:
         """Move the unsorted keys into the tree if any of them may lie in [start, stop). A ``stop`` of None is no limit."""
-        if self.unsorted_count and not is_below(self.unsorted_max, start) and (stop is None or is_below(self.unsorted_min, stop)):
-            while self.unsorted_count:
-                self.tree_insert(self.unsorted[self.unsorted_count - 1])
-                self.unsorted_count -= 1
+        if not self.unsorted_count or is_below(self.unsorted_max, start):
+            return 0
+        if stop is not None and not is_below(self.unsorted_min, stop):
+            return 0
+        while self.unsorted_count:
+            self.tree_insert(self.unsorted[self.unsorted_count - 1])
+            self.unsorted_count -= 1
         return 0
 
     cdef void unsorted_insert(self, Py_ssize_t slot) noexcept:
@@ -319,9 +339,10 @@ cdef class KeyIndex:
             self.unsorted_max = key
         self.unsorted[self.unsorted_count] = <uint32_t> slot
         self.unsorted_count += 1
-        self.unsorted_at[slot] = <uint32_t> self.unsorted_count
+        self.unsorted_at[slot] = <uint32_t> self.unsorted_count  # its index plus one, since 0 means that a key is in the tree
 
     cdef void unsorted_remove(self, Py_ssize_t slot) noexcept:
+        """Remove a slot from ``unsorted``, and fill the gap with the last one."""
         cdef uint32_t last = self.unsorted[self.unsorted_count - 1]
         self.unsorted[self.unsorted_at[slot] - 1] = last
         self.unsorted_at[last] = self.unsorted_at[slot]
@@ -336,13 +357,13 @@ cdef class KeyIndex:
         cursor.position = 0
         return cursor
 
-    cdef Cursor seek(self, const char* text, Py_ssize_t size) noexcept:
-        """The first key that is not below ``text``. O(log n)."""
+    cdef Cursor seek(self, const char* key_data, Py_ssize_t size) noexcept:
+        """Return the position of the first key that is not below the given one. O(log n)."""
         cdef Cursor cursor
         if self.leaf_count == 0:
             return self.end()
-        cursor.leaf = self.leaf_of(text, size)
-        cursor.position = self.position_in(cursor.leaf, text, size)
+        cursor.leaf = self.leaf_of(key_data, size)
+        cursor.position = self.position_in(cursor.leaf, key_data, size)
         if cursor.position == self.leaves[cursor.leaf].count:
             cursor.leaf += 1
             cursor.position = 0
@@ -356,7 +377,7 @@ cdef class KeyIndex:
         if start.leaf == stop.leaf:
             return self.count_live(self.leaves[start.leaf], start.position, stop.position)
         for i in range(start.leaf, stop.leaf):
-            total += self.leaf_live[i]
+            total += self.leaf_live_count[i]
         if start.position:
             total -= self.count_live(self.leaves[start.leaf], 0, start.position)
         if stop.position:
@@ -370,67 +391,70 @@ cdef class KeyIndex:
             total += self.live[leaf.slot[i]]
         return total
 
-    cdef Py_ssize_t leaf_of(self, const char* text, Py_ssize_t size) noexcept:
-        """The last leaf whose first key is not above ``text``; leaf 0 when there is none."""
+    cdef Py_ssize_t leaf_of(self, const char* key_data, Py_ssize_t size) noexcept:
+        """Return the leaf in which a key belongs: the last one whose first key is not above it, or else leaf 0."""
         cdef Py_ssize_t low, high, middle, hint
-        cdef uint64_t fragment
         if self.leaf_count <= 1:
             return 0
-        cdef int order = memcmp(text, bytes_data(self.first[0]), min(size, self.prefix_size))
-        if order or size < self.prefix_size:  # the text lacks the common prefix, so it sorts before or after all first keys
+
+        # 1. A key that lacks the prefix of the leaves' first keys sorts before or after all of them.
+        cdef int order = memcmp(key_data, bytes_data(self.first_key[0]), min(size, self.prefix_size))
+        if order or size < self.prefix_size:
             return self.leaf_count - 1 if order > 0 else 0
-        fragment = fragment_at(text, size, self.prefix_size)
-        # [low, high) becomes the range of leaves whose first key has this same fragment. Only those keys need to be read.
+
+        # 2. Search the fragments. The goal is to make ``low`` the first leaf that begins after the key.
+        cdef uint64_t fragment = fragment_at(key_data, size, self.prefix_size)
         low = lower_bound(self.first_fragment, self.leaf_count, fragment)
-        if low < self.leaf_count and self.first_fragment[low] == fragment:
-            high = self.leaf_count if fragment == <uint64_t> -1 else low + lower_bound(
-                self.first_fragment + low, self.leaf_count - low, fragment + 1
-            )
-            hint = self.leaf_hint  # the previous result: neighbouring keys are often written in a row
-            if low <= hint < high:
-                if self.begins_after(hint, text, size):
-                    high = hint
-                else:
-                    low = hint + 1
-                    if low < high and self.begins_after(low, text, size):
-                        high = low
-            while low < high:  # first keys with equal fragments
-                middle = (low + high) >> 1
-                if self.begins_after(middle, text, size):
-                    high = middle
-                else:
-                    low = middle + 1
-            self.leaf_hint = low - 1
+        if low == self.leaf_count or self.first_fragment[low] != fragment:
+            return low - 1 if low else 0
+
+        # 3. The leaves [low, high) have an equal fragment, so compare whole keys. Try the previous result first, because neighbouring
+        # keys are often written in a row.
+        high = end_of_equal(self.first_fragment, self.leaf_count, low, fragment)
+        hint = self.leaf_hint
+        if low <= hint < high:
+            if self.begins_after(hint, key_data, size):
+                high = hint
+            else:
+                low = hint + 1
+                if low < high and self.begins_after(low, key_data, size):
+                    high = low
+        while low < high:
+            middle = (low + high) >> 1
+            if self.begins_after(middle, key_data, size):
+                high = middle
+            else:
+                low = middle + 1
+        self.leaf_hint = low - 1
         return low - 1 if low else 0
 
-    cdef bint begins_after(self, Py_ssize_t leaf_index, const char* text, Py_ssize_t size) noexcept:
-        cdef PyObject* key = self.first[leaf_index]
-        return compare(bytes_data(key), bytes_size(key), text, size) > 0
+    cdef bint begins_after(self, Py_ssize_t leaf_index, const char* key_data, Py_ssize_t size) noexcept:
+        cdef PyObject* key = self.first_key[leaf_index]
+        return compare(bytes_data(key), bytes_size(key), key_data, size) > 0
 
     cdef PyObject* key_with_prefix(self, Py_ssize_t leaf_index) noexcept:
         """Return a key that has the leaf's prefix: if possible the first key of the index, which is in the CPU's cache."""
-        return self.first[leaf_index if self.leaves[leaf_index].prefix_size > self.prefix_size else 0]
+        return self.first_key[leaf_index if self.leaves[leaf_index].prefix_size > self.prefix_size else 0]
 
-    cdef Py_ssize_t position_in(self, Py_ssize_t leaf_index, const char* text, Py_ssize_t size) noexcept:
-        """How many keys of the leaf are below ``text``."""
+    cdef Py_ssize_t position_in(self, Py_ssize_t leaf_index, const char* key_data, Py_ssize_t size) noexcept:
+        """Return how many keys of a leaf are below the given key. The three steps are those of ``leaf_of``."""
         cdef Leaf* leaf = self.leaves[leaf_index]
         cdef PyObject* key = self.key_with_prefix(leaf_index)
         cdef Py_ssize_t low, high, middle
         cdef int order
         cdef uint64_t fragment
-        order = memcmp(text, bytes_data(key), min(size, leaf.prefix_size))
+        order = memcmp(key_data, bytes_data(key), min(size, leaf.prefix_size))
         if order or size < leaf.prefix_size:
             return leaf.count if order > 0 else 0
-        fragment = fragment_at(text, size, leaf.prefix_size)
+        fragment = fragment_at(key_data, size, leaf.prefix_size)
         low = lower_bound_in_leaf(leaf.fragment, leaf.count, fragment)
         if low == leaf.count or leaf.fragment[low] != fragment:
             return low
-        # [low, high) becomes the range of keys with this same fragment. For the largest fragment, fragment + 1 would overflow.
-        high = leaf.count if fragment == <uint64_t> -1 else low + lower_bound(leaf.fragment + low, leaf.count - low, fragment + 1)
-        while low < high:  # keys with equal fragments
+        high = end_of_equal(leaf.fragment, leaf.count, low, fragment)
+        while low < high:  # these keys have an equal fragment, so compare them in full
             middle = (low + high) >> 1
             key = self.keys[leaf.slot[middle]]
-            if compare(bytes_data(key), bytes_size(key), text, size) < 0:
+            if compare(bytes_data(key), bytes_size(key), key_data, size) < 0:
                 low = middle + 1
             else:
                 high = middle
@@ -439,65 +463,65 @@ cdef class KeyIndex:
     cdef int tree_insert(self, Py_ssize_t slot) except -1:
         """Insert a slot, whose key is set, into the tree."""
         cdef PyObject* key = self.keys[slot]
-        cdef const char* text = bytes_data(key)
-        cdef Py_ssize_t size = bytes_size(key), at, position
+        cdef const char* key_data = bytes_data(key)
+        cdef Py_ssize_t size = bytes_size(key), leaf_index, position
         cdef Leaf* leaf
-        if self.leaf_count + 2 > self.leaf_max:
+        if self.leaf_count + 2 > self.leaf_capacity:
             self.grow_leaves()
         if self.leaf_count == 0:
             self.split(-1, 0)  # creates the first leaf
-        at = self.leaf_of(text, size)
-        leaf = self.leaves[at]
-        position = self.position_in(at, text, size) if leaf.count else 0
+        leaf_index = self.leaf_of(key_data, size)
+        leaf = self.leaves[leaf_index]
+        position = self.position_in(leaf_index, key_data, size) if leaf.count else 0
         if leaf.count == LEAF_MAX:
             # An insert after the last key starts an empty leaf, so that ascending names, such as those of Events, fill their leaves.
-            self.split(at, LEAF_MAX if position == LEAF_MAX else LEAF_MAX // 2)
-            if position > LEAF_MAX // 2:
+            self.split(leaf_index, LEAF_MAX if position == LEAF_MAX else LEAF_MAX // 2)
+            if position > LEAF_MAX // 2:  # the key belongs in the new leaf
                 position -= leaf.count
-                at += 1
-                leaf = self.leaves[at]
+                leaf_index += 1
+                leaf = self.leaves[leaf_index]
         memmove(&leaf.slot[position + 1], &leaf.slot[position], (leaf.count - position) * sizeof(uint32_t))
         memmove(&leaf.fragment[position + 1], &leaf.fragment[position], (leaf.count - position) * sizeof(uint64_t))
         leaf.slot[position] = <uint32_t> slot
         leaf.count += 1
         self.unsorted_at[slot] = 0
-        self.leaf_live[at] += self.live[slot]
-        if leaf.count == 1 or size < leaf.prefix_size or memcmp(text, bytes_data(self.key_with_prefix(at)), leaf.prefix_size) != 0:
+        self.leaf_live_count[leaf_index] += self.live[slot]
+        if leaf.count > 1 and shares_prefix(key, self.key_with_prefix(leaf_index), leaf.prefix_size):
+            leaf.fragment[position] = fragment_at(key_data, size, leaf.prefix_size)
+        else:  # the leaf's prefix changes
             self.recompute_fragments(leaf)
-        else:
-            leaf.fragment[position] = fragment_at(text, size, leaf.prefix_size)
         if position == 0:
-            self.set_first(at, key)
+            self.set_first(leaf_index, key)
         return 0
 
     cdef int split(self, Py_ssize_t leaf_index, Py_ssize_t keep) except -1:
         """Insert a new leaf after ``leaf_index``. The old leaf keeps its first ``keep`` keys, and the rest move to the new one."""
-        cdef Leaf* leaf = <Leaf*> PyMem_Malloc(sizeof(Leaf))
-        if leaf is NULL:
+        cdef Leaf* new = <Leaf*> PyMem_Malloc(sizeof(Leaf))
+        if new is NULL:
             raise MemoryError
-        cdef Py_ssize_t at = leaf_index + 1, later_count = self.leaf_count - at
+        cdef Py_ssize_t new_index = leaf_index + 1, later_count = self.leaf_count - new_index
         cdef Leaf* old
-        leaf.count = 0
-        leaf.prefix_size = 0
-        memmove(&self.leaves[at + 1], &self.leaves[at], later_count * sizeof(Leaf*))
-        memmove(&self.first[at + 1], &self.first[at], later_count * sizeof(PyObject*))
-        memmove(&self.first_fragment[at + 1], &self.first_fragment[at], later_count * sizeof(uint64_t))
-        memmove(&self.leaf_live[at + 1], &self.leaf_live[at], later_count * sizeof(int32_t))
-        self.leaves[at] = leaf
-        self.leaf_live[at] = 0
+        new.count = 0
+        new.prefix_size = 0
+        memmove(&self.leaves[new_index + 1], &self.leaves[new_index], later_count * sizeof(Leaf*))
+        memmove(&self.first_key[new_index + 1], &self.first_key[new_index], later_count * sizeof(PyObject*))
+        memmove(&self.first_fragment[new_index + 1], &self.first_fragment[new_index], later_count * sizeof(uint64_t))
+        memmove(&self.leaf_live_count[new_index + 1], &self.leaf_live_count[new_index], later_count * sizeof(int32_t))
+        self.leaves[new_index] = new
+        self.leaf_live_count[new_index] = 0
         self.leaf_count += 1
-        if leaf_index < 0 or keep == LEAF_MAX:
+        if leaf_index < 0 or keep == LEAF_MAX:  # the new leaf starts empty
             return 0
         old = self.leaves[leaf_index]
-        leaf.count = <int32_t> (old.count - keep)
-        leaf.prefix_size = old.prefix_size
-        memcpy(leaf.slot, &old.slot[keep], leaf.count * sizeof(uint32_t))
-        memcpy(leaf.fragment, &old.fragment[keep], leaf.count * sizeof(uint64_t))
+        new.count = <int32_t> (old.count - keep)
+        new.prefix_size = old.prefix_size
+        memcpy(new.slot, &old.slot[keep], new.count * sizeof(uint32_t))
+        memcpy(new.fragment, &old.fragment[keep], new.count * sizeof(uint64_t))
         old.count = <int32_t> keep
-        self.set_first(at, self.keys[leaf.slot[0]])
-        self.leaf_live[at] = self.count_live(leaf, 0, leaf.count)
-        self.leaf_live[leaf_index] -= self.leaf_live[at]
-        self.maybe_recompute_fragments(leaf)
+        self.set_first(new_index, self.keys[new.slot[0]])
+        self.leaf_live_count[new_index] = self.count_live(new, 0, new.count)
+        self.leaf_live_count[leaf_index] -= self.leaf_live_count[new_index]
+        self.maybe_recompute_fragments(new)
         self.maybe_recompute_fragments(old)
         return 0
 
@@ -507,7 +531,7 @@ cdef class KeyIndex:
         cdef Leaf* leaf = self.leaves[at]
         cdef Py_ssize_t position = self.position_in(at, bytes_data(key), bytes_size(key))
         leaf.count -= 1
-        self.leaf_live[at] -= self.live[slot]
+        self.leaf_live_count[at] -= self.live[slot]
         memmove(&leaf.slot[position], &leaf.slot[position + 1], (leaf.count - position) * sizeof(uint32_t))
         memmove(&leaf.fragment[position], &leaf.fragment[position + 1], (leaf.count - position) * sizeof(uint64_t))
         if leaf.count == 0:
@@ -523,15 +547,15 @@ cdef class KeyIndex:
         cdef Py_ssize_t at = leaf_index
         cdef Leaf* left
         cdef Leaf* right
-        if at + 1 == self.leaf_count or self.leaves[at].count + self.leaves[at + 1].count > 3 * LEAF_SMALL:
-            at -= 1
-            if at < 0 or self.leaves[at].count + self.leaves[at + 1].count > 3 * LEAF_SMALL:
+        if at + 1 == self.leaf_count or self.leaves[at].count + self.leaves[at + 1].count > MERGED_MAX:
+            at -= 1  # the next leaf does not qualify, so try the previous one
+            if at < 0 or self.leaves[at].count + self.leaves[at + 1].count > MERGED_MAX:
                 return
         left = self.leaves[at]
         right = self.leaves[at + 1]
         memcpy(&left.slot[left.count], right.slot, right.count * sizeof(uint32_t))
         left.count += right.count
-        self.leaf_live[at] += self.leaf_live[at + 1]
+        self.leaf_live_count[at] += self.leaf_live_count[at + 1]
         self.drop_leaf(at + 1)
         self.recompute_fragments(left)
 
@@ -539,9 +563,9 @@ cdef class KeyIndex:
         cdef Py_ssize_t later_count = self.leaf_count - leaf_index - 1
         PyMem_Free(self.leaves[leaf_index])
         memmove(&self.leaves[leaf_index], &self.leaves[leaf_index + 1], later_count * sizeof(Leaf*))
-        memmove(&self.first[leaf_index], &self.first[leaf_index + 1], later_count * sizeof(PyObject*))
+        memmove(&self.first_key[leaf_index], &self.first_key[leaf_index + 1], later_count * sizeof(PyObject*))
         memmove(&self.first_fragment[leaf_index], &self.first_fragment[leaf_index + 1], later_count * sizeof(uint64_t))
-        memmove(&self.leaf_live[leaf_index], &self.leaf_live[leaf_index + 1], later_count * sizeof(int32_t))
+        memmove(&self.leaf_live_count[leaf_index], &self.leaf_live_count[leaf_index + 1], later_count * sizeof(int32_t))
         self.leaf_count -= 1
 
     cdef void maybe_recompute_fragments(self, Leaf* leaf) noexcept:
@@ -549,7 +573,7 @@ cdef class KeyIndex:
 
         The condition is rarely met, which matters because recomputing reads every key.
         """
-        if (leaf.fragment[0] ^ leaf.fragment[leaf.count - 1]) >> 32 == 0:
+        if leaf.fragment[0] >> 32 == leaf.fragment[leaf.count - 1] >> 32:  # they are sorted, so the first and the last suffice
             self.recompute_fragments(leaf)
 
     cdef void recompute_fragments(self, Leaf* leaf) noexcept:
@@ -563,29 +587,29 @@ cdef class KeyIndex:
 
     cdef void set_first(self, Py_ssize_t leaf_index, PyObject* key) noexcept:
         """Set the first key of a leaf. The first keys of all other leaves must already be set."""
-        cdef PyObject* other = self.first[0 if leaf_index else self.leaf_count - 1]
-        self.first[leaf_index] = key
-        if self.leaf_count == 1 or bytes_size(key) < self.prefix_size or memcmp(bytes_data(key), bytes_data(other), self.prefix_size) != 0:
-            self.recompute_first_fragments()
-        else:
+        cdef PyObject* other = self.first_key[0 if leaf_index else self.leaf_count - 1]  # the first key of any other leaf
+        self.first_key[leaf_index] = key
+        if self.leaf_count > 1 and shares_prefix(key, other, self.prefix_size):
             self.first_fragment[leaf_index] = fragment_at(bytes_data(key), bytes_size(key), self.prefix_size)
+        else:
+            self.recompute_first_fragments()
 
     cdef void recompute_first_fragments(self) noexcept:
         """Recompute the prefix that the first keys share, and their fragments."""
         cdef PyObject* key
         cdef Py_ssize_t i
-        self.prefix_size = common_prefix_size(self.first[0], self.first[self.leaf_count - 1])
+        self.prefix_size = common_prefix_size(self.first_key[0], self.first_key[self.leaf_count - 1])
         for i in range(self.leaf_count):
-            key = self.first[i]
+            key = self.first_key[i]
             self.first_fragment[i] = fragment_at(bytes_data(key), bytes_size(key), self.prefix_size)
 
     cdef int grow_leaves(self) except -1:
-        cdef Py_ssize_t size = self.leaf_max + (self.leaf_max >> 1) + 8
+        cdef Py_ssize_t size = self.leaf_capacity + (self.leaf_capacity >> 1) + 8
         self.leaves = <Leaf**> resized(self.leaves, size * sizeof(Leaf*))
-        self.first = <PyObject**> resized(self.first, size * sizeof(PyObject*))
+        self.first_key = <PyObject**> resized(self.first_key, size * sizeof(PyObject*))
         self.first_fragment = <uint64_t*> resized(self.first_fragment, size * sizeof(uint64_t))
-        self.leaf_live = <int32_t*> resized(self.leaf_live, size * sizeof(int32_t))
-        self.leaf_max = size
+        self.leaf_live_count = <int32_t*> resized(self.leaf_live_count, size * sizeof(int32_t))
+        self.leaf_capacity = size
         if self.leaf_count:
             self.recompute_first_fragments()  # the shared prefix may have grown since keys were removed
         return 0
@@ -599,13 +623,13 @@ cdef class KeyIndex:
         for i in range(self.leaf_count):
             leaf = self.leaves[i]
             assert 0 < leaf.count <= LEAF_MAX, f"leaf {i} holds {leaf.count} keys"
-            assert self.first[i] == self.keys[leaf.slot[0]], f"leaf {i} does not begin with its first key"
-            check_fragment(<bytes> self.first[i], <bytes> self.first[0], self.prefix_size, self.first_fragment[i])
-            assert self.leaf_live[i] == self.count_live(leaf, 0, leaf.count), f"leaf {i} miscounts its live keys"
+            assert self.first_key[i] == self.keys[leaf.slot[0]], f"leaf {i} does not begin with its first key"
+            check_fragment(<bytes> self.first_key[i], <bytes> self.first_key[0], self.prefix_size, self.first_fragment[i])
+            assert self.leaf_live_count[i] == self.count_live(leaf, 0, leaf.count), f"leaf {i} miscounts its live keys"
             for j in range(leaf.count):
                 key = <bytes> self.keys[leaf.slot[j]]
                 assert previous_key < key, f"keys out of order: {previous_key!r} before {key!r}"
-                check_fragment(key, <bytes> self.first[i], leaf.prefix_size, leaf.fragment[j])
+                check_fragment(key, <bytes> self.first_key[i], leaf.prefix_size, leaf.fragment[j])
                 entry = self.find(key)
                 assert entry is not NULL and entry.slot == leaf.slot[j], f"{key!r} is not found by its hash"
                 assert not self.unsorted_at[leaf.slot[j]], f"{key!r} is both in the tree and unsorted"

@@ -27,6 +27,7 @@ cdef class RevisionStore:
     cdef KeyValue at_revision(self, KeyValue record, int64_t revision)
     cdef int64_t compare_and_put(self, bytes key, object value, int64_t mod_revision, int64_t lease) except -1
     cdef int64_t write(self, KeyValue record, Entry* entry, bytes key, object value, int64_t lease, bint is_delete) except -1
+    cdef Py_ssize_t add_key(self, bytes key, KeyValue record, int64_t lease) except -1
     cdef int set_skip_link(self, KeyValue record, KeyValue older) except -1
     cdef int notify(self, object value) except -1
     cdef Py_ssize_t log_index_after(self, int64_t revision) except -1

@@ -1,23 +1,20 @@
 """etcd's multi-version (MVCC) key-value store. It keeps every revision of every key, and a log of the changes for watches.
 
-Keys are non-empty bytes. Values are any Python objects, and are not inspected. Each write is one record (a ``KeyValue``), and a
-record with version 0 is a delete. A ``LazyValue`` is a value that is built when it is first read.
+Keys are non-empty bytes. Values are any Python objects; a ``LazyValue`` is one that is built when it is first read. Each write creates one
+record (a ``KeyValue``), whose ``version`` counts the writes since the key was created, or is 0 for a delete. The writes of a transaction
+share one revision, and their ``sub`` (sub-revision) numbers them from 0.
 
-- ``KeyIndex`` gives each key a small number, its slot, and ``heads[slot]`` is the key's newest record. A key with a lease is sorted into
-  the index only when a range read needs it, since most such keys expire first.
-- The index keeps the sorted keys in blocks called leaves, and a ``Cursor`` is a position in a leaf. A key is *live* if it exists now.
-- ``log`` has the records in (revision, sub-revision) order. Watchers read slices of it. The sub-revision, ``sub``, numbers the changes of
-  one transaction from 0. ``RevisionStore.sub`` is the next such number, so it is nonzero only while a transaction has uncommitted changes.
-- A read at an old revision walks back from the newest record over ``older`` and ``skip`` links. There is one skip link per record, chosen
-  so that any record is found in O(log n) steps (Myers, "An applicative random-access stack", 1983).
-- Compaction cuts the ``older`` links and drops the start of the log. Reference counting then frees the records.
+A record can be reached in two ways. After put(a), put(b), put(a)::
+
+    by key:   a -> a@4 -> a@2        ``index`` gives a key's slot (a small number), ``heads[slot]`` is its newest record,
+              b -> b@3               and each record links to the ``older`` one
+    by time:  [a@2, b@3, a@4]        this is ``log``, of which watchers read slices
+
+A read at an old revision walks back along the key's records, with skip links as shortcuts (see ``set_skip_link``). Compaction cuts the
+``older`` links and drops the start of the log, and reference counting then frees the records.
 
 Upstream: etcd ``server/storage/mvcc`` (index.go, key_index.go, kvstore.go). Leases, compares, sort orders and hashes are in
 ``kubesim.etcd``.
-
-For Python's garbage collector: records and values are referenced only from lists and other records, and ``KeyIndex`` owns only bytes. A
-record whose value cannot be in a cycle (bytes, a LazyValue) is untracked, as CPython does with tuples. CPython's trashcan mechanism keeps
-the freeing of a long history from overflowing the stack.
 """
 
 cimport cython
@@ -107,7 +104,7 @@ cdef class RevisionStore:
         self.revision = 1
         self.compact_revision = -1
         self.in_transaction = False
-        self.sub = 0
+        self.sub = 0  # the next sub-revision, which is the number of uncommitted changes in the open transaction
 
     def __len__(self):
         """The number of keys that exist now. O(1)."""
@@ -161,7 +158,12 @@ cdef class RevisionStore:
     def keys_with_lease(self, list keys not None, int64_t lease):
         """Return those of ``keys`` that are now attached to this lease, in the given order. O(keys)."""
         cdef KeyValue record
-        return [key for key in keys if (record := self.newest_record(key)) is not None and record.version and record.lease == lease]
+        cdef list found = []
+        for key in keys:
+            record = self.newest_record(key)
+            if record is not None and record.version and record.lease == lease:
+                found.append(key)
+        return found
 
     def changes(self, int64_t after_revision, Py_ssize_t limit=0):
         """Return the committed changes after a revision, in (revision, sub-revision) order.
@@ -176,7 +178,7 @@ cdef class RevisionStore:
         cdef Py_ssize_t stop = size
         if limit > 0 and stop - start > limit:
             stop = start + limit
-            while stop < size and (<KeyValue> PyList_GET_ITEM(self.log, stop)).sub > 0:
+            while stop < size and (<KeyValue> PyList_GET_ITEM(self.log, stop)).sub > 0:  # include the rest of the last revision
                 stop += 1
         return self.log[start:stop]
 
@@ -291,7 +293,7 @@ cdef class RevisionStore:
             # Go oldest first, so that cutting a link frees one record and not a whole chain.
             record = <KeyValue> PyList_GET_ITEM(self.log, i)
             record.older = None
-            if record.version == 0 and i < dropped_count:
+            if record.version == 0 and i < dropped_count:  # a delete that leaves the log: forget the key, unless it was created again
                 entry = self.index.find(record.key)
                 if entry is not NULL and entry.newest == <PyObject*> record:
                     slot = entry.slot
@@ -319,9 +321,10 @@ cdef class RevisionStore:
         """Call the armed listeners. ``value`` is what was written; None for a delete or a transaction."""
         cdef list armed = self.armed_listeners
         cdef Listener listener
+        # Leave in ``armed`` the listeners to call now. Those that skip this value stay armed for the next write.
         if not isinstance(value, LazyValue):
             self.armed_listeners = []
-        elif len(armed) == 1 and (<Listener> armed[0]).skips_lazy_values:
+        elif len(armed) == 1 and (<Listener> armed[0]).skips_lazy_values:  # a shortcut that allocates no lists
             return 0
         else:
             self.armed_listeners = [listener for listener in armed if listener.skips_lazy_values]
@@ -351,7 +354,7 @@ cdef class RevisionStore:
         if revision >= self.revision:
             if revision > self.revision:
                 raise FutureRevision(revision, self.revision)
-            return revision if self.sub else 0
+            return revision if self.sub else 0  # the newest records may be uncommitted ones
         if revision < self.compact_revision:
             raise Compacted(revision, self.compact_revision)
         return revision
@@ -366,9 +369,10 @@ cdef class RevisionStore:
         cdef int64_t too_old_position
         if record is None or record.mod_revision <= revision:
             return record
-        # A change raises the revision by at most one. So a skip link to this log position or an earlier one certainly leads to a record at
-        # or below ``revision``, and may pass the wanted record. Such a link is rejected without reading its target.
-        too_old_position = self.log_start + revision - (<KeyValue> PyList_GET_ITEM(self.log, 0)).mod_revision
+        # A skip link may be followed only if its target is still above ``revision``; otherwise it might jump over the wanted record.
+        # Revisions grow by at most one per log entry, so targets up to ``too_old_position`` are ruled out without being read.
+        cdef int64_t first_log_revision = (<KeyValue> PyList_GET_ITEM(self.log, 0)).mod_revision
+        too_old_position = self.log_start + (revision - first_log_revision)
         while record is not None and record.mod_revision > revision:
             if record.skip_length > 1 and record.skip > too_old_position:
                 skip_target = <KeyValue> PyList_GET_ITEM(self.log, record.skip - self.log_start)
@@ -386,7 +390,7 @@ cdef class RevisionStore:
         """
         cdef KeyValue older = None
         cdef int64_t revision = self.revision + 1
-        cdef Py_ssize_t slot
+        # Derive the version and the create revision from the key's previous record.
         if entry is NULL:
             if PyBytes_GET_SIZE(key) == 0:
                 raise ValueError("the key is empty: a key has at least one byte")
@@ -399,7 +403,7 @@ cdef class RevisionStore:
             record.older = older
             if is_delete:
                 self.index.set_live(entry.slot, False)
-            elif older.version == 0:
+            elif older.version == 0:  # a deleted key is created again
                 record.version = 1
                 record.create_revision = revision
                 self.index.set_live(entry.slot, True)
@@ -412,16 +416,16 @@ cdef class RevisionStore:
         record.sub = self.sub
         record.log_position = self.log_start + PyList_GET_SIZE(self.log)
         self.set_skip_link(record, older)
+
+        # Make it the key's newest record, and log it.
         if entry is not NULL:
             entry.newest = <PyObject*> record
             self.heads[entry.slot] = record
         else:
-            slot = self.index.add(key, record, lease != 0)
-            if slot == PyList_GET_SIZE(self.heads):
-                self.heads.append(record)
-            else:
-                self.heads[slot] = record
+            self.add_key(key, record, lease)
         self.log.append(record)
+
+        # Outside a transaction, each write is a revision of its own.
         if self.in_transaction:
             self.sub += 1
             return revision
@@ -430,11 +434,22 @@ cdef class RevisionStore:
             self.notify(value)
         return revision
 
+    cdef Py_ssize_t add_key(self, bytes key, KeyValue record, int64_t lease) except -1:
+        """Add a new key with its first record, and return its slot."""
+        # Most keys with a lease expire before any range read needs them, so the index defers sorting them.
+        cdef Py_ssize_t slot = self.index.add(key, record, lease != 0)
+        if slot == PyList_GET_SIZE(self.heads):
+            self.heads.append(record)
+        else:
+            self.heads[slot] = record
+        return slot
+
     cdef int set_skip_link(self, KeyValue record, KeyValue older) except -1:
         """Set the record's skip link, and untrack the record from the garbage collector if it cannot be in a cycle.
 
-        ``skip`` is the log position of the link's target, and ``skip_length`` is how many of the key's records it goes back. If the link of
-        the previous record, ``older``, is as long as the link of its target, the new link spans both. Otherwise it points to ``older``.
+        ``skip`` is the log position of an earlier record of the key, and ``skip_length`` is how many of the key's records it goes back. If
+        two links of equal length follow each other from ``older``, the new link spans both. Otherwise it points to ``older``. The lengths
+        are thus 1, 1, 3, 1, 1, 3, 7, ..., and any record is O(log n) steps away (Myers, "An applicative random-access stack", 1983).
         """
         cdef KeyValue skip_target
         record.skip = -1
@@ -446,6 +461,7 @@ cdef class RevisionStore:
                 if skip_target.skip_length == older.skip_length:
                     record.skip = skip_target.skip
                     record.skip_length = 1 + 2 * older.skip_length
+        # CPython untracks tuples in the same way. A value such as bytes or a LazyValue cannot be in a reference cycle.
         if not is_gc_type(record.stored_value) and (older is None or not is_tracked(older)):
             untrack(<PyObject*> record)
         return 0
@@ -465,6 +481,7 @@ cdef class RevisionStore:
             step *= 2
             low = high - step
         low = max(low, 0)
+        # The result is now in [low, high]. Find it by bisection.
         while low < high:
             middle = (low + high) >> 1
             if (<KeyValue> PyList_GET_ITEM(self.log, middle)).mod_revision > revision:
@@ -474,6 +491,7 @@ cdef class RevisionStore:
         return low
 
     # -- ranges
+    # The index keeps the sorted keys in blocks called leaves, and a ``Cursor`` is a position in a leaf. A key is live if it exists now.
 
     cdef int seek_range(self, object key, object range_end, Cursor* start, Cursor* stop) except -1:
         """Set the cursors ``start`` and ``stop`` to the bounds of [key, range_end) in the index."""
@@ -531,7 +549,7 @@ cdef class RevisionStore:
         for i in range(self.log_index_after(revision), PyList_GET_SIZE(self.log)):
             record = <KeyValue> PyList_GET_ITEM(self.log, i)
             if record.version <= 1 and record.key >= <bytes> key and (to_end or record.key < <bytes> range_end):
-                total += 1 - 2 * record.version  # +1 for a delete (version 0), -1 for a creation (version 1)
+                total += 1 if record.version == 0 else -1  # version 0 is a delete, and version 1 a creation
         return total
 
     # -- snapshots
@@ -571,12 +589,8 @@ cdef class RevisionStore:
             entry = self.index.find(source.key)
             older = None if entry is NULL else <KeyValue> entry.newest
             if older is None:
-                slot = self.index.add(source.key, record, source.lease != 0)
                 record.key = source.key
-                if slot == PyList_GET_SIZE(self.heads):
-                    self.heads.append(record)
-                else:
-                    self.heads[slot] = record
+                slot = self.add_key(source.key, record, source.lease)
             else:
                 record.key = older.key
                 slot = entry.slot
@@ -634,8 +648,11 @@ cdef class RevisionStore:
         before = (max(self.compact_revision - 1, 1), 0)
         for i, record in enumerate(self.log):
             here = (record.mod_revision, record.sub)
-            is_next = here == (before[0], before[1] + 1) or here == (before[0] + 1, 0) or (i == 0 and here == (self.compact_revision, 0))
-            assert is_next or (i == 0 and here == (self.compact_revision + 1, 0)), f"change {here} follows {before} in the log"
+            before_revision, before_sub = before
+            allowed = [(before_revision, before_sub + 1), (before_revision + 1, 0)]
+            if i == 0:
+                allowed += [(self.compact_revision, 0), (self.compact_revision + 1, 0)]
+            assert here in allowed, f"change {here} follows {before} in the log"
             assert record.log_position == self.log_start + i, f"{record!r} is at {self.log_start + i}, not at {record.log_position}"
             before = here
         if self.log:
