@@ -1,7 +1,13 @@
-"""Move Pods tentatively between the rows (nodes) of a node table, so that an autoscaler can simulate adding or removing nodes.
+"""Move Pods tentatively between nodes, so that an autoscaler can simulate adding or removing nodes. A typical use::
 
-Moves are *deferred* in the table's undo log: at first they update only the node's used resources. ``log.complete()`` applies the rest,
-such as the Pod's labels and ports, when a scheduler filter needs it. A ``Search`` is an ordered set of candidate rows.
+    mark = moves.mark()
+    moves.remove_pods(pods, row)                    # empty a node; a row is a node's index in the scheduler's node table
+    stuck = moves.place_until_stuck(pods, search)   # a ``Search`` is an ordered set of rows to try
+    moves.undo(mark)
+
+Most moves are undone before any scheduler filter needs their details. So a move is *deferred*: at first it updates only the node's used
+resources. ``log.complete()`` applies the rest, such as the Pod's labels and ports, when a filter needs it.
+
 The reference implementation is in tests/autoscaler/test_search.py.
 """
 
@@ -18,8 +24,9 @@ cdef class Moves:
     """Moves Pods between rows, and finds the first row on which a Pod fits. ``filters`` is the autoscaler's ``Filters``."""
 
     cdef UndoLog log
-    cdef ChangeLog node_log  # the changes to Nodes; a cached mask is up to date if it has read this log to its end
-    cdef object filters, index_of_pods  # ``index_of_pods.counts_by_term`` is empty if no Pod on a node has affinity terms
+    cdef ChangeLog node_log  # the log of changes to Nodes
+    cdef object filters
+    cdef object index_of_pods  # the scheduler's index of the Pods on nodes
     cdef object add_in_full, remove_in_full  # the undo log calls these to complete a deferred move
 
     def __init__(self, table, filters):
@@ -40,14 +47,14 @@ cdef class Moves:
 
     cpdef place(self, PodBase pod, Py_ssize_t row):
         """Put a Pod on a row."""
-        self.log.defer(self.add_in_full, pod, row, (<PodBase?> pod).demand, 1)
+        self.log.defer(self.add_in_full, pod, row, (<PodBase?> pod).demand, 1)  # adds (+1) the Pod's requests to the row
         if pod.facts.has_pod_terms:  # its anti-affinity can affect other Pods, whose filters must therefore see it
             self.log.complete()
 
     def remove_pods(self, pods, Py_ssize_t row):
         """Remove Pods from their row."""
         for pod in pods:
-            self.log.defer(self.remove_in_full, pod, row, (<PodBase?> pod).demand, -1)
+            self.log.defer(self.remove_in_full, pod, row, (<PodBase?> pod).demand, -1)  # subtracts (-1) the Pod's requests
 
     def movable(self, NodeBase node not None):
         """Return the Pods that would have to leave a node: its own, and those that ``place`` has put there."""
@@ -57,8 +64,10 @@ cdef class Moves:
         """Return the first row of a search where a Pod passes all filters, or -1."""
         if pod is None or search is None:
             raise TypeError("expected a Pod and a search")
-        # Fast path: the Pod's cached mask of allowed rows is up to date, and no Pod on a node has affinity terms.
-        if pod.mask is not None and pod.mask.position == self.node_log.end and not self.index_of_pods.counts_by_term:
+        # A mask marks the rows that a Pod's selectors and tolerations allow. The Pod's cached mask is enough if no Node has changed since
+        # it was computed, and no Pod on a node has affinity terms (``counts_by_term`` is empty).
+        cdef bint has_current_mask = pod.mask is not None and pod.mask.position == self.node_log.end
+        if has_current_mask and not self.index_of_pods.counts_by_term:
             return search.first(pod, pod.mask, pod.demand)
         mask = self.filters.plain_mask(pod)  # None unless only resources, selectors and taints decide where the Pod fits
         if mask is not None:
@@ -66,7 +75,7 @@ cdef class Moves:
         # Slow path: run all filters, unless no row has enough free resources anyway.
         if self.filters.amounts_must_fit and not search.has_resources_for(pod):
             return -1
-        return search.find(pod, Mask(self.feasible_N(pod)), False)
+        return search.find(pod, Mask(self.feasible_N(pod)), False)  # False: do not check resources, which is up to the filters
 
     cpdef feasible_N(self, PodBase pod):
         """Return the rows where a Pod passes all filters: a bool array (row_count,)."""

@@ -1,14 +1,17 @@
 """A fast check that rules out node removals before Karpenter's consolidation simulates them in full. Most such simulations would fail.
 
-The check places the Pods of the removed nodes on the other nodes by first fit. The Pods that are left over must fit on one cheaper
-replacement node. tests/autoscaler/test_survey.py compares it with ``Consolidation.consolidate``.
+To check a set of nodes, ``RemovalPrecheck``:
 
-A *row* is a node's index in the scheduler's node table. A ``Search`` is an ordered list of rows to try, each of which can be switched off
-with ``set_open``. A Pod's ``demand`` is its resource requests, and its ``mask`` marks the rows that its node selector, node affinity and
-tolerations allow.
+1. excludes those nodes as destinations;
+2. places their Pods, the largest first, each on the first other node on which it fits;
+3. tests whether the Pods that are left over fit together on one cheaper replacement node;
+4. undoes its changes.
 
-The suffix of an array gives its shape: N rows, K rows of a search, C choices for the replacement node, R resources, L levels of free
-amounts, W 64-bit words of a bit set.
+A *row* is a node's index in the scheduler's node table, and a ``Search`` is an ordered list of rows to try. A Pod's ``demand`` is its
+resource requests, and its ``mask`` marks the rows that its node selector, node affinity and tolerations allow. Array suffixes give the
+dimensions: N rows, K rows of a search, C choices for the replacement node, R resources.
+
+tests/autoscaler/test_survey.py compares the check with ``Consolidation.consolidate``.
 """
 
 cimport cython
@@ -22,10 +25,12 @@ from kubesim._core.scheduler.changes cimport ChangeLog
 from kubesim._core.scheduler.verdicts cimport Mask
 
 cdef extern from *:
-    int __builtin_ctzll(unsigned long long) nogil
+    int lowest_set_bit "__builtin_ctzll"(unsigned long long) nogil  # returns the index of that bit
 
 cdef enum:
-    LEVELS = 64
+    CPU = 0  # the resource columns that ``FirstFitIndex`` covers
+    MEMORY = 1
+    LEVELS = 64  # the number of levels to which it rounds free amounts
     NODES_MAX = 128  # the most nodes that can be checked for removal together
 
 
@@ -48,58 +53,73 @@ cdef inline void add_usage(Rows rows, Py_ssize_t row, Demand demand, int sign) n
 cdef class FirstFitIndex:
     """An index for first fit that skips rows with too little free cpu or memory, 64 rows at a time.
 
-    Free amounts are rounded down to one of ``LEVELS`` levels. For each of the two resources and each level, a bit set marks the positions
-    in the search's order that have at least that much free. The index is valid as long as no row has more free than when it was built.
+    Free amounts are rounded down to a *level*. For each of the two resources and each level, a bit set marks the rows that have at least
+    that much free; bit i stands for the i-th row of the search. For a Pod whose requests round down to cpu level 3 and memory level 10,
+    only the rows in the AND of those two bit sets need to be tested. The index is valid while no row has more free than when it was built.
     """
 
     cdef Search order
-    cdef uint64_t *bits_2LW
-    cdef Py_ssize_t word_count
+    cdef uint64_t *bit_sets  # indexed by resource, level and word
+    cdef Py_ssize_t word_count  # the number of 64-bit words in one bit set
     cdef int shifts[2]  # for cpu and memory: level = amount >> shift
 
     def __cinit__(self, Search search not None):
         self.order, self.word_count = search, search.count // 64 + 1
-        self.bits_2LW = <uint64_t *> zeros(2 * LEVELS * self.word_count, sizeof(uint64_t))
-        self.fill(search.rows, 0)
-        self.fill(search.rows, 1)
+        self.bit_sets = <uint64_t *> zeros(2 * LEVELS * self.word_count, sizeof(uint64_t))
+        self.fill(search.rows, CPU)
+        self.fill(search.rows, MEMORY)
 
     def __dealloc__(self):
-        PyMem_Free(self.bits_2LW)
+        PyMem_Free(self.bit_sets)
+
+    cdef inline uint64_t *bit_set(self, Py_ssize_t column, int64_t level) noexcept:
+        """Return the first word of the bit set of the rows that have at least this level of a resource free."""
+        return self.bit_sets + (column * LEVELS + level) * self.word_count
 
     cdef void fill(self, Rows rows, Py_ssize_t column) noexcept:
         """Build the bit sets of one resource column."""
-        cdef Py_ssize_t index, row, words = self.word_count
+        cdef Py_ssize_t index, row, level, word
         cdef int64_t free, largest = 0
-        cdef uint64_t *bits_LW = self.bits_2LW + column * LEVELS * words
-        cdef int bits = 0
+        cdef uint64_t *bits
+        cdef const uint64_t *bits_above
+        cdef int shift = 0
+        # Choose the finest scale on which the largest free amount still has a level.
         for index in range(self.order.count):
             row = self.order.order_K[index]
             largest = max(largest, rows.allocatable_NR[row, column] - rows.used_NR[row, column])
-        while largest >> bits >= LEVELS:
-            bits += 1
-        self.shifts[column] = bits
+        while largest >> shift >= LEVELS:
+            shift += 1
+        self.shifts[column] = shift
+        # Mark each row at its own level.
         for index in range(self.order.count):
             row = self.order.order_K[index]
             free = max(rows.allocatable_NR[row, column] - rows.used_NR[row, column], 0)
-            bits_LW[(free >> bits) * words + (index >> 6)] |= <uint64_t> 1 << (index & 63)
-        # So far each position is marked only at its own level. Mark it at all lower levels too.
-        for index in range((LEVELS - 1) * words - 1, -1, -1):
-            bits_LW[index] |= bits_LW[index + words]
+            bits = self.bit_set(column, free >> shift)
+            bits[index >> 6] |= <uint64_t> 1 << (index & 63)  # set bit index % 64 of word index // 64
+        # Mark it at all lower levels too.
+        for level in range(LEVELS - 2, -1, -1):
+            bits = self.bit_set(column, level)
+            bits_above = self.bit_set(column, level + 1)
+            for word in range(self.word_count):
+                bits[word] |= bits_above[word]
 
     cdef inline Py_ssize_t first(self, Search search, PodBase pod, Mask mask, list tentative_pods) except -2:
         """Return the first row of ``search`` on which a Pod fits, or -1. ``search`` may have fewer rows than the index, in the same order.
 
         ``tentative_pods`` has the Pods that were tentatively placed before. If ``mask`` is None, only resource amounts are checked.
         """
-        cdef int64_t cpu = max(pod.cpu, 0) >> self.shifts[0], memory = max(pod.memory, 0) >> self.shifts[1]
-        cdef Py_ssize_t row, word, words = self.word_count
-        cdef uint64_t bits
-        if cpu >= LEVELS or memory >= LEVELS:
+        cdef int64_t cpu_level = max(pod.cpu, 0) >> self.shifts[<int> CPU]
+        cdef int64_t memory_level = max(pod.memory, 0) >> self.shifts[<int> MEMORY]
+        if cpu_level >= LEVELS or memory_level >= LEVELS:  # more than any row has free
             return -1
-        for word in range(words):
-            bits = self.bits_2LW[cpu * words + word] & self.bits_2LW[(LEVELS + memory) * words + word]
+        cdef const uint64_t *enough_cpu = self.bit_set(CPU, cpu_level)
+        cdef const uint64_t *enough_memory = self.bit_set(MEMORY, memory_level)
+        cdef Py_ssize_t row, word
+        cdef uint64_t bits
+        for word in range(self.word_count):
+            bits = enough_cpu[word] & enough_memory[word]
             while bits:
-                row = self.order.order_K[64 * word + __builtin_ctzll(bits)]
+                row = self.order.order_K[64 * word + lowest_set_bit(bits)]
                 if search.fits(row, mask, pod.demand) and (mask is None or search.has_gpus(row, pod, tentative_pods)):
                     return row
                 bits &= bits - 1  # clear the lowest set bit
@@ -148,7 +168,7 @@ cdef class RemovalPrecheck:
     cdef ColumnsBase columns  # the autoscaler's per-node arrays, such as prices
     cdef ChangeLog node_log   # the log of node changes; a mask that has not read up to its end is stale
     cdef ReplacementNodes choices
-    cdef dict at              # row -> node
+    cdef dict node_by_row
     cdef list others
     cdef list placed_pods     # the Pods that the current check has placed, which it must remove again
     cdef bint keeps_spot
@@ -167,7 +187,9 @@ cdef class RemovalPrecheck:
     ):
         if choices.width != search.rows.column_count:
             raise ValueError("choices: expected a column for each resource")
-        self.columns, self.at, self.node_log = view.columns, view.at, view.table.node_log
+        self.columns = view.columns
+        self.node_by_row = view.at
+        self.node_log = view.table.node_log
         self.search, self.everywhere, self.others, self.choices = search, everywhere, others, choices
         self.keeps_spot = keeps_spot
         self.is_plain = is_plain
@@ -186,12 +208,14 @@ cdef class RemovalPrecheck:
         """
         cdef Py_ssize_t index
         cdef NodeBase node
+        cdef bint needs_reason
         for index in range(start, len(rows)):
-            node = <NodeBase?> self.at[rows[index]]
+            node = <NodeBase?> self.node_by_row[rows[index]]
             self.node_count = 0
             self.is_exact = self.others is not None
             self.add(node)
-            if (explained is not None and node.name not in explained) or self.check_removal():
+            needs_reason = explained is not None and node.name not in explained
+            if needs_reason or self.check_removal():
                 return index
         return len(rows)
 
@@ -218,11 +242,14 @@ cdef class RemovalPrecheck:
 
     cdef bint check_removal(self) except -1:
         """Exclude the set's nodes from both searches, try to place their Pods, and undo all changes. Return whether the Pods fit."""
-        cdef char flags[NODES_MAX]  # whether each row was included: bit 0 in ``search``, bit 1 in ``everywhere``
-        cdef Py_ssize_t index
+        cdef char was_in_search[NODES_MAX]
+        cdef char was_in_everywhere[NODES_MAX]
+        cdef Py_ssize_t index, row
         cdef PodBase pod
         for index in range(self.node_count):
-            flags[index] = self.search.set_open(self.rows[index], False) + 2 * self.everywhere.set_open(self.rows[index], False)
+            row = self.rows[index]
+            was_in_search[index] = self.search.set_open(row, False)  # excludes the row, and returns whether it was included
+            was_in_everywhere[index] = self.everywhere.set_open(row, False)
         try:
             return self.place_all()
         finally:
@@ -230,10 +257,15 @@ cdef class RemovalPrecheck:
                 add_usage(self.search.rows, pod.tentative_row, pod.demand, -1)
             del self.placed_pods[:]
             for index in range(self.node_count - 1, -1, -1):
-                self.search.open_N[self.rows[index]], self.everywhere.open_N[self.rows[index]] = flags[index] & 1, flags[index] >> 1
+                row = self.rows[index]
+                self.search.open_N[row] = was_in_search[index]
+                self.everywhere.open_N[row] = was_in_everywhere[index]
 
     cdef PodBase next_pod(self):
-        """Return the largest Pod of the set that was not returned yet, or None."""
+        """Return the largest Pod of the set that was not returned yet, or None. This merges the nodes' sorted lists of Pods.
+
+        The Pods are held as ``void *`` to avoid reference counting. ``a.is_before(b)`` means that ``a`` comes first, as the larger Pod.
+        """
         cdef Py_ssize_t index, best = -1
         cdef void *largest = NULL
         cdef void *pod
@@ -250,18 +282,21 @@ cdef class RemovalPrecheck:
     cdef bint place_all(self) except -1:
         """Place the set's Pods. Return False if one needs a node that is not ready yet, or if no replacement fits those left over."""
         cdef PodBase pod = self.next_pod()
-        cdef Py_ssize_t index, row, other = 0
+        cdef Py_ssize_t index, row, next_other = 0
         for index in range(self.choices.width):
             self.leftover_R[index] = 0
         while pod is not None:
-            # First place the competing Pods that are larger than this one, as the full simulation does.
-            while self.is_exact and other < len(self.others) and (<PodBase?> self.others[other]).is_before(pod):
-                self.place_pod(self.everywhere, self.others[other])
-                other += 1
-            row = self.place_pod(self.search, pod) if self.is_exact else self.fit_index.first(self.search, pod, None, None)
-            if self.is_exact and row >= 0 and self.columns.phase[row] == UPCOMING:
-                return False
-            if row < 0:
+            if self.is_exact:
+                # First place the competing Pods that are larger than this one, as the full simulation does.
+                while next_other < len(self.others) and (<PodBase?> self.others[next_other]).is_before(pod):
+                    self.place_pod(self.everywhere, self.others[next_other])
+                    next_other += 1
+                row = self.place_pod(self.search, pod)
+                if row >= 0 and self.columns.phase[row] == UPCOMING:
+                    return False
+            else:  # only look for a row with enough free resources, without placing the Pod
+                row = self.fit_index.first(self.search, pod, None, None)
+            if row < 0:  # the Pod is left over, and must go on the replacement node
                 for index in range(pod.demand.size):
                     self.leftover_R[pod.demand.columns[index]] += pod.demand.amounts[index]
                 if not self.has_replacement():
@@ -287,24 +322,27 @@ cdef class RemovalPrecheck:
 
         It must also be cheaper than each removed node of its own instance type.
         """
-        cdef Py_ssize_t choice, column, index
+        cdef Py_ssize_t choice, index
         cdef double price = 0
-        cdef bint is_all_spot = self.keeps_spot
+        cdef bint is_all_spot = True
         for index in range(self.node_count):
             price += self.columns.price[self.rows[index]]
             is_all_spot &= self.columns.is_spot[self.rows[index]]
-        if is_all_spot:
+        if self.keeps_spot and is_all_spot:
             return False
         for choice in range(self.choices.price_C.shape[0]):
-            if self.choices.price_C[choice] >= price:
+            if self.choices.price_C[choice] >= price:  # the choices are sorted by price
                 break
-            for column in range(self.choices.width):
-                if self.leftover_R[column] > max(self.choices.free_CR[choice, column], 0):
-                    break
-            else:
-                if not self.has_same_type(choice):
-                    return True
+            if self.leftover_fits_on(choice) and not self.has_same_type(choice):
+                return True
         return False
+
+    cdef inline bint leftover_fits_on(self, Py_ssize_t choice) noexcept:
+        cdef Py_ssize_t column
+        for column in range(self.choices.width):
+            if self.leftover_R[column] > max(self.choices.free_CR[choice, column], 0):
+                return False
+        return True
 
     cdef bint has_same_type(self, Py_ssize_t choice) noexcept:
         """Return whether a node of the set has the same instance type as a replacement, and costs no more than it."""

@@ -40,6 +40,7 @@ cdef class Search:
     cdef int allocate(self, Rows rows, Py_ssize_t count_max) except -1:
         PyMem_Free(self.order_K)
         self.rows, self.count, self.row_count = rows, 0, rows.count_N.shape[0]
+        # One allocation holds both arrays: ``order_K``, followed by the one-byte flags of ``open_N``.
         self.order_K = <int64_t *> PyMem_Malloc(count_max * sizeof(int64_t) + self.row_count)
         if not self.order_K:
             raise MemoryError()
@@ -87,24 +88,34 @@ cdef class Search:
 
     cdef Py_ssize_t first(self, PodBase pod, Mask mask, Demand demand) except -2:
         """Return the first row on which the Pod fits, or -1. If ``demand`` is None, resources and GPUs are not checked."""
-        cdef Py_ssize_t step, row, count = self.count
-        cdef Py_ssize_t index = self.cursor if self.wraps and 0 <= self.cursor < count else 0
-        if self.wraps and 0 <= pod.hint < self.row_count and self.fits(pod.hint, mask, demand):
-            if demand is None or self.has_gpus(pod.hint, pod, None):
-                return pod.hint
+        cdef Py_ssize_t row, index = 0, count = self.count
+        if self.wraps:
+            if 0 <= self.cursor < count:
+                index = self.cursor
+            row = pod.hint  # the row on which the Pod last fitted
+            if 0 <= row < self.row_count and self.fits(row, mask, demand):
+                if demand is None or self.has_gpus(row, pod, None):
+                    return row
+
+        # Most rows lack the cpu, so test that first, through raw pointers to the two matrices. It is column 0 of each row.
         cdef const int64_t *allocatable = &self.rows.allocatable_NR[0, 0]
         cdef const int64_t *used = &self.rows.used_NR[0, 0]
-        cdef int64_t cpu = 0 if demand is None else pod.cpu, width = self.rows.used_NR.shape[1]
-        for step in range(count):
+        cdef int64_t width = self.rows.used_NR.shape[1]
+        cdef int64_t cpu = 0 if demand is None else pod.cpu
+        cdef Py_ssize_t _
+        for _ in range(count):
             row = self.order_K[index]
             index = index + 1 if index + 1 < count else 0
-            # Checking cpu (column 0 of the row) first through raw pointers rejects most rows cheaply.
-            if (not cpu or cpu <= allocatable[row * width] - used[row * width]) and self.fits(row, mask, demand):
-                if demand is not None and not self.has_gpus(row, pod, None):
-                    continue
-                if self.wraps:
-                    self.cursor, pod.hint = index, row
-                return row
+            if cpu and cpu > allocatable[row * width] - used[row * width]:
+                continue
+            if not self.fits(row, mask, demand):
+                continue
+            if demand is not None and not self.has_gpus(row, pod, None):
+                continue
+            if self.wraps:
+                self.cursor = index
+                pod.hint = row
+            return row
         return -1
 
 
@@ -118,6 +129,7 @@ def search_in(Rows rows not None, ColumnsBase columns not None, tuple phases not
     cdef int64_t phase
     search.allocate(rows, size * len(phases))
     search.wraps = wraps
+    # This does what ``Search.append`` does, but through raw pointers, because it visits every node once for each phase.
     cdef Py_ssize_t count = 0, row_count = min(columns.phase.shape[0], search.row_count)
     cdef const int64_t *phase_N = &columns.phase[0]
     cdef const int64_t *order = NULL
@@ -128,8 +140,9 @@ def search_in(Rows rows not None, ColumnsBase columns not None, tuple phases not
     for phase in phases:
         for index in range(size):
             row = order[index] if order else index
-            if <size_t> row < <size_t> row_count and phase_N[row] == phase:  # the casts also exclude negative rows
-                found[count], open_N[row] = row, 1
+            if 0 <= row < row_count and phase_N[row] == phase:
+                found[count] = row
+                open_N[row] = True
                 count += 1
     search.count = count
     return search

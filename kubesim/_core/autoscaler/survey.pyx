@@ -1,9 +1,18 @@
-"""Find the nodes that Karpenter's disruption loop may remove, in one pass over all rows (nodes) of the node table.
+"""Find the nodes that Karpenter's disruption loop may remove, in one pass over all nodes.
 
-A node's *cost* is the summed disruption cost of its Pods. The reference implementation is in tests/autoscaler/test_survey.py.
+A node is a *candidate* for removal once its Pods have not changed for its NodePool's consolidateAfter, unless Pods are about to be placed
+on it. Candidates are ranked so that expensive nodes whose Pods are cheap to disrupt come first.
 
-An array with the suffix ``_N`` has one entry per row, and one with ``_G`` has one per NodePool. ``columns`` has the per-row arrays; its
-``group`` is the index of the node's NodePool, and ``held_ns`` the end of its protection after Pods were nominated to it.
+A *row* is a node's index in the node table. An array with the suffix ``_N`` has one entry per row, and one with ``_G`` one per NodePool.
+``columns`` has these arrays by row:
+
+- ``price``, and ``cost``, which is the summed disruption cost of the node's Pods;
+- ``group``: the index of the node's NodePool;
+- ``phase``: the stage of the node's life, such as READY or DELETING;
+- ``changed_ns``: when its Pods last changed;
+- ``held_ns``: until when it is protected because Pods were nominated to it.
+
+The reference implementation is in tests/autoscaler/test_survey.py.
 """
 
 from libc.stdint cimport int64_t
@@ -13,6 +22,10 @@ from kubesim._core.autoscaler.search cimport Search
 
 import numpy as np
 
+ctypedef struct PoolCounts:  # the numbers of nodes of one NodePool
+    int64_t ready
+    int64_t other  # unready or being removed
+
 
 cdef class NodeRanking:
     """The rows sorted by price / (1 + cost), the highest first. On a tie, the lower row comes first.
@@ -21,7 +34,7 @@ cdef class NodeRanking:
     """
 
     cdef int64_t[::1] row_N
-    cdef double[::1] key_N  # the negated ratio of the row at the same index of ``row_N``
+    cdef double[::1] key_N  # the sort key of each entry of ``row_N``: price / (-1 - cost), negative so that the highest ratio is first
 
     def __init__(self):
         self.row_N, self.key_N = np.zeros(0, np.int64), np.zeros(0)
@@ -30,13 +43,15 @@ cdef class NodeRanking:
         cdef Py_ssize_t index, position, size = columns.price.shape[0]
         cdef int64_t row
         cdef double key
-        if self.row_N.shape[0] != size:
-            self.row_N, self.key_N = (columns.price_N / (-1 - columns.cost_N)).argsort(kind="stable"), np.zeros(size)
+        if self.row_N.shape[0] != size:  # the number of rows has changed, so sort from scratch
+            self.row_N = (columns.price_N / (-1 - columns.cost_N)).argsort(kind="stable")
+            self.key_N = np.zeros(size)
         cdef int64_t *rows = &self.row_N[0]
         cdef double *keys = &self.key_N[0]
         for index in range(size):
             position, row = index, rows[index]
             key = columns.price[row] / (-1 - columns.cost[row])
+            # Shift the entries that sort after (key, row) to the right, and insert it before them.
             while position and (keys[position - 1] > key or (keys[position - 1] == key and rows[position - 1] > row)):
                 rows[position], keys[position] = rows[position - 1], keys[position - 1]
                 position -= 1
@@ -61,7 +76,7 @@ cdef class Survey:
 
     cdef readonly list empty, occupied, counts
     cdef readonly int64_t next_ns
-    cdef list waiting  # the rows whose consolidateAfter has not elapsed since their Pods last changed
+    cdef list recently_changed  # the rows whose consolidateAfter has not elapsed since their Pods last changed
 
     def __init__(
         self, ColumnsBase columns not None, NodeRanking ranking not None, const int64_t[::1] after_ns_G not None, int64_t never_ns,
@@ -69,21 +84,31 @@ cdef class Survey:
     ):
         cdef Py_ssize_t index, row, group, group_count = after_ns_G.shape[0]
         cdef int64_t phase, eligible_ns, after_ns
-        cdef bytearray buffer = bytearray(2 * group_count * sizeof(int64_t))
-        cdef int64_t *counts = <int64_t *> <char *> buffer  # two per NodePool: ready nodes, and other nodes
+        cdef bytearray buffer = bytearray(group_count * sizeof(PoolCounts))  # zeroed memory that is freed automatically
+        cdef PoolCounts *counts_G = <PoolCounts *> <char *> buffer
+        cdef bint has_pool
         ranking.update(columns)
-        self.empty, self.occupied, self.waiting, self.next_ns = [], [], [], never_ns
+        self.empty, self.occupied, self.recently_changed = [], [], []
+        self.next_ns = never_ns
         for index in range(ranking.row_N.shape[0]):
             row = ranking.row_N[index]
             phase, group = columns.phase[row], columns.group[row]
-            after_ns = after_ns_G[group] if 0 <= group < group_count else 0
+            has_pool = 0 <= group < group_count
+            after_ns = after_ns_G[group] if has_pool else 0
             eligible_ns = columns.changed_ns[row] + after_ns
             if eligible_ns > now_ns and after_ns != never_ns:
-                self.waiting.append(row)
-            if not 0 <= group < group_count or phase < READY:  # no NodePool, or the node does not exist yet
+                self.recently_changed.append(row)
+            if not has_pool or phase < READY:  # in the phases before READY, the node does not exist yet
                 continue
-            counts[2 * group + (phase != READY)] += 1
-            if phase == DELETING or (phase == READY and not takes_ready) or after_ns == never_ns or (planned and row in planned):
+            if phase == READY:
+                counts_G[group].ready += 1
+            else:
+                counts_G[group].other += 1
+
+            # Skip the nodes that cannot be candidates, however long ago their Pods changed.
+            if phase == DELETING or (phase == READY and not takes_ready):
+                continue
+            if after_ns == never_ns or (planned and row in planned):
                 continue
             eligible_ns = max(eligible_ns, columns.held_ns[row])
             if eligible_ns > now_ns:
@@ -92,11 +117,11 @@ cdef class Survey:
                 self.occupied.append(row)
             else:
                 self.empty.append(row)
-        self.counts = [(counts[2 * group], counts[2 * group + 1]) for group in range(group_count)]
+        self.counts = [(counts_G[group].ready, counts_G[group].other) for group in range(group_count)]
 
     def without_recently_changed(self, Search search not None):
         """Return a copy of a search (the destination nodes for Pods) without the nodes whose consolidateAfter has not elapsed."""
         cdef Search other = search.copy()
-        for row in self.waiting:
+        for row in self.recently_changed:
             other.set_open(row, False)
         return other
