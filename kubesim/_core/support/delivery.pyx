@@ -1,9 +1,12 @@
 """The hot path of watch delivery. ``distribute`` turns changes of the store into watch events, and ``Cache`` applies the events to an
 informer's objects and calls its handlers.
 
-An event reaches about three caches and thirty handlers, but matters to only one or two. So handlers declare which fields they read. Each
-such field is *tracked* and gets a bit, and each change is reduced once to a *change mask*: the bits of the fields that differ. Versions of
-an object share their unchanged fields, so comparing identities is enough.
+An event reaches about thirty handlers, but matters to only one or two. So each handler declares which fields it reads:
+
+1. Each such field is *tracked*: it gets a bit, for example 8 for ``metadata.labels`` and 16 for ``status.phase``.
+2. Each event is reduced once to a *change mask*, which has the bits of the fields that differ. Versions of an object share their unchanged
+   fields, so comparing identities is enough.
+3. A handler is called only if the mask has one of its bits. A new phase sets bit 16, so a handler that reads only labels is skipped.
 
 Only the common case is here, in which an event's old object is the cached one. ``client/informer.py`` handles the other cases, and is the
 reference implementation.
@@ -22,7 +25,7 @@ cdef extern from "Python.h":
     PyObject *PyList_GET_ITEM(object, Py_ssize_t)  # borrowed
 
 cdef enum:
-    CHANGE = 1              # the bits of a change mask: the object was updated
+    UPDATED = 1             # the bits of a change mask: the object was updated
     ADDED = 2               # it was added
     DELETED = 4             # it was deleted
     FIRST_FIELD_BIT = 8     # tracked fields get the bits from this one to 1 << LAST_FIELD_SHIFT
@@ -97,7 +100,7 @@ cdef class TrackedFields:
     >>> fields.bit("a.b"), fields.bit("a.c"), fields.bit("d"), fields.bit("a.b")
     (8, 16, 32, 8)
 
-    An update of "a.c" gives CHANGE (1) plus that field's bit (16). An add gives ADDED (2), and a delete DELETED (4):
+    An update of "a.c" gives UPDATED (1) plus that field's bit (16). An add gives ADDED (2), and a delete DELETED (4):
 
     >>> one = {"a": {"b": 1, "c": 2}}
     >>> fields.changed(one, {"a": {**one["a"], "c": 3}}), fields.changed(None, one), fields.changed(one, None)
@@ -110,16 +113,16 @@ cdef class TrackedFields:
     """
 
     def __init__(self):
-        self.root = TrackedField("", CHANGE)
-        self.tracked_bits = CHANGE
+        self.root = TrackedField("", UPDATED)
+        self.tracked_bits = UPDATED
         self.masks = {}
 
     def bit(self, str path not None):
         """Start tracking the field at ``path``, such as "metadata.labels", and return its bit.
 
         A path with values, such as "status.phase=Succeeded|Failed", tracks only changes to or from those values. The value of a condition
-        is its status: "status.conditions.Ready=True". When all bits are in use, the result is CHANGE, the bit of any update, so the handler
-        is merely called more often than necessary.
+        is its status: "status.conditions.Ready=True". When all bits are in use, the result is UPDATED, the bit of any update, so the
+        handler is merely called more often than necessary.
         """
         cdef TrackedField field = self.root
         names, _, values = path.partition("=")
@@ -129,8 +132,8 @@ cdef class TrackedFields:
         field_bit = field.bit if value_set is None else field.value_bits.get(value_set, 0)
         if field_bit:
             return field_bit
-        if self.tracked_bits >> LAST_FIELD_SHIFT:
-            return CHANGE
+        if self.tracked_bits >> LAST_FIELD_SHIFT:  # the last bit is in use
+            return UPDATED
         field_bit = max(FIRST_FIELD_BIT, 1 << (<object> self.tracked_bits).bit_length())  # the next unused bit
         self.tracked_bits |= field_bit
         if value_set is None:
@@ -150,7 +153,7 @@ cdef class TrackedFields:
         return mask
 
     cpdef int64_t changed(self, object old, object new) except -1:
-        """Return the change mask: ``ADDED``, ``DELETED``, or for an update ``CHANGE`` plus the bits of the tracked fields that differ."""
+        """Return the change mask: ``ADDED``, ``DELETED``, or ``UPDATED`` plus the bits of the tracked fields that differ."""
         if old is None:
             return ADDED
         if new is None:
@@ -183,7 +186,7 @@ cdef int64_t _changed_bits(TrackedField parent, PyObject *old, PyObject *new) ex
         before, after = _child_value(old, field.name), _child_value(new, field.name)
         if before != after:  # an identical object has identical fields
             changed |= _changed_bits(field, before, after)
-    if parent.value_bits:
+    if parent.value_bits:  # some handlers track only changes to or from certain values
         if isinstance(<object>old, dict) or isinstance(<object>new, dict):  # a condition, whose value is its status
             old, new = _child_value(old, "status"), _child_value(new, "status")
         for values, bit in parent.value_bits.items():
@@ -218,7 +221,9 @@ cdef class FilteredHandler:
     cpdef bint accepts(self, int64_t changed, object obj) except -1:
         """Whether a change passes the filters. ``obj`` is the new state, or the last one of a deleted object."""
         cdef PyObject *spec
-        if not self.trigger_mask & changed or (self.required_nonempty is not None and not self.required_nonempty):
+        if not self.trigger_mask & changed:
+            return False
+        if self.required_nonempty is not None and not self.required_nonempty:
             return False
         if self.spec_field is None:
             return True
@@ -268,13 +273,13 @@ cdef class Cache:
         If ``while_any`` is given, the handler is called only while that dict is not empty.
         """
         cdef FilteredHandler filtered = self.wrap_handler(handler, handler if declared is None else declared, while_any)
-        cdef int64_t changed = self.changed
+        cdef int64_t outer_changed = self.changed  # restored below, since another handler may be running
         self.handlers.append(filtered)
         self.changed = ADDED
         for obj in list(self.objects.values()):
             if filtered.accepts(ADDED, obj):
                 handler(None, obj)
-        self.changed = changed
+        self.changed = outer_changed
 
     def add_keyed_handler(self, handler, dict while_any=None):
         """Like ``add_handler``, for ``handler(key, old, new)``. Keyed handlers maintain indexes, so they run before the others."""
@@ -288,7 +293,7 @@ cdef class Cache:
         mask = getattr(declared, "triggered_by", None)
         if mask is None:
             paths = getattr(declared, "looks_at", None)
-            mask = CHANGE | ADDED | DELETED if paths is None else self.tracked_fields.mask(tuple(paths))
+            mask = UPDATED | ADDED | DELETED if paths is None else self.tracked_fields.mask(tuple(paths))
         return FilteredHandler(mask, function, getattr(declared, "only_for", None), required_nonempty)
 
     def deliver(self, list events not None, Py_ssize_t start):
@@ -327,6 +332,7 @@ cdef class Cache:
         cdef Py_ssize_t position
         cdef FilteredHandler filtered
         cdef object obj = old if new is None else new
+        # ``accepts`` tests the mask too, but testing it here first saves a call for most handlers.
         for position in range(len(self.keyed_handlers)):
             filtered = self.keyed_handlers[position]
             if filtered.trigger_mask & self.changed and filtered.accepts(self.changed, obj):
@@ -336,6 +342,38 @@ cdef class Cache:
             if filtered.trigger_mask & self.changed and filtered.accepts(self.changed, obj):
                 filtered.function(old, new)
         return 0
+
+
+cdef inline object _resource_of(object value, dict by_type, str first_field, str second_field):
+    """Return the resource that ``by_type`` has for the two type fields of a stored value, or None."""
+    cdef LazyValue lazy
+    if isinstance(value, LazyValue):
+        lazy = <LazyValue> value
+        return by_type.get((lazy.constant_field(first_field), lazy.constant_field(second_field)))
+    if isinstance(value, dict):
+        return by_type.get(((<dict> value).get(first_field), (<dict> value).get(second_field)))
+    return None  # not an API object
+
+
+cdef inline int _append_events(KeyValue change, KeyValue previous, dict selections, object event_of, dict woken_selections) except -1:
+    """Append the event for one change to each selection that it matches. ``previous`` is None if the key did not exist before."""
+    cdef object value = value_of(change)  # None for a delete
+    cdef object old, selection, matches, event, tombstone = None
+    for selection in selections.values():
+        matches = selection.matches
+        if matches is None and value is not None:  # the common case: no selectors, and not a delete
+            old = None if previous is None else value_of(previous)
+            event = Event("ADDED" if old is None else "MODIFIED", value, old, change.mod_revision)
+        else:
+            event = event_of(change, matches, tombstone)
+            if event is None:
+                continue
+            if (<Event?> event).type == "DELETED":
+                tombstone = (<Event> event).obj
+        (<Event> event).key = _key_of((<Event> event).obj)  # computed now, while the object is still in the CPU's cache
+        selection.events.append(event)
+        woken_selections[selection] = None
+    return 0
 
 
 def distribute(
@@ -359,46 +397,27 @@ def distribute(
     """
     cdef KeyValue change, previous
     cdef str first_field = type_fields[0], second_field = type_fields[1]
-    cdef object value, typed_value, kind, old, selection, matches, event, tombstone
+    cdef object value, kind
     cdef dict selections
+    cdef bint is_delete
     for change in changes:
         previous = change.older
         if previous is not None and previous.version == 0:  # version 0 marks a delete, so the key did not exist before
             previous = None
-        # A delete has no value, so its type is read from the previous record.
-        typed_value = change.stored_value if change.stored_value is not None or previous is None else previous.stored_value
-        if isinstance(typed_value, LazyValue):
-            if skips_lazy_values:
-                continue
-            kind = by_type.get(
-                ((<LazyValue> typed_value).constant_field(first_field), (<LazyValue> typed_value).constant_field(second_field))
-            )
-        elif isinstance(typed_value, dict):
-            kind = by_type.get(((<dict> typed_value).get(first_field), (<dict> typed_value).get(second_field)))
-        else:
-            continue  # not an API object
+
+        # Find the resource. A delete has no value, so its type is read from the previous record.
+        is_delete = change.stored_value is None
+        value = previous.stored_value if is_delete and previous is not None else change.stored_value
+        if skips_lazy_values and isinstance(value, LazyValue):
+            continue
+        kind = _resource_of(value, by_type, first_field, second_field)
         if kind is None:
             continue
-        if typed_value is change.stored_value and isinstance(typed_value, dict) and not (<dict> typed_value)["metadata"]["resourceVersion"]:
+
+        if not is_delete and isinstance(value, dict) and not (<dict> value)["metadata"]["resourceVersion"]:
             on_missing_version(change)
         if kind in callbacks_by_kind:
             callbacks_by_kind[kind](change)
         selections = selections_of.get(kind)
-        if not selections:
-            continue
-        value = value_of(change)
-        tombstone = None
-        for selection in selections.values():
-            matches = selection.matches
-            if matches is None and value is not None:
-                old = None if previous is None else value_of(previous)
-                event = Event("ADDED" if old is None else "MODIFIED", value, old, change.mod_revision)
-            else:
-                event = event_of(change, matches, tombstone)
-                if event is None:
-                    continue
-                if (<Event?> event).type == "DELETED":
-                    tombstone = (<Event> event).obj
-            (<Event> event).key = _key_of((<Event> event).obj)  # computed now, while the object is still in the CPU's cache
-            selection.events.append(event)
-            woken_selections[selection] = None
+        if selections:
+            _append_events(change, previous, selections, event_of, woken_selections)

@@ -1,9 +1,12 @@
 # cython: overflowcheck=False
-"""Lazily built Kubernetes Events, and the *sinks* that take them from a recorder in place of create requests.
+"""Kubernetes Events that are built only when they are read. Half of a cluster's writes are new Events, and few are ever read.
 
-Half of a cluster's writes are new Events, and few are ever read. A ``LazyEvent`` holds a shared template and the values that vary, and the
-store builds its dict on the first read. The result must equal that of a create request for the same Event, which
-``tests/apiserver/test_event_sink.py`` checks.
+1. A recorder makes a ``LazyEvent``: a shared ``EventTemplate`` plus the few values that vary, such as the involved object.
+2. Instead of sending a create request, it hands the Event to a *sink*. A ``ServerSink`` writes it to the store. A ``BatchingSink``
+   collects Events for a remote apiserver.
+3. The store calls ``LazyEvent.build`` on the first read, to get the Event's dict.
+
+The result must equal that of a create request for the same Event, which ``tests/apiserver/test_event_sink.py`` checks.
 """
 
 cimport cython
@@ -30,7 +33,7 @@ cdef class EventTemplate:
         self.namespace = namespace
         self.prototype = prototype
         self.fields = fields
-        self.write_labels = (user, "create", "events", "")
+        self.write_labels = (user, "create", "events", "")  # (user, verb, resource, subresource)
 
 
 @cython.final
@@ -62,6 +65,7 @@ cdef class LazyEvent(LazyValue):
         })
 
     cdef object constant_field(self, str field):
+        """Return a field that is the same for all Events of the template, such as ``kind``, without building the Event."""
         return self.template.prototype[field]
 
     cdef uint64_t content_hash(self, Fingerprint fingerprint, int64_t revision) except? 0:
@@ -71,9 +75,11 @@ cdef class LazyEvent(LazyValue):
         """
         cdef EventTemplate template = self.template
         cdef const uint8_t* name = <const uint8_t*> PyBytes_AS_STRING(self.key) + self.name_start
-        cdef char[36] uid
+        cdef char[36] uid  # the uid as text
         cdef Py_ssize_t index
-        cdef uint64_t total
+        cdef uint64_t metadata_sum, total
+        # A dict's hash is ``hash_mapping(number of entries, sum of their hashes)``, so partial sums can be cached. The template caches
+        # the sum for its constant fields, and the hash of the last involvedObject, which is the first of ``values``.
         if not template.constant_hash:
             for field, value in template.prototype.items():
                 if field != "metadata" and field not in template.fields:
@@ -81,14 +87,17 @@ cdef class LazyEvent(LazyValue):
         if template.involved_object is not self.values[0]:
             template.involved_object_hash = fingerprint.hash_entry(template.fields[0], self.values[0])
             template.involved_object = self.values[0]
+
+        # Sum the five entries of the metadata. The name and the uid are hashed from their bytes, to avoid creating strings.
         write_uuid(uid, self.uid)
-        # A dict's hash is derived from the sum of its entries' hashes. First sum the five entries of the metadata.
-        total = hash_entry(fingerprint.hash_cached("name"), hash_bytes(TEXT, name, len(self.key) - self.name_start))
-        total += hash_entry(fingerprint.hash_cached("uid"), hash_bytes(TEXT, <const uint8_t*> uid, 36))
-        total += fingerprint.hash_entry("namespace", template.namespace) + fingerprint.hash_entry("resourceVersion", f"{revision}")
-        total += fingerprint.hash_entry("creationTimestamp", rfc3339(self.time_ns))
-        # Then sum the entries of the Event itself.
-        total = hash_entry(fingerprint.hash_cached("metadata"), hash_mapping(5, total))
+        metadata_sum = hash_entry(fingerprint.hash_cached("name"), hash_bytes(TEXT, name, len(self.key) - self.name_start))
+        metadata_sum += hash_entry(fingerprint.hash_cached("uid"), hash_bytes(TEXT, <const uint8_t*> uid, 36))
+        metadata_sum += fingerprint.hash_entry("namespace", template.namespace)
+        metadata_sum += fingerprint.hash_entry("resourceVersion", f"{revision}")
+        metadata_sum += fingerprint.hash_entry("creationTimestamp", rfc3339(self.time_ns))
+
+        # Sum the entries of the Event itself.
+        total = hash_entry(fingerprint.hash_cached("metadata"), hash_mapping(5, metadata_sum))
         total += template.constant_hash + template.involved_object_hash
         for index in range(1, len(self.values)):
             total += fingerprint.hash_entry(template.fields[index], self.values[index])
@@ -188,10 +197,11 @@ cdef class ServerSink(EventSink):
         self.invalidate()
 
     def invalidate(self):
-        """Forget which templates were admitted."""
+        """Forget which templates were admitted. Each template holds the token under which it was admitted, so a new token is enough."""
         self.admission_token = object()
 
     cdef bint accepts(self, LazyEvent event) except -1:
+        """Return whether an Event may skip the pipeline: its template is admitted, and its strings and name are valid."""
         cdef EventTemplate template = event.template
         if template.admission_token is not self.admission_token:
             limits = self.admit(event.request().obj)
@@ -207,21 +217,25 @@ cdef class ServerSink(EventSink):
 
     cdef int64_t assign_identity(self, LazyEvent event) except -1:
         """Give an Event its etcd key and uid, and return its lease ID. Return 0 if the Event needs the pipeline."""
-        cdef int64_t lease = self.lease.current() if self.accepts(event) else 0
+        if not self.accepts(event):
+            return 0
+        cdef int64_t lease = self.lease.current()
         if lease:
-            event.key = event.template.prefix + event.key
+            event.key = event.template.prefix + event.key  # until now, ``key`` was only the Event's name
             event.name_start = len(event.template.prefix)
             self.uids.draw_uuid(event.uid)
         return lease
 
     cdef bint put(self, LazyEvent event) except -1:
         cdef int64_t lease = self.assign_identity(event)
-        cdef int64_t revision = self.store.compare_and_put(event.key, event, 0, lease) if lease else 0
+        if not lease:
+            return False
+        cdef int64_t revision = self.store.compare_and_put(event.key, event, 0, lease)  # fails, with 0, if the key exists
         if revision:
             # Attach the key to the lease. A shared lease gets so few keys that its list never needs pruning.
             self.leases.by_id[lease].keys.append(event.key)
             self.committed(event, revision)
-        return lease != 0
+        return True
 
     def writes(self, list events not None):
         """Return the etcd writes for ``events``, stopping at the first Event that needs the pipeline.
