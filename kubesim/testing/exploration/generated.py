@@ -36,6 +36,10 @@ class GeneratedValues:
         reference, state = reference.renamed(self._patterns), state.renamed(self._patterns)
         return reference.differences(state, self._mask) or list(self._broken_copies(reference, state))
 
+    def renamed(self, state: State) -> State:
+        """Return ``state`` with the names that ``differences`` uses for its objects."""
+        return state.renamed(self._patterns)
+
     def _broken_copies(self, reference: State, state: State) -> Iterator[Difference]:
         """Yield a difference for each field that should contain a copy of a generated value, but has another value."""
         reported: set[Field] = set()

@@ -68,7 +68,8 @@ def late_timers(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]:
         if found is not None:
             write, delay_ns = found
             delay = format_duration(round(delay_ns / MINUTE) * MINUTE)
-            description = f"{write.user} would {write.verb} {display_name(write.obj)} about {delay} after step {count}"
+            moment = f"step {count}" if count < trace.step else "the last step"
+            description = f"{write.user} would {write.verb} {display_name(write.obj)} about {delay} after {moment}"
             yield "late-timer", f"{description}, but the scenario does not wait so long, and no fault is tried there; add a step that waits"
             return
 

@@ -46,6 +46,26 @@ class Reference:
         """Return whether ``state`` equals the reference's state, apart from generated names and values."""
         return not self.state.differences(state) or not self._generated_values.differences(self.state, state)
 
+    def differences_between(self, expected: State, state: State) -> list[Difference]:
+        """Return how two states differ, apart from generated names and values."""
+        return self._generated_values.differences(expected, state)
+
+    def hidden_by_timers(self, step: int, expected: State, state: State, trace: Trace) -> list[Difference]:
+        """Return the differences after ``step`` that went away only because the controller changes those objects again later.
+
+        Example: a controller scales down at night and up in the morning. A run that skips the night agrees with the reference in the
+        morning, although it never had the ``expected`` state. ``trace`` shows how the run with ``state`` went on.
+        """
+        values = self._generated_values
+        history = values.renamed(state.written_after(step, trace))
+        unreached = [(each, paths) for each in values.differences(expected, state) if (paths := _unreached_paths(each, history))]
+        if not unreached:
+            return []
+        later = self._state_an_hour_later
+        rewritten = values.renamed(later.written_after(step, later.trace))
+        changed = {each.name: _paths(each) for each in values.differences(expected, later) if rewritten.fields_of(each.name)}
+        return [each for each, paths in unreached if paths & changed.get(each.name, set())]
+
     def differences(self, run: Run) -> list[Difference]:
         """Return the differences that no fault-free run shows too, and that remain after another hour."""
         state = run.state()
@@ -87,6 +107,22 @@ def end_state(setup: Setup, lingers: bool = False) -> State | None:
         if lingers and run.finding is None:
             run.linger()
         return run.state() if run.finding is None else None
+
+
+def _paths(difference: Difference) -> set[str]:
+    """Return the paths of the fields that differ. The empty path stands for the number of objects."""
+    return {path for path, _, _ in difference.fields} or {""}
+
+
+def _unreached_paths(difference: Difference, history: State) -> set[str]:
+    """Return those of ``_paths`` that have their expected value in none of the object versions in ``history``."""
+    versions = history.fields_of(difference.name)
+    if difference.fields:
+        return {path for path, expected, _ in difference.fields if all(each.get(path) != expected for each in versions)}
+    if len(difference.found) < len(difference.expected):
+        return set() if versions else {""}
+    is_deleted = any(meta.uid_of(obj) in history.trace.deletions for obj in difference.found)
+    return set() if is_deleted else {""}
 
 
 def _was_never_due(run: Run, reference: State, difference: Difference) -> bool:

@@ -131,6 +131,7 @@ class Coverage:
         accepted: How many runs had each accepted finding.
         warnings: What is no failure but worth knowing, by name: faults of the framework, single errors without faults, and what
             could not be checked in a program.
+        uncompared: Runs whose state after a step differed in a way that could not be checked; see the warnings ``not-compared/...``.
     """
 
     writes: int = 0
@@ -146,11 +147,13 @@ class Coverage:
     failed: Counter[str] = field(default_factory=Counter)
     accepted: Counter[str] = field(default_factory=Counter)
     warnings: dict[str, str] = field(default_factory=dict)
+    uncompared: int = 0
 
     def __str__(self) -> str:
         verdict = f"{len(self.failed)} finding(s)" if self.failed else "no new violation" if self.accepted else "no violation"
         places = f"{self.writes} writes{f', {self.reads} reads' if self.reads else ''} and {self.events} events"
-        gaps = (f"; {getattr(self, name)} {name}" for name in ("inconclusive", "unreached", "skipped", "excluded") if getattr(self, name))
+        gap_names = ("inconclusive", "uncompared", "unreached", "skipped", "excluded")
+        gaps = (f"; {getattr(self, name)} {name}" for name in gap_names if getattr(self, name))
         lines = [fill(f"{verdict} in {self.runs} runs ({self.combinations} combinations) over {places}{''.join(gaps)}", WIDTH)]
         for heading, counts in (("findings", self.failed), ("accepted", self.accepted), ("faults", dict(sorted(self.faults.items())))):
             lines += [f"{heading}:", *(f"  {count:5} {name}" for name, count in counts.items())] if counts else []

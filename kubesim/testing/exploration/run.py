@@ -37,6 +37,7 @@ Scenario = Callable[[Cluster], object]
 Invariant = Callable[[Cluster], object]
 VARIATION_NS = 17 * SECOND  # each variation starts this much later than the previous one
 RECOVERY_NS = 20 * MINUTE  # added to the scenario's timeouts in a run with faults: more than the longest back-off
+STEADY_NS = 10 * SECOND  # a state that has lasted this long is more than a passing phase of a reconcile
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +118,9 @@ class Run:
         is_held: Whether a fault has stalled one of the controller's watches until a later step.
         unseen_steps: The steps during which the controller was crashed or paused.
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
+        step_ends_ns: The time at which each step ended.
+        steady_steps: In a run without faults, the steps at whose end the cluster had converged, or was unchanged for ``STEADY_NS``.
+        uncompared: A warning for each step whose state differs from the run without faults, if that could not be confirmed or refuted.
     """
 
     def __init__(self, setup: Setup, plan: Plan = ()) -> None:
@@ -126,6 +130,9 @@ class Run:
         self.scenario_ran_ahead = self.is_interrupted = self.is_watch_stalled = False
         self.missed_steps = range(0)
         self.step_states: dict[int, State] = {}
+        self.step_ends_ns: list[int] = []
+        self.steady_steps: set[int] = set()
+        self.uncompared: list[Finding] = []
         self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # invariants that only ever raised 404
         cluster = self.cluster = ExploredCluster(config=_config_of(setup))
         cluster._exploration_run = self
@@ -256,11 +263,18 @@ class Run:
         finally:
             self.scenario_ran_ahead |= bool(trace.hit_count) and not self.cluster.converged
             self._reseed_uids(self.setup.config.seed, f"after/{trace.step}")
-            if trace.hit_count or not self.plan:
-                self.step_states[trace.step] = self.state()
-            trace.step_revisions.append(self.cluster.parts.store.revision)
+            self._record_end_of_step()
         if trace.step == self.setup.steps:
             raise _Stop
+
+    def _record_end_of_step(self) -> None:
+        trace, now_ns = self.trace, self.cluster.kernel.now_ns
+        if trace.hit_count or not self.plan:
+            self.step_states[trace.step] = self.state()
+        if not self.plan and (now_ns - self._supervisor.progress.time_ns >= STEADY_NS or self.cluster.converged):
+            self.steady_steps.add(trace.step)
+        self.step_ends_ns.append(now_ns)
+        trace.step_revisions.append(self.cluster.parts.store.revision)
 
     def _inject(self, fault: Injection) -> None:
         self.trace.on_fault(f"{fault.kind} of {fault.user}")

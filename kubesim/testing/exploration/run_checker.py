@@ -9,8 +9,9 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 
-from kubesim.cluster.custom.contract import OperatorError
+from kubesim.cluster.custom.contract import TIMER_NS_MAX, OperatorError
 from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.kernel.time import HOUR
 from kubesim.testing.exploration import oracles, programs
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import name_patterns
@@ -20,7 +21,19 @@ from kubesim.testing.exploration.plan import Plan
 from kubesim.testing.exploration.reference import Reference, end_state
 from kubesim.testing.exploration.report import Finding, Violation
 from kubesim.testing.exploration.run import NeedsWallClock, Run, Setup
+from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import display_name
+
+NEVER_CONVERGES = (
+    "It cannot be checked, because the scenario fails or does not converge when it is cut off there, even without faults. If the "
+    "controller works periodically, follow that step with one that suspends the work and keeps its objects."
+)
+CHANGES_AGAIN = (
+    "It cannot be checked, because a timer of the controller changes that object again before a late controller would be ruled out. "
+    "Check it with an invariant, or let the state last for more than an hour after the step."
+)
+OTHER_COURSE = "It cannot be checked, because the fault made the scenario itself take another course."
+PERIODIC_HINT = "hint: If the controller works periodically, end the scenario with a step that suspends the work and keeps its objects."
 
 
 class RunChecker:
@@ -44,8 +57,10 @@ class RunChecker:
                 setup = replace(setup, wall_clock_ns=needed.args[0])
         self.reference.prepare()
         self.setup, self.trace = run.setup, run.trace
-        steps = sorted({action.step - 1 for action in run.trace.scenario_writes} - {-1})
-        self._step_states = {step: run.step_states[step] for step in steps}  # only steps after which the scenario writes again
+        self._step_states = {step: run.step_states[step] for step in _steps_to_compare(run)}
+        self._steady_steps = run.steady_steps
+        # Cutting the scenario off at this step or later leaves it whole. ``Run.play`` adds a final step that only converges.
+        self._last_step = max([run.trace.step - 2, *(action.step for action in run.trace.scenario_writes)])
 
     def _run_fault_free(self, setup: Setup) -> Run:
         run = Run(setup)
@@ -65,7 +80,7 @@ class RunChecker:
         serious = [finding for finding, is_serious in failures if is_serious]
         if run.finding is not None:
             is_explained = run.finding.oracle == "convergence"
-            raise run.violation(serious[0] if serious and is_explained else run.finding)
+            raise run.violation(serious[0] if serious and is_explained else _with_periodic_hint(run, run.finding))
         for error in filter(None, run.unchecked.values()):
             raise run.violation(Finding("invariant", f"an invariant never found its object: {error}", cause=error))
         findings = [*(serious or self._check_idleness(run, health)), oracles.stuck(run.state()), oracles.leaked(run.state())]
@@ -131,24 +146,54 @@ class RunChecker:
             return run.finding or oracles.lost(reference.state, run.state())
         steps = reference.setup.steps
         state = f"the state after step {steps}" if steps else "the end state"
-        kinds = {display_name(each.obj).partition(" ")[0] for each in (*self.trace.controller_writes, *run.trace.controller_writes)}
-        finding = Finding("end-state", f"{state} differs from that of the run without faults", symptom=symptom_of(differences, kinds))
+        symptom = symptom_of(differences, self._written_kinds(run))
+        finding = Finding("end-state", f"{state} differs from that of the run without faults", symptom=symptom)
         stuck = None if oracles.stuck(reference.state) else oracles.stuck(run.state())
         return (stuck or finding)._replace(differences=differences)
 
     def _check_step_states(self, run: Run) -> Violation | None:
-        """Compare the state after each step, since a later step may hide a difference.
-
-        The controller may only be late, so a difference is confirmed by a run that stops at that step and converges.
-        """
+        """Compare the state after each step, since a later step or a timer may hide a difference."""
         for step, expected in self._step_states.items():
             state = run.step_states.get(step)
             if state is None or step in run.missed_steps or not expected.differences(state):
                 continue
-            reference = self._prefix_reference(step + 1)
-            if reference is not None and not reference.resembles(state) and (violation := self._attempt_prefix(reference, run.plan)):
+            if violation := self._check_step(run, step, expected, state):
                 return violation
         return None
+
+    def _check_step(self, run: Run, step: int, expected: State, state: State) -> Violation | None:
+        """Return a violation if the difference after a step lasts. If that cannot be decided, add a warning to ``run.uncompared``.
+
+        The controller may only be late, so a difference is confirmed by a run that stops at that step and converges.
+        """
+        reference = self.reference if step >= self._last_step else self._prefix_reference(step + 1)
+        if reference is None:
+            self._note_uncompared(run, step, self.reference.differences_between(expected, state), NEVER_CONVERGES)
+            return None
+        continued = run
+        if reference is not self.reference and not reference.resembles(state):
+            continued, violation = self._attempt_prefix(reference, run.plan)
+            if violation is not None:
+                return violation
+        if not reference.is_comparable(continued):
+            self._note_uncompared(run, step, reference.differences_between(expected, state), OTHER_COURSE)
+        elif step in self._steady_steps:
+            self._note_uncompared(run, step, reference.hidden_by_timers(step, expected, state, continued.trace), CHANGES_AGAIN)
+        return None
+
+    def _note_uncompared(self, run: Run, step: int, differences: list[Difference], reason: str) -> None:
+        if not differences:
+            return
+        kinds = self._written_kinds(run)
+        symptom = symptom_of(differences, kinds)
+        example = next(each for each in differences if symptom_of([each], kinds) in symptom.split(","))
+        state = f"the state after step {step + 1}" if step < self.trace.step - 1 else "the end state"
+        summary = f"{state} differs under a fault, which may be a bug or a delay ({' '.join(str(example).split())}). {reason}"
+        run.uncompared.append(Finding("not-compared", summary, symptom=symptom))
+
+    def _written_kinds(self, run: Run) -> set[str]:
+        """Return the kinds that the controllers write, in ``run`` or without faults."""
+        return {display_name(each.obj).partition(" ")[0] for each in (*self.trace.controller_writes, *run.trace.controller_writes)}
 
     def _prefix_reference(self, steps: int) -> Reference | None:
         """Return the reference for a scenario that is cut off after ``steps`` steps, or None if that run fails."""
@@ -161,13 +206,13 @@ class RunChecker:
                 reference.prepare()
         return self._prefixes[steps]
 
-    def _attempt_prefix(self, reference: Reference, plan: Plan) -> Violation | None:
-        """Run the cut-off scenario of ``reference`` with the faults of ``plan``, and return its violation or None."""
+    def _attempt_prefix(self, reference: Reference, plan: Plan) -> tuple[Run, Violation | None]:
+        """Run the cut-off scenario of ``reference`` with the faults of ``plan``. Return the run, and its violation or None."""
         run = Run(reference.setup, plan)
         with run.cluster:
             run.play()
             finding = run.finding or self._check_end_state(reference, run)
-            return finding and run.violation(finding)
+            return run, finding and run.violation(finding)
 
     def _attempt_with_convergence(self, plan: Plan) -> Violation | None:
         """Find out whether an assertion of the scenario fails even if the controller has time to recover."""
@@ -180,3 +225,26 @@ class RunChecker:
     def _passes_with_convergence(self) -> bool:
         """Whether the scenario passes without faults if each step also waits until the cluster has converged."""
         return end_state(replace(self.setup, converges_after_each_step=True)) is not None
+
+
+def _steps_to_compare(run: Run) -> list[int]:
+    """Return the steps of the run without faults whose states are compared, in order.
+
+    A step is left out if nothing is written until a compared step ends, at most an hour later. A difference that is gone by then would
+    count as a delay anyway.
+    """
+    steps_with_writes = {write.step for write in run.trace.writes}
+    steps: list[int] = []
+    for step in reversed(range(run.trace.step)):
+        if not steps or step + 1 in steps_with_writes or run.step_ends_ns[steps[-1]] - run.step_ends_ns[step] > HOUR:
+            steps.append(step)
+    return steps[::-1]
+
+
+def _with_periodic_hint(run: Run, finding: Finding) -> Finding:
+    """Add a hint to a finding if the cluster did not converge because the controller was still writing."""
+    writes = run.trace.controller_writes
+    if finding.oracle != "convergence" or not writes or run.cluster.kernel.now_ns - writes[-1].time_ns > TIMER_NS_MAX:
+        return finding
+    headline, newline, details = finding.summary.partition("\n")
+    return finding._replace(summary=f"{headline}\n{PERIODIC_HINT}{newline}{details}")

@@ -128,6 +128,7 @@ class Search:
         coverage.runs += 1
         coverage.faults.update(each.kind for each in outcome.plan)
         coverage.unreached += outcome.gap == "unreached"
+        coverage.uncompared += outcome.gap == "uncompared"
         coverage.inconclusive += outcome.gap in ("inconclusive", "unrepeated")
         for warning in outcome.warning_findings:
             replay = encode(self._checker.setup.config.seed, outcome.plan)

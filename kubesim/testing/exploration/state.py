@@ -74,6 +74,18 @@ class State:
             self._renamed[patterns] = State(self.objects, self.trace, self.ignore, patterns)
         return self._renamed.get(patterns, self)
 
+    def written_after(self, step: int, trace: Trace) -> "State":
+        """Return a State of every version of an object that the controllers wrote in ``trace`` after ``step``."""
+        versions: dict[str, list[Object]] = {resource: [] for resource in self.objects}
+        for write in trace.controller_writes:
+            if write.step > step and write.resource in versions:
+                versions[write.resource].append(write.obj)
+        return State(versions, trace, self.ignore)
+
+    def fields_of(self, name: str) -> list[dict[str, str]]:
+        """Return the normalized fields of each object whose normalized name is ``name``."""
+        return [dict(fields) for resource in sorted(self._written) for fields, _ in self._objects_by_name(resource).get(name, ())]
+
     @cached_property
     def live(self) -> dict[str, Object]:
         """The objects by uid."""

@@ -28,7 +28,7 @@ class Outcome(NamedTuple):
 
     plan: Plan
     violation: Violation | None = None
-    gap: Literal["", "unreached", "inconclusive", "unrepeated"] = ""  # why the run neither passed nor failed
+    gap: Literal["", "unreached", "inconclusive", "unrepeated", "uncompared"] = ""  # why the run neither passed nor failed
     extensions: tuple[Plan, ...] = ()  # each adds a fault from the run's own trace, so it also reaches the requests of recovery
     repeats: tuple[Plan, ...] = ()  # the extension whose fault hits the retry of the last one
     warning_findings: tuple[Finding, ...] = ()  # warnings about a run that passed
@@ -64,7 +64,8 @@ class Trials:
         if not self._checker.reference.is_comparable(run):
             return Outcome(plan, gap="inconclusive")
         outcome = self._with_extensions(run) if 0 < len(plan) < FAULTS_MAX and not any(each.through for each in plan) else Outcome(plan)
-        return outcome._replace(warning_findings=tuple(oracles.surplus(self._checker.trace, run.trace, run.setup.ignore)))
+        warnings = (*run.uncompared, *oracles.surplus(self._checker.trace, run.trace, run.setup.ignore))
+        return outcome._replace(gap="uncompared" if run.uncompared else "", warning_findings=warnings)
 
     def _is_misplaced(self, run: Run) -> bool:
         return not self._checker.reference.is_deterministic and programs.is_misplaced(run, self._checker.trace)

@@ -1,0 +1,91 @@
+"""explore compares the state after every step, and names the differences that it cannot check."""
+
+from datetime import datetime
+
+import pytest
+
+from kubesim import ApiError
+from kubesim.testing import explore
+from tests.testing.controllers.kit import definition, delete, ensure, for_site, make, set_status, site, violation
+
+CREATE_FAULTS = {"faults": "internal-error:create", "budget": 0, "nodes": 1}
+
+
+def age_minutes(client, obj):
+    return (datetime.fromisoformat(client.now) - datetime.fromisoformat(obj["metadata"]["creationTimestamp"])).total_seconds() // 60
+
+
+def scenario_of(reconcile, *steps):
+    """A scenario of steps, each a duration to wait or a function of the cluster."""
+
+    def scenario(cluster):
+        cluster.apply(definition(), site())
+        cluster.add_controller("Site", for_site(reconcile))
+        for step in steps:
+            step(cluster) if callable(step) else cluster.run_for(step)
+
+    return scenario
+
+
+def night_shift(minutes, swallows_errors):
+    """A controller that keeps a ConfigMap for the first minutes of a Site."""
+
+    def reconcile(client, obj):
+        left = minutes - age_minutes(client, obj)
+        if left <= 0:
+            return client.get("ConfigMap", "night") and client.delete("ConfigMap", "night") and None
+        try:
+            ensure(client, make("ConfigMap", "night", obj))
+        except ApiError:
+            if not swallows_errors:
+                raise
+        return f"{left:.0f}m"
+
+    return reconcile
+
+
+def test_the_state_between_two_waits_is_compared():
+    found = violation(scenario_of(night_shift(480, True), "2h", "8h"), **CREATE_FAULTS)
+    assert found.summary.startswith("the state after step 1 differs") and found.name == "end-state/ConfigMap-missing/create-configmaps"
+    covered = explore(scenario_of(night_shift(480, False), "2h", "8h"), **CREATE_FAULTS)
+    assert (covered.runs, covered.uncompared, covered.warnings) == (1, 0, {})
+
+
+@pytest.mark.parametrize(("minutes", "waits"), [(30, ["15m", "1h"]), (30, ["15m"]), (2, ["1m", "5m"]), (2, ["1m"])])
+def test_a_difference_that_a_timer_hides_is_named(minutes, waits):
+    covered = explore(scenario_of(night_shift(minutes, True), *waits), **CREATE_FAULTS)
+    assert covered.uncompared == 1 and "; 1 uncompared" in str(covered)
+    assert "ConfigMap default/night: expected 1, found 0" in covered.warnings["not-compared/ConfigMap-missing"]
+
+
+def test_a_controller_that_is_only_late_gets_no_warning():
+    covered = explore(scenario_of(night_shift(30, False), "30s", "1h"), faults="crash", budget=0, nodes=1)
+    assert (covered.runs, covered.uncompared, covered.warnings) == (1, 0, {})
+
+
+def periodic(client, obj):
+    """Make a ConfigMap every five minutes, and a second one if the response is lost."""
+    name = f"tick-{age_minutes(client, obj) // 5:.0f}"
+    if obj["spec"].get("suspend"):
+        return None
+    try:
+        ensure(client, make("ConfigMap", name, obj))
+    except ApiError:
+        client.create(make("ConfigMap", f"{name}-retry", obj))
+    set_status(client, obj, last=name)
+    return "5m"
+
+
+def test_a_step_that_never_converges_is_named_and_suspending_finds_the_bug():
+    options = {"faults": "lost-answer:create", "budget": 0, "nodes": 1}
+    covered = explore(scenario_of(periodic, "1m", delete), **options)
+    assert (covered.runs, covered.uncompared) == (1, 1)
+    warning = covered.warnings["not-compared/ConfigMap-extra"]
+    assert "after step 1" in warning and "tick-0-retry" in warning and "suspends" in warning and "replay: v1:0+lost-answer" in warning
+    suspended = scenario_of(periodic, "1m", lambda cluster: cluster.apply(site(suspend=True)))
+    assert violation(suspended, **options).name == "end-state/ConfigMap-extra/create-configmaps"
+
+
+def test_a_periodic_controller_that_is_never_suspended_fails_with_a_hint():
+    found = violation(scenario_of(periodic, "1m"), nodes=1)
+    assert found.name == "convergence" and "suspends the work" in found.summary
