@@ -92,6 +92,23 @@ def test_copies_of_a_generated_value_stay_equal_also_encoded_and_embedded():
     explore(scenario(True), faults="crash-after", budget=0)
 
 
+@pytest.mark.parametrize(("kind", "field"), [("Secret", "data"), ("ConfigMap", "binaryData")])
+def test_base64_is_compared_and_shown_as_text(kind, field):
+    def scenario(text_of):
+        @for_site
+        def reconcile(client, obj):
+            if client.now < "2026-01-01T00:05":  # a fixed time, which a run with a later start reaches too
+                return "1s"
+            ensure(client, make(kind, "state", obj, **{field: {"at": b64encode(text_of(client.now).encode()).decode(), "key": "/w=="}}))
+
+        return story(reconcile, pause="6m")
+
+    options = {"faults": "crash-before", "budget": 0, "nodes": 1}
+    assert explore(scenario(lambda now: f"since {now}"), **options).runs == 1
+    [difference] = violation(scenario(lambda now: "late" if now >= "2026-01-01T00:05:02" else "on time"), **options).differences
+    assert difference.fields == [(f"{field}.at", "'on time'", "'late'")]
+
+
 def test_random_names_are_compared_by_their_form():
     def scenario(counts_first):
         @for_site

@@ -1,7 +1,9 @@
 """Flattens objects into (path, value) pairs, and applies the ``ignore`` patterns of ``explore``, which leave fields out of a comparison."""
 
 import re
+from base64 import b64decode
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Any
@@ -9,6 +11,7 @@ from typing import Any
 from kubesim.types import Object
 
 ORDERED = ("args", "command")  # other lists of plain values are compared as multisets
+BASE64_FIELDS = {"Secret": "data", "ConfigMap": "binaryData"}  # by kind of the core group
 _PATTERN = re.compile(r"(?:(?P<kind>[A-Z]\w*)(?:/(?P<name>[^:]+))?(?:[:.]|$))?\.?(?P<path>.*)")
 
 
@@ -50,10 +53,25 @@ class Ignore:
         return "" in self._paths(obj)
 
     def fields(self, obj: Object) -> list[tuple[str, Any]]:
-        """The fields of an object that are not ignored."""
+        """The fields of an object that are not ignored. Text that the API stores in base64 is decoded."""
         paths = self._paths(obj)
         pattern = rf"(?:{'|'.join(paths)})(?:$|[.\[])"
-        return [] if "" in paths else [field for field in flatten(obj) if not _matches(pattern, field[0])]
+        return [] if "" in paths else [field for field in flatten(_decoded(obj)) if not _matches(pattern, field[0])]
+
+
+def _decoded(obj: Object) -> Object:
+    """Decode the data of a Secret or ConfigMap, so that times and generated names are recognized in it."""
+    field = BASE64_FIELDS.get(obj.get("kind", ""))
+    if field is None or obj.get("apiVersion") != "v1" or not obj.get(field):
+        return obj
+    return {**obj, field: {key: _decoded_text(value) for key, value in obj[field].items()}}
+
+
+def _decoded_text(value: str | None) -> str | None:
+    """Decode base64. Binary data stays encoded."""
+    with suppress(ValueError):
+        return value and b64decode(value, validate=True).decode()
+    return value
 
 
 @lru_cache(maxsize=4096)

@@ -5,9 +5,7 @@ between these runs counts as generated.
 """
 
 import re
-from base64 import b64decode
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from itertools import permutations
 
 from kubesim.api import meta
@@ -73,14 +71,7 @@ def _is_copied(originals: list[str], copies: list[str]) -> bool:
 
 
 def _values(state: State, field: Field) -> list[str]:
-    return [_decode_secret(obj["kind"], field[1], value.strip("'\"")) for obj, value in state.values(*field)]
-
-
-def _decode_secret(kind: str, path: str, value: str) -> str:
-    with suppress(ValueError):
-        if kind == "Secret" and path.startswith("data."):
-            return b64decode(value, validate=True).decode()
-    return value
+    return [value.strip("'\"") for _, value in state.values(*field)]
 
 
 def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePattern, ...]:
