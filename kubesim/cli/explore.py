@@ -64,13 +64,18 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
         raise BadInput(str(error)) from None
     except testing.Violation as violation:
         if violation.oracle == "scenario" and not violation.faults:
-            raise BadInput(f"{scenario}: the scenario fails without faults: {violation.__cause__}") from None
+            raise BadInput(f"{scenario}: the scenario fails without faults: {_describe(violation.__cause__)}") from None
         findings = [each.as_dict() for each in violation.findings]
         result = {"passed": False, "violation": findings[0], "findings": findings, "coverage": violation.coverage}
         print_json(result) if as_json else print_text(str(violation))
         return 1
     print_json({"passed": True, "coverage": covered}) if as_json else print_text(str(covered))
     return 0
+
+
+def _describe(error: BaseException | None) -> str:
+    """Return the message of a scenario's error with its notes, which say where in the file it occurred."""
+    return "\n".join([str(error), *getattr(error, "__notes__", ())])
 
 
 @contextmanager

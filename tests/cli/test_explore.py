@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from kubesim import Cluster
+from kubesim import ApiError, Cluster
 from kubesim.cli.main import main
 from kubesim.testing.exploration.scenario_file import read_scenario_file
-from tests.testing.controllers.kit import IS_FULL
+from tests.testing.controllers.kit import IS_FULL, definition, make
 
 pytest.importorskip("uvicorn")
 EXAMPLE = Path(__file__).parents[2] / "examples/operator"
@@ -70,10 +70,45 @@ def test_steps_are_played_in_order(tmp_path, text):
     [
         ("", "expected"), (HEAD + "step: []", "step: unknown field"), (HEAD + "steps: [{aply: x}]", "steps[0].aply: unknown field"),
         (HEAD + "steps: [{apply: x.yaml}]", "x.yaml does not exist"), (HEAD + "steps: [{runFor: soon}]", "duration"),
-        (HEAD + "steps: [{delete: blog}]", "mapping of kind, name"), (HEAD + "setup: {kind: X}\nsteps: [{runFor: 1s}]", "without faults"),
+        (HEAD + "steps: [{delete: blog}]", "mapping of apiVersion, kind, name"),
+        (HEAD + "setup: {kind: X}\nsteps: [{runFor: 1s}]", "without faults"),
     ],
 )  # fmt: skip
 def test_a_bad_scenario(tmp_path, capsys, text, message):
     (tmp_path / "s.yaml").write_text(text)
     assert explore("--", "true", scenario=tmp_path / "s.yaml") == 2
     assert message in capsys.readouterr().err
+
+
+def play(tmp_path, steps, setup=()):
+    """Play a scenario in a cluster in which a CRD defines a second kind ConfigMap. Return the cluster."""
+    scenario = {"setup": [definition("ConfigMap"), *setup], "steps": steps}
+    (tmp_path / "s.yaml").write_text(HEAD + "".join(f"{key}: {json.dumps(value)}\n" for key, value in scenario.items()))
+    cluster = Cluster(nodes=1)
+    read_scenario_file(str(tmp_path / "s.yaml")).play(bool, cluster)
+    return cluster
+
+
+CUSTOM, BUILT_IN = make("ConfigMap", "a", version="example.com/v1"), make("ConfigMap", "a")
+TARGET = {"kind": "ConfigMap", "name": "a"}
+
+
+def test_a_kind_that_is_also_built_in_means_the_one_that_has_the_object(tmp_path):
+    steps = [{"waitFor": "ConfigMap a exists"}, {"patch": {**TARGET, "body": {"spec": {"x": 1}}}}]
+    assert play(tmp_path, steps, [CUSTOM]).get("configmaps.example.com", "a")["spec"] == {"x": 1}
+    assert play(tmp_path, [{"delete": TARGET}], [CUSTOM]).list("configmaps.example.com") == []
+
+
+@pytest.mark.parametrize(("version", "left"), [("v1", "configmaps.example.com"), ("example.com/v1", "configmaps")])
+def test_an_api_version_chooses_the_kind(tmp_path, version, left):
+    cluster = play(tmp_path, [{"delete": {**TARGET, "apiVersion": version}}], [CUSTOM, BUILT_IN])
+    names = {kind: [each["metadata"]["name"] for each in cluster.list(kind)] for kind in ("configmaps", "configmaps.example.com")}
+    assert [kind for kind in names if "a" in names[kind]] == [left]
+
+
+@pytest.mark.parametrize(("setup", "error"), [([], ApiError), ([CUSTOM, BUILT_IN], ValueError)])
+def test_an_ambiguous_kind_fails_with_its_step_and_the_choices(tmp_path, setup, error):
+    with pytest.raises(error) as raised:
+        play(tmp_path, [{"runFor": "1s"}, {"delete": TARGET}], setup)
+    hint, location = raised.value.__notes__
+    assert hint.endswith("write configmaps. or configmaps.example.com") and location == "in steps[1].delete"

@@ -109,6 +109,18 @@ def test_base64_is_compared_and_shown_as_text(kind, field):
     assert difference.fields == [(f"{field}.at", "'on time'", "'late'")]
 
 
+def test_the_status_of_a_custom_kind_is_compared_although_that_of_its_built_in_namesake_is_not():
+    def reconcile(client, namespace, name):
+        with tolerating(500):
+            set_status(client, client.get("cronjobs.example.com", name), done=True)
+
+    def scenario(cluster):
+        cluster.apply(kit.definition("CronJob"), make("CronJob", "a", version="example.com/v1"))
+        cluster.add_controller("cronjobs.example.com", reconcile)
+
+    assert violation(scenario, faults="internal-error", nodes=1).name == "end-state/CronJob.status.done/update-cronjobs"
+
+
 def test_random_names_are_compared_by_their_form():
     def scenario(counts_first):
         @for_site

@@ -82,7 +82,7 @@ def explore(
     config = configure(nodes, seed, **options)
     if config.is_spread:
         raise ValueError("explore needs a control plane in one process; use ClusterMachine for faults of hosts and quorum")
-    ignored = Ignore([*VOLATILE, *([ignore] if isinstance(ignore, str) else ignore)])
+    ignored = Ignore([ignore] if isinstance(ignore, str) else ignore, VOLATILE)
     selection, accepted = Selection(faults, skip_faults), strings("accept", accept)
     if isinstance(workers, int) and workers < 1:
         raise ValueError(f"workers is {workers}; expected 1 or more")

@@ -31,9 +31,13 @@ def flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
 
 
 class Ignore:
-    """Patterns of the form ``path``, ``Kind:path``, ``Kind/name:path``, ``Kind`` or ``Kind/name``, with ``*`` as a wildcard."""
+    """Patterns of the form ``path``, ``Kind:path``, ``Kind/name:path``, ``Kind`` or ``Kind/name``, with ``*`` as a wildcard.
 
-    def __init__(self, patterns: Iterable[str]) -> None:
+    A kind in ``built_in_patterns`` means only Kubernetes' own kind, and no custom resource of the same name.
+    """
+
+    def __init__(self, patterns: Iterable[str], built_in_patterns: Iterable[str] = ()) -> None:
+        self._built_in = Ignore(built_in_patterns) if built_in_patterns else None
         self._rules: list[tuple[str | None, str, str]] = []  # the kind (None for any), a glob for the name, and a regex for the path
         for pattern in patterns:
             found = _PATTERN.fullmatch(pattern) if pattern and isinstance(pattern, str) else None
@@ -45,7 +49,13 @@ class Ignore:
 
     def _paths(self, obj: Object) -> list[str]:
         """Return the path expressions of the rules that apply to ``obj``. An empty one stands for the whole object."""
-        own_kind, own_name = obj.get("kind"), obj["metadata"]["name"]
+        kind, name = obj.get("kind"), obj["metadata"]["name"]
+        paths = self._paths_for(kind, name)
+        if self._built_in is not None:
+            paths += self._built_in._paths_for(kind if _is_built_in(obj) else None, name)
+        return paths
+
+    def _paths_for(self, own_kind: str | None, own_name: str) -> list[str]:
         return [path for kind, name, path in self._rules if kind in (None, own_kind) and (name == "*" or fnmatchcase(own_name, name))]
 
     def covers(self, obj: Object) -> bool:
@@ -57,6 +67,11 @@ class Ignore:
         paths = self._paths(obj)
         pattern = rf"(?:{'|'.join(paths)})(?:$|[.\[])"
         return [] if "" in paths else [field for field in flatten(_decoded(obj)) if not _matches(pattern, field[0])]
+
+
+def _is_built_in(obj: Object) -> bool:
+    """Whether the object's API group is one of Kubernetes' original groups. The group of a CRD always has a dot."""
+    return "." not in obj.get("apiVersion", "").rpartition("/")[0]
 
 
 def _decoded(obj: Object) -> Object:

@@ -1,6 +1,5 @@
 """Reads the scenario file of ``kubesim explore``, which is either an ``Exploration`` with steps or a list of ordinary manifests."""
 
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 from operator import methodcaller
@@ -16,15 +15,16 @@ from kubesim.cluster.conditions import parse_condition
 from kubesim.faults.scenario import API_VERSION
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import read_duration
+from kubesim.testing.exploration import scenario_actions
+from kubesim.testing.exploration.scenario_actions import Action
 from kubesim.workload import manifests
 
 KIND = "Exploration"
-DELETE = Record({"kind": str, "name": str, "namespace": str}, ("kind", "name"))
+DELETE = Record({"apiVersion": str, "kind": str, "name": str, "namespace": str}, ("kind", "name"))
 PATCH = Record({**DELETE.fields, "body": satisfying(bool, "a merge patch or a JSON patch")}, ("kind", "name", "body"))
 LISTS = {"ignore": "ignore", "accept": "accept", "faults": "faults", "skipFaults": "skip_faults"}  # field -> argument of explore
 WAITS = ("runFor", "waitFor")
 SETUP_KINDS = ("CustomResourceDefinition", "Namespace")
-Action = Callable[[Cluster], object]
 CONVERGE = methodcaller("run_until_converged")
 
 
@@ -89,20 +89,18 @@ def _from_exploration(path: str, document: Document) -> ScenarioFile:
         if index and not any(wait in each or wait in steps[index - 1] for wait in WAITS):
             scenario.steps.append(CONVERGE)  # between two changes that have no explicit wait between them
         [(verb, argument)] = each.items()
-        scenario.steps.append(_action(verb, argument))
+        scenario.steps.append(partial(scenario_actions.located, f"steps[{index}].{verb}", _action(verb, argument)))
     return scenario
 
 
 def _action(verb: str, argument: Any) -> Action:
     if verb == "apply":
         return methodcaller("apply", *argument)
-    if verb == "patch":
-        return methodcaller("patch", **argument, patch_type="json" if isinstance(argument["body"], list) else "merge")
-    if verb == "delete":
-        return methodcaller("delete", **argument)
+    if verb in ("patch", "delete"):
+        return partial(scenario_actions.change, verb, argument)
     if verb == "runFor":
         return methodcaller("run_for", Nanoseconds(argument))
-    return methodcaller("run_until", argument)
+    return partial(scenario_actions.wait_for, str(argument))
 
 
 def _condition(value: Any) -> Any:
