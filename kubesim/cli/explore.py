@@ -64,7 +64,7 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
         raise BadInput(str(error)) from None
     except testing.Violation as violation:
         if violation.oracle == "scenario" and not violation.faults:
-            raise BadInput(f"{scenario}: the scenario fails without faults: {_describe(violation.__cause__)}") from None
+            raise BadInput(f"{scenario}: the scenario fails without faults: {describe_error(violation.__cause__)}") from None
         findings = [each.as_dict() for each in violation.findings]
         result = {"passed": False, "violation": findings[0], "findings": findings, "coverage": violation.coverage}
         print_json(result) if as_json else print_text(str(violation))
@@ -73,9 +73,10 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     return 0
 
 
-def _describe(error: BaseException | None) -> str:
+def describe_error(error: BaseException | None) -> str:
     """Return the message of a scenario's error with its notes, which say where in the file it occurred."""
-    return "\n".join([str(error), *getattr(error, "__notes__", ())])
+    message = str(error).replace("to the input (`kubesim run` has --create-namespaces)", "to setup")
+    return "\n".join([message, *getattr(error, "__notes__", ())])
 
 
 @contextmanager

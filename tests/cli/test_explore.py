@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from kubesim import ApiError, Cluster
+from kubesim.cli.explore import describe_error
 from kubesim.cli.main import main
 from kubesim.testing.exploration.scenario_file import read_scenario_file
 from tests.testing.controllers.kit import IS_FULL, definition, make
@@ -112,3 +113,12 @@ def test_an_ambiguous_kind_fails_with_its_step_and_the_choices(tmp_path, setup, 
         play(tmp_path, [{"runFor": "1s"}, {"delete": TARGET}], setup)
     hint, location = raised.value.__notes__
     assert hint.endswith("write configmaps. or configmaps.example.com") and location == "in steps[1].delete"
+
+
+def test_the_setup_creates_its_namespaces_but_a_step_does_not(tmp_path):
+    in_system = {**BUILT_IN, "metadata": {"name": "a", "namespace": "system"}}
+    assert play(tmp_path, [{"runFor": "1s"}], [in_system]).get("configmaps", "a", "system")
+    (tmp_path / "s.yaml").write_text(f"{HEAD}steps: [{{apply: {json.dumps(in_system)}}}]")
+    with pytest.raises(ValueError) as raised:
+        read_scenario_file(str(tmp_path / "s.yaml")).play(bool, Cluster(nodes=1))
+    assert describe_error(raised.value).endswith("add the Namespace to setup\nin steps[0].apply")

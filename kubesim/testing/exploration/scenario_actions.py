@@ -8,9 +8,11 @@ from contextlib import contextmanager
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.registry import Resource
-from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.cluster.cluster import Cluster, NotConverged, Source
 from kubesim.cluster.conditions import parse_condition
+from kubesim.drive.render import render
 from kubesim.types import Object
+from kubesim.workload.sources import load, missing_namespaces
 
 Action = Callable[[Cluster], object]
 
@@ -22,6 +24,12 @@ def located(location: str, action: Action, cluster: Cluster) -> None:
     except (ApiError, ValueError, NotConverged) as error:
         error.add_note(f"in {location}")
         raise
+
+
+def set_up(sources: list[Source], cluster: Cluster) -> None:
+    """Apply the setup, and create the namespaces that it uses but does not define, such as ``system`` in a kubebuilder project."""
+    manifest = load(*sources, render=render)
+    cluster.apply(*missing_namespaces(manifest, cluster.objects("namespaces")), manifest)
 
 
 def change(verb: str, target: Object, cluster: Cluster) -> None:

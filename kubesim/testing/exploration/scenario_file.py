@@ -84,7 +84,7 @@ def _from_exploration(path: str, document: Document) -> ScenarioFile:
             checker.complain(f"steps[{index}]", "expected exactly one of apply, patch, delete, runFor and waitFor")
     checker.finish()
     scenario = ScenarioFile(nodes=value.get("nodes", ScenarioFile.nodes), **{name: value.get(key, []) for key, name in LISTS.items()})
-    scenario.setup = [_action("apply", value["setup"])] if value.get("setup") else []
+    scenario.setup = [partial(scenario_actions.set_up, value["setup"])] if value.get("setup") else []
     for index, each in enumerate(steps):
         if index and not any(wait in each or wait in steps[index - 1] for wait in WAITS):
             scenario.steps.append(CONVERGE)  # between two changes that have no explicit wait between them
