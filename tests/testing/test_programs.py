@@ -171,6 +171,8 @@ def test_a_difference_that_also_occurs_without_faults_is_reported_as_that(flaky)
         ("unable to load in-cluster configuration", "KUBECONFIG"),
         ("unable to find leader election namespace: not running in-cluster", "LeaderElectionNamespace"),
         ("open /certs/tls.crt: no such file or directory", "KUBESIM_CERT_DIR"),
+        ("Using the inClusterConfig: unable to load in-cluster configuration", "sh -c 'exec ./manager -kubeconfig"),
+        ("2026-01-01T00:00:00Z  DEBUG  a failure shows its debug lines too", ""),
         ("unknown flag", ""),
     ],
 )

@@ -4,11 +4,13 @@ import re
 
 IN_CLUSTER = (
     "It does not run in a Pod, so it has no cluster DNS and no ServiceAccount files. Let it read the apiserver's address and its "
-    "credentials from the file that KUBECONFIG names."
+    "credentials from the file that KUBECONFIG names. If it takes that file only as a flag, start it through a shell: "
+    "sh -c 'exec ./manager -kubeconfig \"$KUBECONFIG\"'"
 )
 ADVICE = {  # a regular expression for the operator's output -> what to do
     r"unable to find leader election namespace": (
-        "It does not run in a Pod, so set LeaderElectionNamespace, with its flag or configuration file, or turn leader election off."
+        "It does not run in a Pod, so set LeaderElectionNamespace, with its flag or configuration file, or in main.go if it has "
+        "neither. Or turn leader election off."
     ),
     r"(?:tls|server)\.(?:crt|key): no such file": (
         "It finds no serving certificate. Put its webhook configurations into the scenario's setup, and if it has a fixed folder for "

@@ -6,6 +6,7 @@ paused, and the program's requests are served until all its threads sleep. A ``C
 
 import shlex
 import time
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 
 from kubesim.apiserver.requests import Request
@@ -17,8 +18,8 @@ from kubesim.kernel.time import MILLISECOND
 from kubesim.process.loop import SteppedLoop
 from kubesim.server.operators.endpoint import Endpoint
 from kubesim.server.operators.gateway import Gateway, application
-from kubesim.server.operators.operator import Operator
-from kubesim.server.programs import procfs
+from kubesim.server.operators.operator import OUTPUT_LINES_MAX, Operator
+from kubesim.server.programs import output, procfs
 from kubesim.server.programs.advice import advice_for
 from kubesim.server.programs.child import Child
 from kubesim.server.programs.clock_link import ClockLink
@@ -67,6 +68,7 @@ class ProcessOperator(Operator, ExternalProgram):
         self._has_requested = False  # whether the current process has requested a resource
         self._progress_count = self._attempt_count = 0
         self._ports: frozenset[int] = frozenset()
+        self._last_lines: deque[str] = deque(maxlen=OUTPUT_LINES_MAX)  # unlike ``last_error``, these include debug lines
         supervisor.faults.observers.append(self._on_attempt)
         supervisor.plane.apiserver.audit.append(self._on_write)
 
@@ -147,6 +149,8 @@ class ProcessOperator(Operator, ExternalProgram):
         return self.failure(f"did not start, or hangs: it asked for no resource within {self.timeout:g} s (timeout=, --timeout)")
 
     def failure(self, what: str) -> OperatorError:
+        self.kill()  # reads the rest of the output
+        self.last_error = "\n".join(self._last_lines)
         error = super().failure(what)
         advice = advice_for(self.last_error)
         return OperatorError(f"{error}\nhint: {advice}") if advice else error
@@ -277,6 +281,9 @@ class ProcessOperator(Operator, ExternalProgram):
     def _read_output(self) -> None:
         """Record what the program has printed since the last call. Output before its first request is left out of ``log``."""
         if self._child is not None and (text := self._child.new_output()):
+            text = output.readable(text)
+            self._last_lines.extend(text.splitlines())
+            text = output.without_debug(text)
             self.record(text)
             if self._has_requested:
                 self.log.extend((self.kernel.now_ns, line) for line in text.splitlines())
