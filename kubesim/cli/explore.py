@@ -1,6 +1,7 @@
 """``kubesim explore``: inject faults into an operator that runs as a process."""
 
 import signal
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -14,6 +15,7 @@ from kubesim.cli.reporting import print_json, print_text
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 
 COUNT = click.IntRange(min=0)
+PROGRESS_SECONDS = 30
 
 
 def seconds(value: object) -> float:
@@ -94,5 +96,23 @@ def _interrupted_by(*numbers: int) -> Iterator[None]:
 def _progress() -> Iterator[Callable[[int, int], object]]:
     from rich.console import Console
 
-    with Console(stderr=True).status("running without faults") as status:
+    console = Console(stderr=True)
+    if not console.is_terminal:
+        yield PipedProgress()
+        return
+    with console.status("running without faults") as status:
         yield lambda done, total: status.update(f"{done} of {total} runs with faults")
+
+
+class PipedProgress:
+    """Prints the number of finished runs to stderr, at most once in ``PROGRESS_SECONDS``. A short search prints nothing."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._printed_seconds = clock()
+
+    def __call__(self, done: int, total: int) -> None:
+        """Note that ``done`` of ``total`` runs have finished."""
+        if self._clock() - self._printed_seconds >= PROGRESS_SECONDS:
+            self._printed_seconds = self._clock()
+            click.echo(f"kubesim: {done} of {total} runs with faults", err=True)

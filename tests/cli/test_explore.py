@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kubesim import ApiError, Cluster
-from kubesim.cli.explore import describe_error
+from kubesim.cli.explore import PipedProgress, describe_error
 from kubesim.cli.main import main
 from kubesim.testing.exploration.scenario_file import read_scenario_file
 from tests.testing.controllers.kit import IS_FULL, definition, make
@@ -122,3 +122,11 @@ def test_the_setup_creates_its_namespaces_but_a_step_does_not(tmp_path):
     with pytest.raises(ValueError) as raised:
         read_scenario_file(str(tmp_path / "s.yaml")).play(bool, Cluster(nodes=1))
     assert describe_error(raised.value).endswith("add the Namespace to setup\nin steps[0].apply")
+
+
+def test_piped_progress_is_a_line_on_stderr_every_half_minute(capsys):
+    done = 0
+    progress = PipedProgress(lambda: 20.0 * done)
+    for done in range(1, 6):
+        progress(done, 5)
+    assert capsys.readouterr() == ("", "kubesim: 2 of 5 runs with faults\nkubesim: 4 of 5 runs with faults\n")
