@@ -84,8 +84,8 @@ class FileSystem:
     def write_whole(self, path: Path, data: bytes) -> None:
         """Atomically and durably replace ``path`` by a file of mode 600. A crash leaves either the old or the new content."""
         # The name includes the process ID, because a child process of a killed etcd member may still be writing the same file.
-        part = Path(f"{path}.{os.getpid()}.part")
-        with self.replacing(path, part) as handle:
+        temporary_path = Path(f"{path}.{os.getpid()}.part")
+        with self.replacing(path, temporary_path) as handle:
             self.write_all(handle, data)
         self.sync_dir(path.parent)
 

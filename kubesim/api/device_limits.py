@@ -5,11 +5,11 @@ from collections.abc import Callable, Iterator
 from kubesim.types import Object
 
 SLICES, CLASSES = "resourceslices.resource.k8s.io", "deviceclasses.resource.k8s.io"
-IMPLICIT_PREFIX = "deviceclass.resource.kubernetes.io/"
+DEVICE_CLASS_RESOURCE_PREFIX = "deviceclass.resource.kubernetes.io/"
 EXTENDED_RESOURCE_WARNING = "extended resources are not served from devices; a Pod that asks for {} needs a node that has it, or a claim"
 LIST_ATTRIBUTE_TYPES = frozenset(("bools", "ints", "strings", "versions"))
 # warning -> a test of whether it applies to a device of a ResourceSlice
-DEVICE_LIMITS: dict[str, Callable[[Object], object]] = {
+DEVICE_WARNINGS: dict[str, Callable[[Object], object]] = {
     "a NoExecute taint of a device keeps new claims away, but evicts no Pod": lambda device: any(
         taint.get("effect") == "NoExecute" for taint in device.get("taints") or ()
     ),
@@ -31,7 +31,7 @@ def unmodelled(resource: str, obj: Object) -> Iterator[str]:
     elif resource == "podgroups.scheduling.k8s.io" and spec.get("resourceClaims"):
         yield "resourceClaims of a PodGroup have no effect; each Pod gets a claim of its own from a template"
     elif resource == SLICES:
-        yield from (text for text, applies in DEVICE_LIMITS.items() if any(map(applies, spec.get("devices") or ())))
+        yield from (text for text, applies in DEVICE_WARNINGS.items() if any(map(applies, spec.get("devices") or ())))
 
 
 def unmodelled_in_pod(spec: Object) -> Iterator[str]:
@@ -40,5 +40,5 @@ def unmodelled_in_pod(spec: Object) -> Iterator[str]:
         yield "nodeName bypasses the scheduler, so no device is allocated or reserved; the Pod runs here, but a real kubelet would wait"
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
         for name in (container.get("resources") or {}).get("limits") or ():
-            if name.startswith(IMPLICIT_PREFIX):
+            if name.startswith(DEVICE_CLASS_RESOURCE_PREFIX):
                 yield EXTENDED_RESOURCE_WARNING.format(name)

@@ -23,7 +23,7 @@ from kubesim.api.verbatim import with_raw_json
 from kubesim.types import Object
 
 Warn = Callable[[str], object]
-Keep = Callable[[Object], object]  # receives an object before its unknown fields, nulls and empty values are dropped
+SaveOriginal = Callable[[Object], object]  # receives an object before its unknown fields, nulls and empty values are dropped
 DELETE_OPTIONS = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 JSON, YAML = "json", "yaml"
@@ -88,13 +88,13 @@ def _loads(raw: bytes) -> Any:
 
 
 def decode_object(
-    kind: Kind, raw: bytes, media: str = JSON, validation: str = "", warn: Warn | None = None, keep: Keep | None = None
+    kind: Kind, raw: bytes, media: str = JSON, validation: str = "", warn: Warn | None = None, save_original: SaveOriginal | None = None
 ) -> Object:
     """Decode the body of a create or update into an object of ``kind``. Raises ApiError 400.
 
-    Decoding drops unknown fields, nulls and empty values. If it drops any, ``keep`` is called with the object as it was sent, because
-    upstream's validation errors print its empty lists and maps. A body of another kind is returned unchanged, because the request handler
-    rejects it with a different message.
+    Decoding drops unknown fields, nulls and empty values. If it drops any, ``save_original`` is called with the object as it was sent,
+    because upstream's validation errors print its empty lists and maps. A body of another kind is returned unchanged, because the request
+    handler rejects it with a different message.
     """
     try:
         body = read(raw, media)
@@ -123,7 +123,7 @@ def decode_object(
         body = _parsed_without_schema(body, raw, media)
     if kind.verbatim_fields and media == JSON:  # these fields keep their JSON text as it was sent
         obj = with_raw_json(obj, raw, kind.verbatim_fields)
-    return decoded(kind, obj, body, validation, warn, keep)
+    return decoded(kind, obj, body, validation, warn, save_original)
 
 
 def _with_checked_metadata(kind: Kind, obj: Object) -> Object:
@@ -168,7 +168,12 @@ def _check_as_declared_kind(obj: Object, version: str, name: str, kind: Kind) ->
 
 
 def decoded(
-    kind: Kind, obj: Object, body: Body | None = None, validation: str = "", warn: Warn | None = None, keep: Keep | None = None
+    kind: Kind,
+    obj: Object,
+    body: Body | None = None,
+    validation: str = "",
+    warn: Warn | None = None,
+    save_original: SaveOriginal | None = None,
 ) -> Object:
     """Check the field types of an object, and drop unknown fields and nulls. Raises ApiError 400."""
     problems = schema.check(obj, kind.schema)
@@ -179,8 +184,8 @@ def decoded(
     if body is not None and validation != IGNORE:
         report(kind.kind, kind.version, body.strict_errors(kind.schema), validation, warn)
     cleaned = schema.clean(obj, kind.schema)
-    if keep is not None and cleaned is not obj:
-        keep(obj)
+    if save_original is not None and cleaned is not obj:
+        save_original(obj)
     return cleaned
 
 

@@ -39,7 +39,6 @@ class Fleet:
     """Launches and removes machines, and tracks the offering, price and lifetime of each node.
 
     Attributes:
-        types: The index of each pool, by name.
         sizes: The number of nodes in each pool, including those that are starting or being removed.
         starting: The names of the launched nodes that do not accept Pods yet.
         on_change: Callbacks that get each node that is added (with True) or removed (with False).
@@ -101,8 +100,8 @@ class Fleet:
 
     # ---- launching -----------------------------------------------------------------------------------------------------------
 
-    def launch(self, offering: Offering, template: NodeTemplate, cause: Cause, timeout_ns: int, timed_out: Callable[[], object]) -> Node:
-        """Request a node from the cloud. If provisioning takes longer than ``timeout_ns``, abandon it then and call ``timed_out``."""
+    def launch(self, offering: Offering, template: NodeTemplate, cause: Cause, timeout_ns: int, on_timeout: Callable[[], object]) -> Node:
+        """Request a node from the cloud. If provisioning takes longer than ``timeout_ns``, abandon it then and call ``on_timeout``."""
         now_ns = self.kernel.now_ns
         node = self.view.expect_node(template, self._new_name(offering), now_ns)
         self.adopt(node, offering)
@@ -113,7 +112,7 @@ class Fleet:
         total_price = float(columns.price_N[columns.phase_N != DELETING].sum())
         self.history.launched(change, len(self.view.pending), total_price)
         if offering.provision_time_ns > timeout_ns:
-            self.kernel.at(whole_tick(now_ns + timeout_ns), self._abandon_launch, node, timed_out)
+            self.kernel.at(whole_tick(now_ns + timeout_ns), self._abandon_launch, node, on_timeout)
         else:
             self.kernel.at(whole_tick(now_ns + max(offering.provision_time_ns - JOIN_NS, 0)), self._register, node, template)
         return node
@@ -173,21 +172,22 @@ class Fleet:
         self.environment.update_node(node, remove=[taint_key], cordoned=cordoned)
 
     def drain(
-        self, node: Node, policy: DrainPolicy, reason: str, failed: Callable[[], object] | None = None, is_chosen: bool = True
+        self, node: Node, policy: DrainPolicy, reason: str, on_failure: Callable[[], object] | None = None, is_chosen: bool = True
     ) -> None:
-        """Drain and terminate a node after ``close``. Call ``failed`` if the drain gives up. For ``is_chosen``, see ``terminate``."""
+        """Drain and terminate a node that is marked for removal. Call ``on_failure`` if the drain gives up."""
         if node.name not in self.drains and node.name not in self.deleted:
-            self.drains[node.name] = Drain(self.environment, node, policy, partial(self._on_drain_done, node, reason, failed, is_chosen))
+            on_done = partial(self._on_drain_done, node, reason, on_failure, is_chosen)
+            self.drains[node.name] = Drain(self.environment, node, policy, on_done)
 
-    def _on_drain_done(self, node: Node, reason: str, failed: Callable[[], object] | None, is_chosen: bool, is_empty: bool) -> None:
+    def _on_drain_done(self, node: Node, reason: str, on_failure: Callable[[], object] | None, is_chosen: bool, is_empty: bool) -> None:
         if is_empty:
             self.terminate(node, reason, is_chosen)
             return
         evicted = self.drains.pop(node.name).evicted
         self.history.eviction_count += len(evicted)
         self._record_lost_pods(evicted)
-        if failed is not None:
-            failed()
+        if on_failure is not None:
+            on_failure()
 
     def _record_lost_pods(self, pods: dict[str, Pod]) -> None:
         """Record which of these Pods have no controller, since nothing will recreate them."""

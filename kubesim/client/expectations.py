@@ -5,8 +5,8 @@ Two upstream mechanisms are combined:
 - Written revisions (KEP-5647): the cache of a resource must have reached the revision of the key's last write to it.
 - Expected deletions: a deleted object must be absent from the cache, be terminating, or have another uid.
 
-Expected deletions time out after five minutes, as upstream. Written revisions time out too if ``waits_forever`` is false,
-which is the behaviour before v1.36.
+Expected deletions time out after five minutes, as upstream. Before v1.36, written revisions time out too, which
+``waits_forever`` controls.
 
 Upstream: pkg/controller/controller_utils.go (ControllerExpectations, UIDTrackingControllerExpectations), KEP-5647.
 """

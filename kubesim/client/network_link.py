@@ -187,14 +187,14 @@ class NetworkLink:
 
     def send(self, request: Request, done: Done | None = None) -> None:
         """Send a request, and retry it until there is a response. ``done`` gets the object or the ApiError."""
-        self._start_request(_PendingRequest(request, done, False))
+        self._start_request(_PendingRequest(request, done, is_single_attempt=False))
 
     def send_once(self, request: Request, done: Callable[[Any], object]) -> None:
         """Send a request, but never retry it if it is a write.
 
         ``done`` gets the object or the ApiError, which is 504 if no response arrives in time.
         """
-        number = self._start_request(_PendingRequest(request, done, True))
+        number = self._start_request(_PendingRequest(request, done, is_single_attempt=True))
         error = ApiError(504, "Timeout", "the request was not answered in time")
         self.kernel.after(self.settings.send_once_timeout_ns, self._fail_request, number, error, priority=PRIORITY_BACKGROUND)
 
@@ -209,7 +209,8 @@ class NetworkLink:
 
     def _send_events(self) -> None:
         """Queue one request for the batch of Events that are recorded between now and the next message."""
-        self._start_request(_PendingRequest(Request("createbatch", EVENTS, obj=self.event_sink.batch), None, False))
+        request = Request("createbatch", EVENTS, obj=self.event_sink.batch)
+        self._start_request(_PendingRequest(request, done=None, is_single_attempt=False))
 
     def subscribe(
         self, resource: str, subscriber: Subscriber, *, namespace: str = "", label_selector: str = "", field_selector: str = ""

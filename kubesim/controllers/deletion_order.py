@@ -33,9 +33,9 @@ class _Criteria(NamedTuple):
     """The sort criteria of a Pod."""
 
     primary: tuple[bool, int, bool, int, int]  # criteria 1 to 5: scheduled, phase, ready, cost, negated Pod count of its node
-    ready: tuple[int, int]  # (log2 of how long it has been ready, the time when it became ready)
+    ready_age: tuple[int, int]  # (log2 of how long it has been ready, the time when it became ready)
     restarts: tuple[int, int]  # the highest restart counts of (regular containers, sidecars)
-    created: tuple[int, int]  # (log2 of its age, its creation time)
+    age: tuple[int, int]  # (log2 of its age, its creation time)
     uid: str
     pod: Object
 
@@ -91,14 +91,23 @@ def _compare(one: _Criteria, other: _Criteria) -> int:
     """Return a negative number if ``one`` is deleted before ``other``, a positive one if after, and 0 for a tie."""
     if one.primary != other.primary:
         return -1 if one.primary < other.primary else 1
-    are_ready = one.primary[2]
-    if are_ready and one.ready != other.ready:
-        return one.ready[0] - other.ready[0] or (-1 if one.uid < other.uid else 1)
+    _, _, are_ready, _, _ = one.primary
+    if are_ready and one.ready_age != other.ready_age:
+        return _compare_ages(one.ready_age, other.ready_age, one.uid < other.uid)
     if one.restarts != other.restarts:
         return -1 if one.restarts > other.restarts else 1
-    if one.created != other.created:
-        return one.created[0] - other.created[0] or (-1 if one.uid < other.uid else 1)
+    if one.age != other.age:
+        return _compare_ages(one.age, other.age, one.uid < other.uid)
     return 0
+
+
+def _compare_ages(age: tuple[int, int], other_age: tuple[int, int], has_lower_uid: bool) -> int:
+    """Order two different results of ``_age_rank``: the lower rank first, and within a rank the lower uid."""
+    rank, _ = age
+    other_rank, _ = other_age
+    if rank != other_rank:
+        return rank - other_rank
+    return -1 if has_lower_uid else 1
 
 
 def _age_rank(time_ns: int | None, now_ns: int) -> tuple[int, int]:

@@ -26,7 +26,7 @@ OWNED_PODS = {
 Derived = TypeVar("Derived")
 
 
-# ``looks_at`` lists the fields that a function reads besides the name and namespace, so that the informer can skip other updates.
+# The informer skips updates that change none of the declared fields. The name and namespace need not be declared.
 @looks_at()
 def _namespace_of(obj: Object) -> tuple[str]:
     return (obj["metadata"].get("namespace", ""),)

@@ -190,10 +190,15 @@ class Member(MemberProcess):
     def bootstrap(self, members: Iterable[MemberInfo]) -> None:
         """Write the initial log of a new cluster: one entry for each member."""
         entries = [
-            Entry(1, index, CONF_CHANGE, ConfChange((("voter", info.member_id),), context=Proposal(None, ("member_add", info))))
+            Entry(
+                term=1,
+                index=index,
+                type=CONF_CHANGE,
+                data=ConfChange((("voter", info.member_id),), context=Proposal(number=None, request=("member_add", info))),
+            )
             for index, info in enumerate(sorted(members), start=1)
         ]
-        self.disk.format(entries, HardState(1, NONE, len(entries)))
+        self.disk.format(entries, HardState(term=1, vote=NONE, commit=len(entries)))
 
     def start(self, peers: Iterable[MemberInfo] = ()) -> None:
         """Start from the contents of the disk. ``peers`` serves as the list of members until a snapshot or the log updates it."""
@@ -397,7 +402,7 @@ class Member(MemberProcess):
         """
         node = self._awake_node()
         if self.schedule_batch is not None:
-            self._batched_proposals.append(Entry(0, 0, NORMAL, proposal, size_bytes))
+            self._batched_proposals.append(Entry(0, 0, NORMAL, proposal, size_bytes))  # the leader assigns the term and the index
             self.schedule_batch()
             return True
         try:

@@ -44,11 +44,11 @@ class State:
         """Write a key with or without a lease and return the revision. Raises LeaseNotFound."""
         if not lease:
             return self.store.put(key, value)
-        found = self.leases.get(lease)
-        if found is None:
+        lease_record = self.leases.get(lease)
+        if lease_record is None:
             raise LeaseNotFound
         revision = self.store.put(key, value, lease)
-        self.leases.attach(found, key)
+        self.leases.attach(lease_record, key)
         return revision
 
     def dump(self) -> StateDump:

@@ -95,7 +95,7 @@ class PodWorker(StatusWriter):
                     running.track_usage(self, container.parsed.index, container.attempt, container.started_ns)
 
     def await_retry(self) -> None:
-        """Note that the cause of the Pod's failure may be gone, so the cluster must not count as idle before the Pod's next retry."""
+        """Keep the cluster from counting as idle before the Pod's next retry, because the cause of its failure may be gone."""
         retries.cause_changed(self)
 
     def end_container(self, index: int, code: int) -> None:

@@ -64,18 +64,18 @@ class MembershipMethods:
     @exclusive
     def status(self, member: str) -> MemberStatus:
         """Read a member's state directly, without sending a request. Raises ValueError for an unknown name."""
-        found = self._environment.member(member)
-        raft = found.node.raft
-        info = self._configuration().get(found.name)
+        etcd_member = self._environment.member(member)
+        raft = etcd_member.node.raft
+        info = self._configuration().get(etcd_member.name)
         if info is None:
             state = "removed"
-        elif not found.is_running:
+        elif not etcd_member.is_running:
             state = "down"
-        elif found.is_paused:
+        elif etcd_member.is_paused:
             state = "paused"
         else:
             state = {LEADER: "leader", FOLLOWER: "follower"}.get(raft.role, "candidate")
-        return MemberStatus(state, raft.term, found.state.store.revision, info is not None and info.is_learner)
+        return MemberStatus(state, raft.term, etcd_member.state.store.revision, info is not None and info.is_learner)
 
     def _configuration(self) -> dict[str, MemberInfo]:
         """Return the members by address. Merges all members' views, since a restarted member's is stale until it has replayed its log."""

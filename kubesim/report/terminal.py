@@ -18,7 +18,7 @@ from kubesim.report.units import printable
 
 GAP = 2  # the spaces between two columns
 WORD_WIDTH_MAX = 48
-BROKEN_WIDTH = 16  # a word longer than WORD_WIDTH_MAX may be broken into pieces of this width
+WORD_FRAGMENT_WIDTH = 16  # a word longer than WORD_WIDTH_MAX may be broken into pieces of this width
 NOTE_STYLES = {"good": "green", "bad": "red", "": "dim"}  # the style of a cell's note, by the cell's verdict
 # Trailing spaces, and any ANSI style codes after them.
 _TRAILING_SPACES = re.compile(r" +((?:\x1b\[[\d;]*m)*)$", re.MULTILINE)
@@ -77,7 +77,7 @@ def _min_width(column: Sequence[Text], layout: str) -> int:
     """Return the narrowest usable width of a column. Numbers must stay on one line; other cells may wrap between words."""
     word_widths = [len(word) for cell in column for word in cell.plain.split()]
     number_widths = [cell.cell_len for cell in column[1:]] if layout in ("figure", "noted") else []
-    return max(each if each <= WORD_WIDTH_MAX else BROKEN_WIDTH for each in (1, *word_widths, *number_widths))
+    return max(each if each <= WORD_WIDTH_MAX else WORD_FRAGMENT_WIDTH for each in (1, *word_widths, *number_widths))
 
 
 def _fit_widths(min_widths: Sequence[int], max_widths: Sequence[int], width: int) -> list[int]:

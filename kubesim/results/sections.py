@@ -97,12 +97,12 @@ def figures(metrics: Mapping[str, Any], names: Iterable[str]) -> list[tuple[str,
     return [(describe(name).label, describe(name).format(metrics[name])) for name in names if metrics.get(name) is not None]
 
 
-def headline(metrics: Mapping[str, Any], series: Table, about_services: bool = False) -> list[tuple[str, str]]:
-    """Return up to six (label, value) pairs for the top of a report. With ``about_services``, show availability instead of waits."""
+def headline(metrics: Mapping[str, Any], series: Table, shows_availability: bool = False) -> list[tuple[str, str]]:
+    """Return up to six (label, value) pairs for the top of a report: waits and usage, or else the services' availability."""
     scarcest = by_scarcity(series)[0]
     span, cost = ("duration_seconds", "cost_per_hour") if metrics["makespan_seconds"] is None else ("makespan_seconds", "cost")
     usage = (f"{scarcest}_utilisation", f"{scarcest}_fragmentation")
-    if about_services:
+    if shows_availability:
         return figures(metrics, ("unserved_demand", "availability", "downtime_seconds", "replica_hours", span, cost, "nodes_in_use"))[:6]
     return figures(metrics, ("wait_mean_seconds", "wait_p99_seconds", span, *usage, cost, "nodes_in_use"))[:6]
 

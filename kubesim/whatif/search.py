@@ -18,11 +18,11 @@ import numpy as np
 from kubesim.workload.pools import Pool
 
 VISITS_MAX = 50_000  # how many partial choices the enumeration in ``_cheaper_choices`` may visit
-EXCHANGES_MAX = 2000  # how many swaps of a node for cheaper ones are considered in one round
+SWAPS_MAX = 2000  # how many swaps of a node for cheaper ones are considered in one round
 OPTIONS_MAX = 40  # with more options the enumeration rarely finishes, so it gives up sooner
 PREDICTED_PLACEMENTS_MAX = 20_000  # how many Pod placements all predictions of one search may make together
 PLACEMENTS_PER_FAILURE = 50  # predicting one node or zone failure costs about as much as this many placements
-FORECAST_COUNT_RANGE = range(6, 401)  # the fewest and the most predictions that a search gets
+PREDICTION_COUNT_RANGE = range(6, 401)  # the fewest and the most predictions that a search gets
 EPSILON = 1e-9
 Counts = tuple[int, ...]
 
@@ -34,14 +34,14 @@ class Need(NamedTuple):
     supplies: tuple[float, ...]
 
 
-def forecast_budget(pod_count: int, loss_count: int) -> int:
-    """Return how many predictions a search may make, if each places ``pod_count`` Pods and tests ``loss_count`` failures."""
-    work = pod_count + (pod_count + PLACEMENTS_PER_FAILURE * loss_count if loss_count else 0)
-    return min(max(PREDICTED_PLACEMENTS_MAX // max(work, 1), FORECAST_COUNT_RANGE[0]), FORECAST_COUNT_RANGE[-1])
+def forecast_budget(pod_count: int, failure_count: int) -> int:
+    """Return how many predictions a search may make, if each places ``pod_count`` Pods and tests ``failure_count`` failures."""
+    work = pod_count + (pod_count + PLACEMENTS_PER_FAILURE * failure_count if failure_count else 0)
+    return min(max(PREDICTED_PLACEMENTS_MAX // max(work, 1), PREDICTION_COUNT_RANGE[0]), PREDICTION_COUNT_RANGE[-1])
 
 
 class Search:
-    """Starts from a choice that passes ``works`` and looks for a cheaper one, with at most ``budget`` calls. The result is ``best``.
+    """Starts from a choice that passes the test and looks for a cheaper one, with at most ``budget`` tests. The result is ``best``.
 
     Option ``i`` belongs to ``pools[i]`` and can be chosen up to ``limits[i]`` times. ``fixed`` counts, by pool name, the nodes that
     exist whatever the choice.
@@ -53,7 +53,7 @@ class Search:
         limits: Counts,
         fixed: Counter[str],
         needs: Sequence[Need],
-        works: Callable[[Counts], bool],
+        passes_test: Callable[[Counts], bool],
         budget: int,
     ) -> None:
         self._pools = pools
@@ -65,7 +65,7 @@ class Search:
         self._prices = np.array([pool.price for pool in pools], dtype=float)
         # [need, option]: the fraction of the need that one node of the option supplies
         self._shares = np.array([np.divide(need.supplies, need.amount) for need in needs], dtype=float).reshape(len(needs), len(pools))
-        self._works = cache(works)
+        self._passes_test = cache(passes_test)
         self.budget = budget
         self.best: Counts = ()
         self.lower_bound = 0.0
@@ -91,7 +91,7 @@ class Search:
             earliest_by_pool_sizes = {tuple(self._counts_by_pool(each)): each for each in reversed(cheaper)}
             self._try_in_order(list(earliest_by_pool_sizes.values())[::-1])
             self.exhaustive = self._try_in_order(cheaper)
-        while not self.exhaustive and any(map(self._try_choice, islice(self._exchanges(), EXCHANGES_MAX))):
+        while not self.exhaustive and any(map(self._try_choice, islice(self._swaps(), SWAPS_MAX))):
             self._drop_nodes()  # a swap has passed the test, and may have made other nodes unnecessary
         self.lower_bound = min(self.lower_bound, self.cost(self.best))
         self.exhaustive |= self.cost(self.best) <= self.lower_bound + EPSILON
@@ -99,7 +99,7 @@ class Search:
     @property
     def calls_left(self) -> int:
         """How many more tests the budget allows."""
-        return self.budget - self._works.cache_info().misses
+        return self.budget - self._passes_test.cache_info().misses
 
     def _counts_by_pool(self, counts: Counts) -> np.ndarray:
         return np.bincount(self._pool_numbers, counts)
@@ -114,7 +114,7 @@ class Search:
 
     def _try_choice(self, counts: Counts) -> bool:
         """Make ``counts`` the best choice if the budget allows a test and it passes. Return whether it is the best choice now."""
-        if self.calls_left > 0 and self.is_possible(counts) and self._works(counts):
+        if self.calls_left > 0 and self.is_possible(counts) and self._passes_test(counts):
             self.best = counts
         return self.best == counts
 
@@ -134,7 +134,7 @@ class Search:
             else:  # not even one node of this option can be dropped
                 droppable = [option for option in droppable if option != droppable[0]]
 
-    def _exchanges(self) -> Iterator[Counts]:
+    def _swaps(self) -> Iterator[Counts]:
         """Yield choices in which one node is replaced by as many nodes of a cheaper option as together still cost less."""
         for removed in (option for option, count in enumerate(self.best) if count and self.calls_left > 0):
             price_max = self._prices[removed] - EPSILON
@@ -147,7 +147,7 @@ class Search:
                     yield tuple(choice)
 
     def _try_in_order(self, choices: list[Counts]) -> bool:
-        """Accept the cheapest choice that works. Return False, without testing any, if the budget does not cover them all."""
+        """Accept the cheapest choice that passes. Return False, without testing any, if the budget does not cover them all."""
         choices = sorted((each for each in choices if self.cost(each) < self.cost(self.best) - EPSILON), key=self.cost)
         if len(choices) > self.calls_left:
             return False

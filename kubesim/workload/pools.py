@@ -59,20 +59,21 @@ class Pool:
         """Whether an existing node belongs to the pool: by the selector, or else by a provider's pool label."""
         return selectors.parse(self.selector).matches(labels_of(node)) if self.selector else pool_of(node) == self.name
 
-    def template(self, zone: str, like: Object | None = None) -> Object:
-        """Return a Node template for ``zone``: a copy of the Node ``like``, if given, overridden by the pool's settings.
+    def template(self, zone: str, base_node: Object | None = None) -> Object:
+        """Return a Node template for ``zone``: a copy of the Node ``base_node``, if given, overridden by the pool's settings.
 
         Raise ValueError if the result has no allocatable cpu and memory.
         """
-        like = like or {"metadata": {}}
-        allocatable = {**like.get("status", {}).get("allocatable", {}), **{name: str(amount) for name, amount in self.allocatable.items()}}
+        base_node = base_node or {"metadata": {}}
+        base_allocatable = base_node.get("status", {}).get("allocatable", {})
+        allocatable = {**base_allocatable, **{name: str(amount) for name, amount in self.allocatable.items()}}
         if not allocatable.keys() >= {"cpu", "memory"}:
             raise ValueError(f"pool {self.name!r} has no existing node to copy; give it allocatable cpu and memory, or another selector")
         selected = dict(selectors.parse(self.selector).pairs)
-        labels = {**labels_of(like), **selected, **self.labels, POOL_LABEL: self.name, **({ZONE: zone} if zone else {})}
+        labels = {**labels_of(base_node), **selected, **self.labels, POOL_LABEL: self.name, **({ZONE: zone} if zone else {})}
         labels = instance_types.node_labels(labels.get(INSTANCE_TYPE, self.name), zone) | labels
         metadata = {"labels": labels, "annotations": {PRICE_ANNOTATION: str(self.price)}}
-        spec = like.get("spec", {}) if self.taints is None else {"taints": list(self.taints)}
+        spec = base_node.get("spec", {}) if self.taints is None else {"taints": list(self.taints)}
         return {"metadata": metadata, "spec": spec, "status": {"allocatable": allocatable}}
 
     def fresh_nodes(self, members: Sequence[Object], templates: NodeTemplates) -> dict[str, NodeTemplate]:
@@ -84,13 +85,13 @@ class Pool:
         # Without explicit zones, use the pool's zone label, or else the zones of its members, or else those of the whole cluster.
         zones = self.zones or sorted({self.labels[ZONE]} if ZONE in self.labels else set(map(zone_of, members or templates.nodes)) - {""})
         drivers = () if members else templates.typical_drivers(templates.nodes)
-        fresh = {}
+        by_zone = {}
         for zone in zones or [""]:
-            like = templates.of(members, zone)
-            node = self.template(zone, like.node)
-            node["status"]["capacity"] = {} if self.allocatable else like.node["status"]["capacity"]
-            fresh[zone] = replace(like, node=node, drivers=like.drivers or drivers)
-        return fresh
+            existing = templates.of(members, zone)
+            node = self.template(zone, existing.node)
+            node["status"]["capacity"] = {} if self.allocatable else existing.node["status"]["capacity"]
+            by_zone[zone] = replace(existing, node=node, drivers=existing.drivers or drivers)
+        return by_zone
 
 
 def pool_groups(pools: Sequence[Pool]) -> list[Object]:

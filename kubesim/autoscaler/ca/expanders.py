@@ -23,7 +23,10 @@ GPU_UNFITNESS = 1000  # the price expander's penalty factor for nodes with GPUs
 
 
 class Option(NamedTuple):
-    """A possible scale-up: ``node_count`` new nodes of ``group`` for ``pods``. The nodes may be balanced across ``similar`` groups."""
+    """A possible scale-up: ``node_count`` new nodes of ``group`` for ``pods``. The nodes may be balanced across ``similar`` groups.
+
+    ``group.offering`` is the type of machine that the group launches, with its price and its Node template.
+    """
 
     group: Group
     node_count: int
@@ -32,6 +35,7 @@ class Option(NamedTuple):
 
     def requested(self, resource: str) -> int:
         """Return the sum of the Pods' requests for a resource."""
+        # ``facts`` is the parsed spec. ``real`` has the requests as written, without the defaults that the scheduler's scoring adds.
         return sum(pod.facts.requests.real.get(resource, 0) for pod in self.pods)
 
 
@@ -61,7 +65,7 @@ def choose(
         best_score, _ = scored[0]
         options = [option for score, option in scored if score == best_score]
         losers = [f"{option.group.name} ({_format_score(name, score)})" for score, option in scored[len(options) :]]
-        if losers:  # ``some`` lists the first few names and counts the rest
+        if losers:
             explanations.append(f"{name} prefers it ({_format_score(name, best_score)}) to {some(losers)}")
     best = stream.choice(options)
     tied = [option.group.name for option in options if option is not best]

@@ -33,10 +33,10 @@ from kubesim.scheduler.state import (
 from kubesim.types import Object
 
 SPREADS = "topologySpreadConstraints"
-POD_KINDS = ("podAffinity", "podAntiAffinity")
+POD_AFFINITY_FIELDS = ("podAffinity", "podAntiAffinity")
 TOPOLOGY = SPREAD | POD_TERMS  # the Pod features that ``topology.py`` handles in place of the scheduler's plugins
 Tolerations = tuple[tuple[str, str, str, str], ...]  # key, operator, value, effect
-ALL_SOFT_TAINTS = ("", "Exists", "", PREFER_NO_SCHEDULE)  # a toleration of every PreferNoSchedule taint
+SOFT_TAINT_TOLERATION = ("", "Exists", "", PREFER_NO_SCHEDULE)  # a toleration of every PreferNoSchedule taint
 
 
 @dataclass(frozen=True, eq=False)
@@ -92,7 +92,7 @@ class Relaxations:
             else:
                 variants = [_required_only_variant(rules)]
             if self._has_soft_taints:
-                variants.append(replace(variants[-1], tolerations=(*rules.tolerations, ALL_SOFT_TAINTS)))
+                variants.append(replace(variants[-1], tolerations=(*rules.tolerations, SOFT_TAINT_TOLERATION)))
             self._variants[key] = variants
         return self._variants[key]
 
@@ -111,7 +111,7 @@ def _required_only_variant(rules: NodeRules, dropped_term_count: int = 0) -> Var
 
 def _relaxed_variants(spec: Object, rules: NodeRules, respects_preferences: bool) -> Iterator[Variant]:
     """Yield a Pod's variants. Each step drops a required node term if there are alternatives, or else one preference."""
-    affinity = {kind: (spec.get("affinity") or {}).get(kind) or {} for kind in ("nodeAffinity", *POD_KINDS)}
+    affinity = {kind: (spec.get("affinity") or {}).get(kind) or {} for kind in ("nodeAffinity", *POD_AFFINITY_FIELDS)}
     required_terms = list((affinity["nodeAffinity"].get(REQUIRED) or {}).get("nodeSelectorTerms") or ())
     preferred = {kind: sorted(given.get(PREFERRED) or (), key=lambda each: -each["weight"]) for kind, given in affinity.items()}
     hard_spreads = [each for each in spec.get(SPREADS) or () if each["whenUnsatisfiable"] == HARD]
@@ -125,7 +125,7 @@ def _relaxed_variants(spec: Object, rules: NodeRules, respects_preferences: bool
     while True:
         variant = _required_only_variant(rules, len(rules.required.terms or ()) - len(required_terms))
         preferences = [each["preference"] for each in preferred["nodeAffinity"][:1] if any(each["preference"].values())]
-        pod_terms = {kind: {REQUIRED: _required_and_preferred_terms(affinity[kind], preferred[kind])} for kind in POD_KINDS}
+        pod_terms = {kind: {REQUIRED: _required_and_preferred_terms(affinity[kind], preferred[kind])} for kind in POD_AFFINITY_FIELDS}
         yield replace(
             variant,
             node_term=sum(map(compile_term, preferences), variant.node_term),

@@ -4,8 +4,8 @@ The sum of all ``spec.replicas`` never grows beyond replicas + maxSurge, and a s
 maxUnavailable. As upstream, a reconcile takes one step: it scales up if it can, or else removes unavailable old Pods, or else available
 old Pods.
 
-A ``Rollout`` is a Deployment with its new and old ReplicaSets. ``spec_sum`` adds up the ``spec.replicas`` of ReplicaSets, and
-``resolve_fenceposts`` (upstream's name) returns maxSurge and maxUnavailable as numbers of Pods.
+A ``Rollout`` is a Deployment with its new and old ReplicaSets. ``resolve_fenceposts`` (upstream's name) returns maxSurge and maxUnavailable
+as numbers of Pods.
 
 Upstream: pkg/controller/deployment/rolling.go, util (NewRSNewReplicas).
 """

@@ -40,9 +40,9 @@ async def add(context: Context, call: Call, message: Fields) -> Fields:
     urls = sorted_urls(message.get("peerURLs", []))
     context.require_admin(call)
     ids_before = set(context.member.members.by_id)
-    host = ",".join(urls)
-    await context.call_service(("member_add", host, message.get("isLearner", False)))
-    added = [info for info in context.member.members.by_id.values() if info.host == host and info.member_id not in ids_before]
+    peer_urls = ",".join(urls)
+    await context.call_service(("member_add", peer_urls, message.get("isLearner", False)))
+    added = [info for info in context.member.members.by_id.values() if info.host == peer_urls and info.member_id not in ids_before]
     return _response(context, member=member_message(added[0]) if added else {})
 
 

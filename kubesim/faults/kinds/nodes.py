@@ -38,7 +38,7 @@ def _stop_launches(target: Target, parameters: Parameters) -> list[Undo]:
     provider = target.provider()
     if provider is None or parameters["zone"] is None or parameters["selector"] is not None:
         return []
-    return [provider.sell_out("", parameters["zone"], "")]  # for any pool and any capacity type
+    return [provider.sell_out(pool="", zone=parameters["zone"], capacity_type="")]  # "" matches any
 
 
 def _partition(target: Target, parameters: Parameters, stream: Stream) -> Undo:

@@ -77,7 +77,7 @@ def _oom(target: Target, parameters: Parameters, stream: Stream) -> None:
 
 def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Make the selected containers exit now, and again after each restart, until the fault ends."""
-    crashes = Crashes(COUNT_MAX, parameters["after"], parameters["code"])  # (how often, after how long, exit code)
+    crashes = Crashes(starts=COUNT_MAX, after_ns=parameters["after"], code=parameters["code"])
     name = parameters["container"]
 
     def add_crashes(pod: Object, behaviour: PodBehaviour) -> PodBehaviour:

@@ -58,7 +58,11 @@ class _Candidates(Sequence[Candidate]):
 
 
 class DryRuns:
-    """One search for victims on ``rows``, in that order, for one Pod. ``state`` is the Pod's cycle state, and must be up to date."""
+    """One search for victims on ``rows``, in that order, for one Pod.
+
+    ``state`` is the Pod's cycle state, which Pods that are equal for scheduling share. It must be up to date. ``pod.facts`` is the parsed
+    spec. A filter returns a code for each row, and 0 means that the row passes.
+    """
 
     def __init__(self, state: SignatureState, pod: PodInfo, evictable: EvictablePodsCache, rows: Ints) -> None:
         self._state, self._pod, self._evictable, self._rows = state, pod, evictable, rows
@@ -79,23 +83,24 @@ class DryRuns:
 
     def search(self, wanted: int) -> Preemption | None:
         """Try rows until ``wanted`` candidates are found and one violates no PodDisruptionBudget. Return None if there is no candidate."""
-        found = without_violations = np.zeros(0, np.int64)
-        while (len(found) < wanted or not len(without_violations)) and len(self._lower_pods_K) < len(self._rows):
+        candidate_positions = without_violations = np.zeros(0, np.int64)
+        while (len(candidate_positions) < wanted or not len(without_violations)) and len(self._lower_pods_K) < len(self._rows):
             start = len(self._lower_pods_K)
             batch_size = max(wanted, start, 1)  # at least doubles the number of evaluated rows
             self._evaluate(self._rows[start : start + batch_size])
-            found = np.flatnonzero(self._criteria_K5[:, VICTIM_COUNT])
-            without_violations = np.flatnonzero(self._criteria_K5[found, VIOLATIONS] == 0)
-        if not len(found):
+            candidate_positions = np.flatnonzero(self._criteria_K5[:, VICTIM_COUNT])
+            without_violations = np.flatnonzero(self._criteria_K5[candidate_positions, VIOLATIONS] == 0)
+        if not len(candidate_positions):
             return None
         if len(without_violations):
-            found = found[: max(wanted, without_violations[0] + 1)]  # drop what a search of one row at a time would not have reached
-        best = found
+            # Drop the candidates that a search of one row at a time would not have reached.
+            candidate_positions = candidate_positions[: max(wanted, without_violations[0] + 1)]
+        best_positions = candidate_positions
         for criterion_K in self._criteria_K5.T:  # each criterion in turn keeps the positions with its lowest value
-            values = criterion_K[best]
-            best = best[values == values.min()]
-        chosen = self._candidate(int(best[self._rows[best].argmin()]))  # on a tie, the lowest row wins
-        return Preemption(_Candidates(found, self._candidate), _Candidates(best, self._candidate), chosen)
+            values = criterion_K[best_positions]
+            best_positions = best_positions[values == values.min()]
+        chosen = self._candidate(int(best_positions[self._rows[best_positions].argmin()]))  # on a tie, the lowest row wins
+        return Preemption(_Candidates(candidate_positions, self._candidate), _Candidates(best_positions, self._candidate), chosen)
 
     def _evaluate(self, rows: Ints) -> None:
         """Dry-run the next batch of rows: all in compiled code, and then again on the table where more than resources matters."""

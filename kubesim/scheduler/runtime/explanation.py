@@ -70,16 +70,16 @@ class Explanation:
             verdict = verdicts[row]
             if verdict not in rejection_by_verdict:
                 rejection_by_verdict[verdict] = self._diagnosis.rejection(row)
-            found = rejection_by_verdict[verdict]
-            if found is not None:
-                yield self._name(row), *found
+            plugin_and_rejection = rejection_by_verdict[verdict]
+            if plugin_and_rejection is not None:
+                yield self._name(row), *plugin_and_rejection
 
     def rejections(self) -> list[tuple[str, Rejection, int]]:
         """(plugin, rejection, how many nodes), the most frequent first."""
         counts: dict[tuple[str, Rejection], int] = {}
         for _, plugin, rejection in self.rejected():
             counts[plugin, rejection] = counts.get((plugin, rejection), 0) + 1
-        return [(*found, count) for found, count in sorted(counts.items(), key=lambda item: -item[1])]
+        return [(*plugin_and_rejection, count) for plugin_and_rejection, count in sorted(counts.items(), key=lambda item: -item[1])]
 
     def as_dict(self) -> dict[str, Any]:
         """Return the dict that ``Cluster.explain`` describes."""
@@ -99,9 +99,9 @@ class Explanation:
         row = self._table.find(name)
         if row < 0:
             raise ValueError(f"there is no node {name!r}; expected one of {self._table.node_count} nodes")
-        found = self._diagnosis.rejection(row)
-        if found is not None:
-            return found
+        plugin_and_rejection = self._diagnosis.rejection(row)
+        if plugin_and_rejection is not None:
+            return plugin_and_rejection
         position = int(np.searchsorted(self._feasible_rows, row))
         return int(self._totals[position]), self._scores_at(position)
 
@@ -139,7 +139,7 @@ class Explanation:
         state = f"is on {self.bound_to}" if self.bound_to else "is pending"
         lines = [f"Pod {self.pod} {state}. {self.feasible_count:,} of {counted(len(self._rows), 'node')} can take it.", self.message]
         outcomes = {name: self.node(name) for name in (self.bound_to, *self._nodes_to_compare(node, versus)) if name}
-        scored = {name: (found[0], found[1]) for name, found in outcomes.items() if isinstance(found[0], int)}
+        scored = {name: (outcome[0], outcome[1]) for name, outcome in outcomes.items() if isinstance(outcome[0], int)}
         scored |= {name: (total, points) for name, total, points in self.top(top or self.feasible_count)}
         if top:
             rejected: list[Any] = [(count, plugin, ", ".join(each.reasons)) for plugin, each, count in self.rejections()]
@@ -153,9 +153,9 @@ class Explanation:
     def _scores_section(self, scored: dict[str, Any]) -> Section:
         """Return the table of ``scored`` (node -> (total, scores by plugin)). Only plugins whose scores differ get a column."""
         ranked = sorted(scored.items(), key=lambda item: -item[1][0])
-        values = {plugin: {points[plugin] for _, points in scored.values()} for plugin in self._scores_by_plugin}
-        differing = [plugin for plugin, found in values.items() if len(found) > 1]
-        equal = ", ".join(f"{plugin} {min(found)}" for plugin, found in values.items() if len(found) == 1 and any(found))
+        distinct_scores = {plugin: {points[plugin] for _, points in scored.values()} for plugin in self._scores_by_plugin}
+        differing = [plugin for plugin, scores in distinct_scores.items() if len(scores) > 1]
+        equal = ", ".join(f"{plugin} {min(scores)}" for plugin, scores in distinct_scores.items() if len(scores) == 1 and any(scores))
         rows = [
             (f"{name} (chosen)" if name == self.bound_to else name, total, *map(points.get, differing)) for name, (total, points) in ranked
         ]
@@ -176,6 +176,6 @@ class Explanation:
         return self._names[row] or ""
 
 
-def _format_rejection(found: Any) -> str:
-    plugin, rejection = found
+def _format_rejection(plugin_and_rejection: Any) -> str:
+    plugin, rejection = plugin_and_rejection
     return f"{plugin}: {', '.join(rejection.reasons)}"

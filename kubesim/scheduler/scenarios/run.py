@@ -58,9 +58,9 @@ def run_scenario(scenario: Object) -> Object:
     Raises:
         ValueError: if the scenario, its configuration or a Pod is not valid.
     """
-    found = problems(scenario)
-    if found:
-        raise ValueError("\n".join(f"scenario: {problem}" for problem in found))
+    errors = problems(scenario)
+    if errors:
+        raise ValueError("\n".join(f"scenario: {problem}" for problem in errors))
     return ScenarioRun(scenario).run()
 
 
@@ -75,8 +75,8 @@ class ScenarioRun:
         replacements = [plugin for plugin in plugins if config.enables(plugin.name)]
         self.engine = SchedulingEngine(replace(config, tries_all_nodes=True), plugins=replacements)
         classes = scenario.get("priorityClasses") or ()
-        self._priority_classes = {found["metadata"]["name"]: found for found in classes}
-        self._default_class = next((found for found in classes if found.get("globalDefault")), None)
+        self._priority_classes = {priority_class["metadata"]["name"]: priority_class for priority_class in classes}
+        self._default_class = next((priority_class for priority_class in classes if priority_class.get("globalDefault")), None)
         self._bound_count = 0
         self._mode: str = scenario.get("preemption") or RECORD
         self._load_objects()
@@ -93,8 +93,8 @@ class ScenarioRun:
         for node in scenario["nodes"]:
             engine.add_node(node)
         self._pending, bound, nominated = (self._admitted_list(field) for field in POD_LISTS)
-        known = ("default", *[pod["metadata"]["namespace"] for pod in (*bound, *nominated, *self._pending)])
-        for name in dict.fromkeys(known):
+        namespace_names = ("default", *[pod["metadata"]["namespace"] for pod in (*bound, *nominated, *self._pending)])
+        for name in dict.fromkeys(namespace_names):
             if engine.objects.get("namespaces", name) is None:
                 engine.set_object("namespaces", _with_name_label({"metadata": {"name": name}}))
         for pod in bound:
@@ -108,9 +108,9 @@ class ScenarioRun:
     def _admitted_list(self, field: str) -> list[Object]:
         """The Pods of a list after admission. Raises ValueError with everything that is wrong with them."""
         pods = [self._admitted(pod) for pod in self._scenario.get(field) or ()]
-        found = [problem for index, pod in enumerate(pods) for problem in pod_problems(pod, field, index)]
-        if found:
-            raise ValueError("\n".join(f"scenario: {problem}" for problem in found))
+        errors = [problem for index, pod in enumerate(pods) for problem in pod_problems(pod, field, index)]
+        if errors:
+            raise ValueError("\n".join(f"scenario: {problem}" for problem in errors))
         return pods
 
     def _admitted(self, pod: Object) -> Object:
@@ -262,10 +262,10 @@ class ScenarioRun:
             if self._mode != RECORD:
                 self.engine.nominator.remove(decision.pod.uid)
         if outcome.preemption is not None:
-            found, chosen = outcome.preemption, outcome.preemption.chosen
+            search_result, chosen = outcome.preemption, outcome.preemption.chosen
             self._victims = chosen.victims
-            record["candidates"] = [_candidate_record(candidate) for candidate in found.candidates]
-            record["bestCandidates"] = [candidate.node_name for candidate in found.best]
+            record["candidates"] = [_candidate_record(candidate) for candidate in search_result.candidates]
+            record["bestCandidates"] = [candidate.node_name for candidate in search_result.best]
             record["nominatedNode"] = chosen.node_name
             record["victims"] = [victim.key for victim in chosen.victims]
 

@@ -65,7 +65,7 @@ class DomainCache:
     def per_node(self) -> Topology:
         """The cached topology in which each node is a domain."""
         capacity = self.table.capacity
-        return self.cached(Topology, lambda: Topology(np.arange(capacity), np.ones(capacity, bool), None))
+        return self.cached(Topology, lambda: Topology(ids_N=np.arange(capacity), counted_N=np.ones(capacity, bool), has_key_N=None))
 
     def build(self, key: str, ids_N: Any = None, counted_N: Bools | None = None) -> Topology:
         """Compute the domains of a topology key, without the cache. O(nodes).
@@ -79,7 +79,7 @@ class DomainCache:
         values_N = table.label_column(key).ids_N  # the label's value on each row as a number; 0 if the node lacks the label
         labelled_N = values_N != 0
         return Topology(
-            values_N if ids_N is None else ids_N,
-            labelled_N if counted_N is None else grown(counted_N, table.capacity),
-            None if np.count_nonzero(labelled_N) == table.node_count else labelled_N,  # None if all nodes have the label
+            ids_N=values_N if ids_N is None else ids_N,
+            counted_N=labelled_N if counted_N is None else grown(counted_N, table.capacity),
+            has_key_N=None if np.count_nonzero(labelled_N) == table.node_count else labelled_N,  # None if all nodes have the label
         )

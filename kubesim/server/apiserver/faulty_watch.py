@@ -16,7 +16,8 @@ class WatchCut(Exception):
 class FaultyWatch:
     """A wrapper of a watch that applies faults to its events. Their order is kept, so a delayed event also delays all later ones.
 
-    ``faults`` returns the fault for an event, or None. ``on_ready`` is called when the reader should call ``take`` again.
+    ``faults`` returns the fault for an event, or None. ``on_ready`` is called when the reader should call ``take`` again. A COALESCE fault
+    delays like DELAY_EVENT, but then expires the watch, so that the client lists again and sees only the latest state.
     """
 
     def __init__(self, watch: Watch, faults: WatchFaults, kernel: Kernel, on_ready: Callable[[], object]) -> None:

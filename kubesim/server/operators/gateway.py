@@ -33,6 +33,10 @@ from kubesim.server.operators.endpoint import Endpoint
 KEEP_ALIVE_SECONDS = 10**8
 
 
+def _do_nothing() -> None:
+    """Stand in for a callback that is not needed."""
+
+
 def application(supervisor: Supervisor) -> App:
     """Build the HTTP API, without RBAC, of a cluster that is not served yet. Raises ValueError for a multi-host control plane."""
     server = supervisor.plane.apiserver  # the supervisor runs the user's controllers; ``plane`` is the control plane
@@ -41,10 +45,9 @@ def application(supervisor: Supervisor) -> App:
     routes, issuer = Routes(), Issuer(server, "https://kubernetes.default.svc")
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
-    # ``bool()`` does nothing and returns False. In this file it stands in for callbacks that are not needed, such as ``wake``.
-    app = App(server, bool, routes, Authenticator({}, anonymous=False), AlwaysAllow())
+    app = App(server, wake=_do_nothing, routes=routes, authenticator=Authenticator({}, anonymous=False), authorizer=AlwaysAllow())
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
-    app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), bool, bool)
+    app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), wake=_do_nothing, is_stopping=lambda: False)
     app.pages = NonResourceHandler(routes, app.encoder, "", app.failing_checks, app.metrics, OpenApi(routes), issuer)
     app.reviews = Reviews(server, app.encoder, app.authenticator, app.authorizer, issuer)
     return app
@@ -88,7 +91,7 @@ class Gateway:
             self.waiting.append(((scope["path"], scope["method"], scope["query_string"], body), released))
             await released.wait()
         if not self.is_open:
-            abort_connection = scope.get("kubesim.abort", bool)
+            abort_connection = scope.get("kubesim.abort", _do_nothing)
             abort_connection()
             return
         if not is_ordered:
@@ -124,7 +127,7 @@ class Gateway:
 
     def close(self) -> None:
         """Stop serving. The endpoint stays open."""
-        self.loop.on_work = bool
+        self.loop.on_work = _do_nothing
         self.is_open = False
         self.release()
         self._server.result().close()

@@ -27,23 +27,23 @@ CONTAINER_FIELDS = frozenset(("name", "image", "resources", "ports"))
 METADATA_FIELDS = frozenset(("name", "namespace", "labels", "annotations"))
 
 
-def choose_mode(mode: str, need: str) -> tuple[str, str]:
+def choose_mode(mode: str, cluster_requirement: str) -> tuple[str, str]:
     """Return the mode to run in, and the reason for it. Raises ValueError if ``mode`` is unknown or cannot be honoured.
 
-    ``need`` names a feature of the input that requires a cluster, or is empty if none does.
+    ``cluster_requirement`` names a feature of the input that requires a cluster, or is empty if none does.
     """
     if mode not in MODES:
         raise ValueError(f"mode is {mode!r}; expected one of {', '.join(MODES)}")
-    if mode == DIRECT and need:
-        raise ValueError(f"mode is direct, but a cluster is needed for {need}; expected mode auto or cluster")
+    if mode == DIRECT and cluster_requirement:
+        raise ValueError(f"mode is direct, but a cluster is needed for {cluster_requirement}; expected mode auto or cluster")
     if mode != AUTO:
         return mode, "it was requested"
-    return (CLUSTER, f"a cluster is needed for {need}") if need else (DIRECT, "nothing needs a cluster")
+    return (CLUSTER, f"a cluster is needed for {cluster_requirement}") if cluster_requirement else (DIRECT, "nothing needs a cluster")
 
 
 def cluster_requirements(config: ClusterConfig, trace: Trace) -> Iterator[str]:
     """Yield a description of each feature of the configuration and the trace that direct mode does not model."""
-    needs = {  # description of a feature -> whether it is used
+    is_used_by_feature = {  # description of a feature -> whether it is used
         "a kubelet model": not isinstance(config.model, InstantModel) or config.kubelet is not None,
         "control_planes and etcd_members": config.is_spread,  # the control plane has several hosts
         "watch_latency": config.watch_latency_ns not in LATENCIES_NS,  # direct mode supports only these latencies
@@ -54,7 +54,7 @@ def cluster_requirements(config: ClusterConfig, trace: Trace) -> Iterator[str]:
         "an autoscaler with Pods that are given as objects": config.autoscaler is not None and trace.objects is not None,
         "nodes that are given as unhealthy": not_ready_warnings(config.nodes),
     }
-    yield from (need for need, applies in needs.items() if applies)
+    yield from (feature for feature, is_used in is_used_by_feature.items() if is_used)
     for plugin in config.scheduler_plugins:
         if _sends_requests(plugin):
             yield f"the plugin {plugin.name}, which may send requests"

@@ -25,17 +25,17 @@ def is_shared(device: Device) -> bool:
 def consumed(device: Device, request: ReadOnlyObject) -> Amounts | None:
     """Return how much of each capacity a request consumes, or None if the device lacks or does not allow what it requests."""
     capacities = device.obj.get("capacity") or {}
-    wanted = (request.get("capacity") or {}).get("requests") or {}
-    if any(name not in capacities for name in wanted):
+    requested = (request.get("capacity") or {}).get("requests") or {}
+    if any(name not in capacities for name in requested):
         return None
-    found: Amounts = {}
+    amounts: Amounts = {}
     for name, capacity in capacities.items():
         policy = capacity.get("requestPolicy") or {}
-        amount = _rounded(_nanos(wanted[name]), policy) if name in wanted else _nanos(policy.get("default") or capacity["value"])
+        amount = _rounded(_nanos(requested[name]), policy) if name in requested else _nanos(policy.get("default") or capacity["value"])
         if not _is_allowed(amount, policy) or amount > _nanos(capacity["value"]):
             return None
-        found[name] = amount
-    return found
+        amounts[name] = amount
+    return amounts
 
 
 def fits(device: Device, amounts: Amounts, taken: Iterable[Amounts]) -> bool:
@@ -49,14 +49,14 @@ def fits(device: Device, amounts: Amounts, taken: Iterable[Amounts]) -> bool:
 
 def shares_in_use(claims: Iterable[ReadOnlyObject]) -> dict[str, list[Amounts]]:
     """Return, by device id, the amounts that each claim sharing the device consumes."""
-    found: dict[str, list[Amounts]] = {}
+    shares_by_device: dict[str, list[Amounts]] = {}
     for claim in claims:
         allocation = (claim.get("status") or {}).get("allocation") or {}
         for result in (allocation.get("devices") or {}).get("results") or ():
             if result.get("shareID") and not result.get("adminAccess"):
                 amounts = {name: _nanos(text) for name, text in (result.get("consumedCapacity") or {}).items()}
-                found.setdefault(f"{result['driver']}/{result['pool']}/{result['device']}", []).append(amounts)
-    return found
+                shares_by_device.setdefault(f"{result['driver']}/{result['pool']}/{result['device']}", []).append(amounts)
+    return shares_by_device
 
 
 def as_quantities(device: Device, amounts: Amounts) -> dict[str, str]:

@@ -3,6 +3,8 @@
 A batch queue delays jobs before they reach the scheduler, as Slurm or Kueue do. Its ``Dispatcher`` reacts to arrivals and completions,
 an ``Order`` sorts the waiting jobs, and a ``Strategy`` picks the jobs that start. With quotas but no queue, a ``QuotaGate`` is used.
 
+A *gang* is a job whose Pods must start together. A job's *owner* is its user or team, to which a quota applies.
+
 Array suffixes give the dimensions: J jobs, P Pods, R resources, T Pod templates, X columns of a job's size (see ``_job_sizes``).
 """
 
@@ -29,7 +31,7 @@ from kubesim.studies.replay.batch.trials import SchedulerTrials
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
 
-PATIENCE_NS = 15 * MINUTE  # how long to wait for new nodes before giving up on a job that does not fit an idle cluster
+NEW_NODES_TIMEOUT_NS = 15 * MINUTE  # how long to wait for new nodes before giving up on a job that does not fit an idle cluster
 TOTAL_MAX = 2.0**62  # a job's total request is capped here, to stay within int64
 Z_BITS = 9  # bits per column in a Z-order key
 
@@ -76,7 +78,7 @@ def attach_queue(
     # Without ``needs_scheduler``, only a gang whose Pods have different requests may need a trial. The other jobs get 0, for never.
     is_uneven_gang_J = nodes.is_uneven_J & player.trace.gang_J
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
-    resource_count = nodes.least_JR.shape[1]  # ``least_JR`` has the requests of each job's smallest Pod
+    resource_count = nodes.least_JR.shape[1]
     order = _build_order(queue, keys, _job_sizes(queue, columns, nodes), resource_count, quota, player.trace.owner_J)
     node_resources = nodes.node_resources
     strategy: Strategy
@@ -94,7 +96,7 @@ def attach_queue(
     return dispatcher
 
 
-def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: SortKeys, may_change: bool) -> Timing:
+def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: SortKeys, nodes_may_change: bool) -> Timing:
     scheduler = player.scheduler.config
     assert isinstance(queue.interval, int | None) and isinstance(queue.resume_cost, int)
     return Timing(
@@ -102,7 +104,7 @@ def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: Sort
         cycle_ns=scheduler.cycle_ns,
         interval_ns=queue.interval or 0,
         resume_cost_ns=queue.resume_cost,
-        patience_ns=PATIENCE_NS if may_change else scheduler.backoff_max_ns,
+        patience_ns=NEW_NODES_TIMEOUT_NS if nodes_may_change else scheduler.backoff_max_ns,
         is_ranked=keys.rank_J is None,
         shows_first=config.autoscaler is not None,
     )
