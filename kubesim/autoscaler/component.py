@@ -119,7 +119,7 @@ class ApiEnvironment:
 
     def _delete(self, pod: Pod, grace_seconds: int | None, done: Callable[[Any], None] | None = None) -> None:
         namespace, name = namespace_of(pod.obj), name_of(pod.obj)
-        if pod.moves:  # it will need another node, unlike a DaemonSet Pod or a static Pod
+        if pod.moves:  # the Pod will need another node, unlike a DaemonSet Pod or a static Pod
             condition = {"type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC"}
             self._link.send(
                 patch("pods", namespace, name, {"metadata": {"uid": pod.uid}, "status": {"conditions": [condition]}}, "strategic", "status")

@@ -1,6 +1,6 @@
 """The simulated machines of a highly available control plane or an etcd cluster, and the operations that make them fail.
 
-A host runs a few processes, and each process has one or more addresses in the simulated network (``places``), such as ``<host>/etcd``. The
+A host runs a few processes, and each process has one or more addresses in the simulated network, such as ``<host>/etcd``. The
 methods here take effect immediately, regardless of any active faults. Faults call them through ``HostStates``, which handles overlapping
 faults. The hosts that users get from ``cluster.hosts`` are wrappers that inject faults.
 """
@@ -29,7 +29,7 @@ class Process:
     """
 
     name: str
-    places: tuple[str, ...]  # its addresses in the simulated network
+    addresses: tuple[str, ...]  # its addresses in the simulated network
     start: Callable[[], object]
     stop: Callable[[bool], object]
     pause: Callable[[], object]
@@ -73,9 +73,9 @@ class Host:
         return f"<Host {self.name}: {', '.join(self.processes)}>"
 
     @property
-    def places(self) -> list[str]:
+    def addresses(self) -> list[str]:
         """The network addresses of all processes on this host."""
-        return [address for process in self.processes.values() for address in process.places]
+        return [address for process in self.processes.values() for address in process.addresses]
 
     def _select_processes(self, process: str | None) -> list[Process]:
         if process is None:
@@ -91,7 +91,7 @@ class Host:
     def power_on(self) -> None:
         """Bring the host back onto the network, without starting a process."""
         self.is_up = True
-        for address in self.places:
+        for address in self.addresses:
             self._hosts.network.host_up(address)
 
     def kill(self, process: str | None = None) -> None:
@@ -99,7 +99,7 @@ class Host:
         power_lost = process is None
         if power_lost:
             self.is_up = False
-            for address in self.places:
+            for address in self.addresses:
                 self._hosts.network.host_down(address)
         for each in self._select_processes(process):
             each.stop(power_lost)
@@ -192,9 +192,9 @@ class Hosts(Mapping[str, Host]):
     def add(self, name: str, processes: Iterable[Process]) -> Host:
         """Add a host. The links between its processes get the low latency of ``INTRA_HOST_LINK``."""
         host = self._hosts[name] = Host(self, name, processes)
-        places = host.places
-        for address in places:
-            for other in places:
+        addresses = host.addresses
+        for address in addresses:
+            for other in addresses:
                 if other != address:
                     self.network.set_link(address, other, INTRA_HOST_LINK, one_way=True)
         return host
@@ -243,9 +243,9 @@ class Hosts(Mapping[str, Host]):
         groups: dict[tuple[int, ...], list[str]] = {}
         for name, host in self._hosts.items():
             # For each partition, the number of the host's group; 0 if the partition does not list the host.
-            sides = tuple(next((number for number, group in enumerate(split, 1) if name in group), 0) for split in partitions)
+            sides = tuple(next((number for number, group in enumerate(partition, 1) if name in group), 0) for partition in partitions)
             if any(sides):
-                groups.setdefault(sides, []).extend(host.places)
+                groups.setdefault(sides, []).extend(host.addresses)
         self.network.partition(*groups.values())
 
     def set_link(self, address: str, peer: str, profile: LinkProfile) -> None:
@@ -270,8 +270,8 @@ class Hosts(Mapping[str, Host]):
 
     def for_each_link(self, host: Host, other: str, function: Callable[[str, str], Any]) -> None:
         """Call ``function(address, peer)`` for each address of ``host`` and each address of the host named ``other``."""
-        for address in host.places:
-            for peer in self.known(other).places:
+        for address in host.addresses:
+            for peer in self.known(other).addresses:
                 function(address, peer)
 
     def known(self, name: str) -> Host:

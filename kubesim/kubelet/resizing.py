@@ -54,7 +54,7 @@ def allocate(worker: PodContext, wanted: ParsedPodSpec) -> ParsedPodSpec:
     if rejection is not None:
         node.resources.allocate(current)
         _defer(worker, wanted, *rejection)
-        return _reporting_old_resources(wanted, current)
+        return _with_old_resources_in_status(wanted, current)
     node.resources.allocate(wanted)
     worker.allocated = wanted
     node.resizes.pop(worker.uid, None)
@@ -63,7 +63,7 @@ def allocate(worker: PodContext, wanted: ParsedPodSpec) -> ParsedPodSpec:
     worker.state.dirty = True
     worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(wanted, generation)}", None)
     node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
-    return _reporting_old_resources(wanted, current, are_allocated=True)
+    return _with_old_resources_in_status(wanted, current, are_allocated=True)
 
 
 def revert(worker: PodContext) -> None:
@@ -126,7 +126,7 @@ def _resources(parsed: ParsedContainerSpec) -> Object:
     return resources
 
 
-def _reporting_old_resources(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated: bool = False) -> ParsedPodSpec:
+def _with_old_resources_in_status(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated: bool = False) -> ParsedPodSpec:
     """Return the spec ``wanted``, changed so that its container statuses still report the resources of the old spec ``current``.
 
     If the new resources ``are_allocated``, a status reports them as ``allocatedResources``, and only its ``resources`` are the old ones.

@@ -37,7 +37,7 @@ from kubesim.server.http_client import Client
 T = TypeVar("T")
 START_SECONDS_MAX = 60.0
 STOP_SECONDS_MAX = 10.0
-PATIENCE_SECONDS = 20.0  # the real time for which ``wait_for`` waits for clients by default
+CLIENT_WAIT_SECONDS = 20.0  # the real time for which ``wait_for`` waits for clients by default
 POLL_SECONDS = 0.002
 REACTION_SECONDS = 0.005  # the real time that clients get to react to a watch event before the clock moves on
 
@@ -244,7 +244,7 @@ class Embedded:
         while not self.call(is_done, deadline):
             sleep(POLL_SECONDS)
 
-    def wait_for(self, what: str | Callable[[Cluster], bool], timeout: Duration = "1h", patience: float = PATIENCE_SECONDS) -> Self:
+    def wait_for(self, what: str | Callable[[Cluster], bool], timeout: Duration = "1h", patience: float = CLIENT_WAIT_SECONDS) -> Self:
         """Wait for a condition, advancing the clock whenever the cluster has work and the clients under test are idle.
 
         After each watch event, clients get a few real milliseconds to react, and more while they keep sending requests.

@@ -33,7 +33,7 @@ class Snapshot:
         objects: By resource (``pods``, ``deployments.apps``), then by ``namespace/name``.
         now_ns: The time at which the clock starts.
         warnings: One sentence for each assumption that was made where the dump lacks information.
-        subjects: Maps a warning about specific objects to (assumption, object names). Warnings not listed here apply to the whole cluster.
+        subjects: Maps a warning about specific objects to (assumption, object names). Other warnings apply to the whole cluster.
         kinds: The kinds that were dumped, even if only as an empty list. None if the snapshot is known to be complete.
         held: Uids of the objects that stay as they were dumped. Their controller or kubelet ignores them until a change affects them.
         absent_owners: Uids of owners that the dump lacks but that are treated as existing, so their dependents are not collected.

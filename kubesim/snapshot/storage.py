@@ -18,7 +18,7 @@ from kubesim.types import Object
 
 def learn_storage(snapshot: Snapshot) -> None:
     """Annotate StorageClasses with their topology, and CSIStorageCapacities with their total size, which is free plus used space."""
-    _learn_topology(snapshot)
+    _infer_topology(snapshot)
     usage = Usage()  # the space that existing volumes occupy
     capacities = [each for each in snapshot.all(CAPACITIES) if "capacity" in each]
     for volume in snapshot.all(VOLUMES):
@@ -37,7 +37,7 @@ def learn_storage(snapshot: Snapshot) -> None:
             snapshot.put(CAPACITIES, with_annotations(annotated, {TOTAL: quantity.from_value(total_bytes, quantity.BINARY)}))
 
 
-def _learn_topology(snapshot: Snapshot) -> None:
+def _infer_topology(snapshot: Snapshot) -> None:
     """Infer each StorageClass's topology from its PersistentVolumes, or else from its driver's CSINodes.
 
     Volumes are the better source, because a zonal driver may have a regional class.
@@ -52,7 +52,7 @@ def _learn_topology(snapshot: Snapshot) -> None:
     for volume in snapshot.all(VOLUMES):
         if PROVISIONED_BY in annotations_of(volume) or "csi" in volume["spec"]:
             volumes_by_class[volume["spec"].get("storageClassName")].append(volume)
-    unknown = []
+    classes_without_topology = []
     for storage_class in snapshot.all(CLASSES):
         volumes, driver = volumes_by_class[name_of(storage_class)], storage_class["provisioner"]
         if volumes:
@@ -62,8 +62,9 @@ def _learn_topology(snapshot: Snapshot) -> None:
         if keys or volumes:
             snapshot.put(CLASSES, with_annotations(storage_class, {TOPOLOGY_KEY: finest_key(keys & value_counts.keys(), value_counts)}))
         elif driver not in keys_by_driver and driver != NO_PROVISIONER:
-            unknown.append(name_of(storage_class))
-    snapshot.warn("neither CSINodes nor volumes show the topology of StorageClasses, so every node can use their new volumes", unknown)
+            classes_without_topology.append(name_of(storage_class))
+    assumption = "neither CSINodes nor volumes show the topology of StorageClasses, so every node can use their new volumes"
+    snapshot.warn(assumption, classes_without_topology)
 
 
 def _allowed_keys(storage_class: Object) -> set[str]:

@@ -20,7 +20,9 @@ from kubesim.types import Object
 from kubesim.whatif.pods import is_replaceable
 
 DO_NOT_EVICT = "karpenter.sh/do-not-evict"  # the earlier name of do-not-disrupt
-RULES = DrainOptions(skip_nodes_with_system_pods=False, skip_nodes_with_local_storage=False, skip_nodes_with_custom_controller_pods=False)
+DRAIN_RULES = DrainOptions(
+    skip_nodes_with_system_pods=False, skip_nodes_with_local_storage=False, skip_nodes_with_custom_controller_pods=False
+)
 
 
 def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict[str, str]:
@@ -37,7 +39,7 @@ def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict
         blockers += filter(None, (node_blocker(node, annotation) for annotation in NODE_REASONS))
         for pod in map(view.make_pod, movable[name_of(node)]):
             blockers += filter(
-                None, (drain_blocker(view, pod, RULES, now_ns), disruption_blocker(view, pod, now_ns), _lost_work_blocker(pod))
+                None, (drain_blocker(view, pod, DRAIN_RULES, now_ns), disruption_blocker(view, pod, now_ns), _lost_work_blocker(pod))
             )
         if blockers:
             reasons[name_of(node)] = blockers[0].message
@@ -48,7 +50,8 @@ def _lost_work_blocker(pod: Pod) -> KeepReason | None:
     """Return a blocker if evicting a Pod would lose its work. A plan avoids that, even where an autoscaler would not."""
     if pod.annotations.get(DO_NOT_EVICT) == "true":
         return KeepReason("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_EVICT}: "true"')
-    is_safe_to_evict = any(pod.owner) and pod.annotations.get(SAFE_TO_EVICT) == "true"
+    has_controller = any(pod.owner)  # ``owner`` is the controller's (kind, name)
+    is_safe_to_evict = has_controller and pod.annotations.get(SAFE_TO_EVICT) == "true"
     return None if is_safe_to_evict or is_replaceable(pod.obj) else KeepReason("LosesWork", f"Pod {pod.info.key} would lose its work")
 
 

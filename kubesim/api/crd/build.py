@@ -8,12 +8,12 @@ from typing import Any
 
 Schema = dict[str, Any]
 TEXT: Schema = {"type": "string"}
-WHOLE: Schema = {"type": "integer", "format": "int64", "minimum": 0}  # a non-negative integer
+WHOLE: Schema = {"type": "integer", "format": "int64", "minimum": 0}
 FLAG: Schema = {"type": "boolean"}
 INT_OR_TEXT: Schema = {"x-kubernetes-int-or-string": True}
 TEXTS: Schema = {"type": "array", "items": TEXT}
-TEXT_BY_TEXT: Schema = {"type": "object", "additionalProperties": TEXT}  # a map from string to string, such as labels
-ANYTHING: Schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}  # an object with any fields
+TEXT_BY_TEXT: Schema = {"type": "object", "additionalProperties": TEXT}
+ANYTHING: Schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 
 def mapping(required: Sequence[str] = (), /, **properties: Schema) -> Schema:

@@ -58,15 +58,14 @@ class HorizontalController(ControllerBase):
     resource = RESOURCE
     activated_by = (resource,)
     watches: Mapping[str, Mapper] = {}
-    # The index "rivalled" finds, by namespace, the HPAs that select the same Pods as another HPA.
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": namespace_if_ambiguous}}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "ambiguous": namespace_if_ambiguous}}
     batch_period_ns = PERIOD_NS
 
     def __init__(self) -> None:
         self.usage = Usage()
-        self.steady: dict[str, SteadyState] = {}  # by HPA key; dropped when one of its Pods changes
+        self.steady_states: dict[str, SteadyState] = {}  # by HPA key; dropped when one of its Pods changes
         self.histories: dict[str, History] = {}  # by HPA key: the time of its last evaluation, and what stabilization needs
-        self.targets: SelectorIndex[str] = SelectorIndex()  # HPA key -> its target's selector, once metrics were fetched
+        self.target_selectors: SelectorIndex[str] = SelectorIndex()  # HPA key -> its target's selector, once metrics were fetched
         self.batched_watches = {
             RESOURCE: self._on_autoscaler,
             **dict.fromkeys(SCALABLE_RESOURCES, target_to_autoscalers),
@@ -80,7 +79,7 @@ class HorizontalController(ControllerBase):
             """Handle a change of one Pod's metrics, or with None, of those of any Pod."""
             if not self.histories:
                 return
-            keys = list(self.histories) if pod is None else self.selecting([pod])
+            keys = list(self.histories) if pod is None else self.hpas_selecting([pod])
             for key in self._invalidate(keys):
                 queue(key)
 
@@ -89,7 +88,7 @@ class HorizontalController(ControllerBase):
     def _invalidate(self, keys: list[str]) -> list[str]:
         """Make the next evaluation of these HPAs a full one. Return ``keys``."""
         for key in keys:
-            self.steady.pop(key, None)
+            self.steady_states.pop(key, None)
         return keys
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -97,10 +96,10 @@ class HorizontalController(ControllerBase):
         autoscaler = view.get(RESOURCE, key)
         if autoscaler is None:
             self.histories.pop(key, None)
-            self.steady.pop(key, None)
-            self.targets.remove(key)
+            self.steady_states.pop(key, None)
+            self.target_selectors.remove(key)
             return DONE
-        steady_state = self.steady.get(key)
+        steady_state = self.steady_states.get(key)
         if key in self.histories:
             until_next_sync_ns = self.histories[key].now_ns + PERIOD_NS - now_ns
             if until_next_sync_ns > 0:  # too early: requeue without any action
@@ -109,33 +108,32 @@ class HorizontalController(ControllerBase):
             result = steady_state.result(autoscaler, view, now_ns)
             if result is not None:
                 return result
-        self.steady.pop(key, None)
+        self.steady_states.pop(key, None)
         return Evaluation(self, key, autoscaler, view, now_ns).result()
 
-    def selecting(self, pods: Iterable[Object]) -> list[str]:
+    def hpas_selecting(self, pods: Iterable[Object]) -> list[str]:
         """The keys of the autoscalers whose targets select one of these Pods."""
         one_per_label_set = {id(labels_of(pod)): pod for pod in pods}.values()  # Pods of one template share a labels object
-        return list(
-            {key: None for pod in one_per_label_set for key in self.targets.selecting(pod["metadata"]["namespace"], labels_of(pod))}
-        )
+        selectors = self.target_selectors
+        return list({key: None for pod in one_per_label_set for key in selectors.selecting(pod["metadata"]["namespace"], labels_of(pod))})
 
     def _on_autoscaler(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         """Enqueue an HPA. If it was deleted or its target or ambiguity changed, also enqueue HPAs that may select the same Pods."""
         (key,) = enqueue_own_key(view, old, new)
-        selector = self.targets.selectors.get(key)
+        selector = self.target_selectors.selectors.get(key)
         namespace = key.partition("/")[0]
         if selector is None:
             return (key,)
         if old and new and by_target(old) == by_target(new) and namespace_if_ambiguous(old) == namespace_if_ambiguous(new):
             return (key,)
-        overlapping = self.selecting(view.selected("pods", namespace, selector).values())
-        return self._invalidate([key, *overlapping, *view.indexed(RESOURCE, "rivalled", namespace)])
+        overlapping = self.hpas_selecting(view.selected("pods", namespace, selector).values())
+        return self._invalidate([key, *overlapping, *view.indexed(RESOURCE, "ambiguous", namespace)])
 
     @only_while_any(RESOURCE)
     @looks_at("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")
     def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         """Enqueue the HPAs that select a changed Pod, for a full evaluation."""
-        return self._invalidate(self.selecting(filter(None, (old, new))))
+        return self._invalidate(self.hpas_selecting(filter(None, (old, new))))
 
 
 CONTROLLER = HorizontalController

@@ -44,14 +44,14 @@ RESOURCE = "horizontalpodautoscalers.autoscaling"
 SCALABLE_RESOURCES = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
 RESOURCE_METRICS = ("Resource", "ContainerResource")
 AMBIGUOUS = "AmbiguousSelector"
-UNKNOWN: Object = {"type": ""}  # the status entry of an unavailable metric
+UNAVAILABLE_METRIC_STATUS: Object = {"type": ""}
 
 
 class Proposal(NamedTuple):
     """One metric's replica count and status entry, or the ``error`` if it is unavailable."""
 
     replicas: int
-    current: Object
+    metric_status: Object
     error: str = ""
     estimate: Estimate | None = None
 
@@ -72,7 +72,7 @@ class Evaluation:
         # Whether a stabilization window, a scaling policy or a Pod's usage curve can change the result as time passes.
         self.depends_on_time = False
         self.load_varies = controller.usage.varies(autoscaler["metadata"]["namespace"])  # whether the simulated load changes with time
-        self.steady: SteadyState | None = None  # the sums to cache if this evaluation does not rescale
+        self.steady_state: SteadyState | None = None  # the sums to cache if this evaluation does not rescale
 
     def result(self) -> Result:
         """Run the evaluation and return its actions: the scale update, if any, and the status update."""
@@ -110,8 +110,8 @@ class Evaluation:
 
     def result_without_rescale(self) -> Result:
         """Return the result of an evaluation that does not rescale the target."""
-        if self.steady is not None:
-            self.controller.steady[self.key] = self.steady
+        if self.steady_state is not None:
+            self.controller.steady_states[self.key] = self.steady_state
         # If only the load varies, requeue on a background timer, which does not keep the simulation from becoming idle.
         requeue_ns = PERIOD_NS if self.depends_on_time or self.load_varies else None
         return Result([*self.actions, *self.status_update()], requeue_ns, is_background=not self.depends_on_time)
@@ -157,7 +157,7 @@ class Evaluation:
         )
         proposals = [(metric, self.propose_for_metric(metric, pods, target)) for metric in self.spec.get("metrics") or ()]
         valid = [(metric, proposal) for metric, proposal in proposals if not proposal.error]
-        self.status["currentMetrics"] = [proposal.current for _, proposal in proposals] or None
+        self.status["currentMetrics"] = [proposal.metric_status for _, proposal in proposals] or None
         failed = [(metric, f"FailedGet{metric['type']}Metric", proposal.error) for metric, proposal in proposals if proposal.error]
         self.actions += [RecordEvent(self.autoscaler, "Warning", reason, error) for _, reason, error in failed]
         best = max(valid, key=lambda each: each[1].replicas, default=None)
@@ -181,13 +181,13 @@ class Evaluation:
             reason = "All metrics below target"
         if self.load_varies and not failed and not self.depends_on_time:
             estimates = [proposal.estimate for _, proposal in valid if proposal.estimate is not None]
-            self.steady = SteadyState(self.spec, self.resource, target, self.history, estimates)
+            self.steady_state = SteadyState(self.spec, self.resource, target, self.history, estimates)
         return self.normalize(current, recommended), reason
 
     def is_ambiguous(self, selector: Selector, pods: Sequence[Object]) -> bool:
         """Whether another HPA's target selects any of the same Pods. If so, report AmbiguousSelector; neither HPA scales."""
-        self.controller.targets.set(self.key, selector, (self.autoscaler["metadata"]["namespace"],))
-        selecting_hpas = [key for key in self.controller.selecting(pods) if self.view.get(RESOURCE, key) is not None]
+        self.controller.target_selectors.set(self.key, selector, (self.autoscaler["metadata"]["namespace"],))
+        selecting_hpas = [key for key in self.controller.hpas_selecting(pods) if self.view.get(RESOURCE, key) is not None]
         if len(selecting_hpas) < 2:
             return False
         text = f"pods by selector {selector} are controlled by multiple HPAs: [{' '.join(sorted(selecting_hpas))}]"
@@ -202,9 +202,8 @@ class Evaluation:
         try:
             estimate = self.estimate(metric, pods, target)
         except MetricUnavailable as error:
-            return Proposal(
-                0, UNKNOWN, f"failed to get {source['name']} {measure_of(source['target'])}: {error}" if is_resource else str(error)
-            )
+            message = f"failed to get {source['name']} {measure_of(source['target'])}: {error}" if is_resource else str(error)
+            return Proposal(replicas=0, metric_status=UNAVAILABLE_METRIC_STATUS, error=message)
         value = estimate.value()
         identity: Object = {key: source[key] for key in ("name", "container", "metric", "describedObject") if key in source}
         status_entry = {"type": metric["type"], field_of(metric): {**identity, "current": estimate.metric_status(value)}}
@@ -246,8 +245,8 @@ class Evaluation:
         self.put_condition("ScalingLimited", str(desired != stabilized), reason, MESSAGES[reason])
         # A count that the stabilization window or a scaling policy holds back now may be allowed later.
         self.depends_on_time |= stabilized != recommended or (desired != stabilized and self.history.has_recent_scale_events(self.spec))
-        if self.steady is not None:
-            self.steady.is_idle = not self.depends_on_time
+        if self.steady_state is not None:
+            self.steady_state.is_idle = not self.depends_on_time
         return desired
 
     # -- writes --

@@ -13,9 +13,9 @@ from kubesim.api.quantity import BINARY, NANO, format_quantity
 from kubesim.kubelet.eviction.thresholds import RESOURCES, Observations, Threshold
 
 CRITICAL_PRIORITY = 2_000_000_000
-LOW = "The node was low on resource: %s. "
-THRESHOLD = "Threshold quantity: %s, available: %s. "
-CONTAINER = "Container %s was using %s, request is %s, has larger consumption of %s. "
+LOW_RESOURCE_MESSAGE = "The node was low on resource: %s. "
+THRESHOLD_MESSAGE = "Threshold quantity: %s, available: %s. "
+CONTAINER_MESSAGE = "Container %s was using %s, request is %s, has larger consumption of %s. "
 
 
 class Usage(NamedTuple):
@@ -53,16 +53,16 @@ def rank(candidates: Iterable[Candidate]) -> list[Candidate]:
 
 def message(resource: str, candidate: Candidate, thresholds: Sequence[Threshold], observations: Observations) -> str:
     """The message of an eviction, as upstream words it."""
-    text = LOW % resource
+    text = LOW_RESOURCE_MESSAGE % resource
     for threshold in thresholds:
         if RESOURCES[threshold.signal] == resource:
             observation = observations[threshold.signal]
             minimum = threshold.min_available.of(observation.capacity)
-            text += THRESHOLD % (amount(minimum), amount(max(observation.available, 0)))
+            text += THRESHOLD_MESSAGE % (amount(minimum), amount(max(observation.available, 0)))
             break
     for usage in candidate.usages:
         if usage.used > usage.requested:
-            text += CONTAINER % (usage.container, amount(usage.used), amount(usage.requested), resource)
+            text += CONTAINER_MESSAGE % (usage.container, amount(usage.used), amount(usage.requested), resource)
     return text
 
 

@@ -2,6 +2,7 @@
 
 A *dry run* removes lower-priority Pods from one node hypothetically, and checks whether the Pod would then fit. A node where it would is a
 *candidate*. A ``Diagnosis`` records why the filters rejected each node, and a *row* is a node's index in the scheduler's node table.
+``pod.facts`` is the Pod's parsed spec.
 
 Upstream: plugins/defaultpreemption/default_preemption.go, framework/preemption/preemption.go.
 """
@@ -48,7 +49,7 @@ class DefaultPreemption(Plugin):
 
     name = "DefaultPreemption"
     extends = frozenset({"postFilter"})
-    post_filter_is_shared = True
+    post_filter_is_shared = True  # equivalent Pods may share one result
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
@@ -72,11 +73,12 @@ class DefaultPreemption(Plugin):
         # Pods that share a diagnosis and a priority get the same result, so it is cached on the diagnosis. The cache is bypassed while
         # any Pod is nominated, because a change of nominations does not invalidate it.
         if may_have_victims and len(self._nominator):
-            return self._find_victims(pod, diagnosis, state, True)
+            return self._find_victims(pod, diagnosis, state, may_have_victims=True)
         if key not in diagnosis.memo:
             diagnosis.memo[key] = self._find_victims(pod, diagnosis, state, may_have_victims)
         outcome: PostFilterResult = diagnosis.memo[key]
-        if outcome.node_name and self.handle.below is not None:  # searches start at a random node, so the next result may differ
+        starts_at_random_node = self.handle.below is not None
+        if outcome.node_name and starts_at_random_node:  # the next search may find another node
             del diagnosis.memo[key]
         return outcome
 
@@ -111,8 +113,10 @@ class DefaultPreemption(Plugin):
         if row < 0:
             return ""
         rejected = diagnosis.rejection(row)
-        if rejected is not None and not rejected[1].is_resolvable:  # the nominated node is of no use any more, so look for another
-            return ""
+        if rejected is not None:
+            _, rejection = rejected
+            if not rejection.is_resolvable:  # the nominated node is of no use any more, so look for another
+                return ""
         if self.awaits_victims(pod, row):
             return "not eligible due to a terminating pod on the nominated node."
         return ""

@@ -19,7 +19,7 @@ from kubesim.quorum.checks.rules import require
 SKEW_PPM_MAX = 50_000
 # How much too early a lease may expire. A deposed leader may renew leases for two more election timeouts, whereas a new leader extends
 # them by only one election timeout.
-SLACK_NS = SECOND
+EARLY_EXPIRY_NS_MAX = SECOND
 
 
 class LeaseChecks(StepChecks):
@@ -68,7 +68,7 @@ class LeaseChecks(StepChecks):
         _, ttl_seconds = self.reference.state.leases.time_to_live(lease_id, 0)
         if ttl_seconds and lease_id in self._renewed_ns:
             lived_ns = now_ns - self._renewed_ns[lease_id]
-            # The TTL as measured by the fastest allowed clock. PARTS is one million.
-            lifetime_min_ns = ttl_seconds * SECOND * PARTS // (PARTS + SKEW_PPM_MAX) - SLACK_NS
+            # The TTL as measured by the fastest allowed clock.
+            lifetime_min_ns = ttl_seconds * SECOND * PARTS // (PARTS + SKEW_PPM_MAX) - EARLY_EXPIRY_NS_MAX
             text = f"lease {lease_id:x} of {ttl_seconds} s ends {lived_ns / SECOND:.3f} s after its last renewal"
             require(lived_ns >= lifetime_min_ns, "L3", text)

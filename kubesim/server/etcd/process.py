@@ -3,6 +3,8 @@
 It recovers the member from its data directory, listens for peers and clients, and serves until it gets a signal or is removed from the
 cluster. The member is the same code as in simulations, so its timers live in a simulation ``Kernel``, which here follows the wall clock.
 A callback from outside first calls ``clock.wake()`` to bring the kernel up to the current time.
+
+A member's ``host`` is the address to which Raft messages are sent. In a real server, that is its comma-separated peer URLs.
 """
 
 import asyncio
@@ -45,8 +47,8 @@ READY_SECONDS_MAX = 5.0
 EXIT_CRASHED = 70
 VERSION_MONITOR_NS = 5_000_000_000  # as in etcd, a member that has just joined reports storage version 3.5 for this long
 # Thresholds of the garbage collector. They are high because requests leave no cycles, and each collection pauses for milliseconds.
-YOUNG_OBJECTS_MAX = 20_000
-YOUNG_COLLECTIONS_MAX = 250
+GC_GENERATION_0_THRESHOLD = 20_000
+GC_GENERATION_1_THRESHOLD = 250
 
 
 class CannotStart(Exception):
@@ -78,7 +80,7 @@ class Process:
         stored = self.directory.identity()
         members = flags.members()
         token = flags.initial_cluster_token
-        infos = [MemberInfo(member_id_of(",".join(hosts), token), ",".join(hosts), name) for name, hosts in members.items()]
+        infos = [MemberInfo(member_id_of(",".join(peer_urls), token), ",".join(peer_urls), name) for name, peer_urls in members.items()]
         if stored is not None:
             return stored["member_id"], stored["cluster_id"], infos, stored["is_first"]
         if flags.initial_cluster_state == "existing":
@@ -88,24 +90,24 @@ class Process:
 
     def _join(self, members: dict[str, tuple[str, ...]]) -> tuple[int, int, list[MemberInfo], bool]:
         """Ask a running cluster for this member's ID; the result is as for ``_identify``. Raises CannotStart."""
-        own_host = ",".join(members[self.flags.name])
+        own_urls = ",".join(members[self.flags.name])
         tls = client_tls_of(self.flags.peer_tls)
         deadline = time.monotonic() + JOIN_SECONDS_MAX
         has_response = False
         while time.monotonic() < deadline:
-            for name, hosts in members.items():
-                for url in hosts if name != self.flags.name else ():
+            for name, peer_urls in members.items():
+                for url in peer_urls if name != self.flags.name else ():
                     response = ask_members(url, tls)
                     if response is None:
                         continue
                     has_response = True
                     cluster_id, infos = response
-                    matches = [info for info in infos if info.host == own_host]
+                    matches = [info for info in infos if info.host == own_urls]
                     if matches:
                         return matches[0].member_id, cluster_id, infos, False
             time.sleep(JOIN_RETRY_SECONDS)
         if has_response:
-            raise CannotStart(f"the cluster does not know a member at {own_host}; add it with member add first")
+            raise CannotStart(f"the cluster does not know a member at {own_urls}; add it with member add first")
         raise CannotStart("no member of --initial-cluster answers, so this one cannot join")
 
     # -- start
@@ -121,8 +123,8 @@ class Process:
         seed = member_id ^ time.time_ns()
         self.clock = Guest(Kernel(seed, time.time_ns()), self.loop, slice_events=sys.maxsize)
         self._disk = FileDisk(self.directory, self.loop, self.clock.wake, is_synced=not flags.unsafe_no_fsync)
-        host = ",".join(urls(flags.initial_advertise_peer_urls, "initial-advertise-peer-urls"))
-        own_info = next((info for info in infos if info.member_id == member_id), MemberInfo(member_id, host))
+        advertised_urls = ",".join(urls(flags.initial_advertise_peer_urls, "initial-advertise-peer-urls"))
+        own_info = next((info for info in infos if info.member_id == member_id), MemberInfo(member_id, advertised_urls))
         self.member = Member(self.clock.kernel, own_info._replace(name=flags.name), self._disk, self._send, flags.member_settings())  # type: ignore[arg-type]
         # The IDs of Raft proposals include this number, so that they differ from the IDs that were used before a restart.
         self.member.epoch = int(time.time()) & 0xFFFFFFFF
@@ -132,7 +134,7 @@ class Process:
         self.context = Context(self.member, service, flags.api_settings(), cluster_id)
         self._disk.on_trouble = self._on_disk_error
         self.member.on_stop.append(lambda power_lost: self.stopped.set())
-        self.peers = Peers(self.loop, cluster_id, host, self._receive, self._known_members, client_tls_of(flags.peer_tls))
+        self.peers = Peers(self.loop, cluster_id, advertised_urls, self._receive, self._known_members, client_tls_of(flags.peer_tls))
         self.peers.on_refused = self._on_peer_refused
         self.directory.identify(member_id, cluster_id, is_initial_member)
         is_joining = not is_initial_member and not self.directory.segments()
@@ -151,7 +153,7 @@ class Process:
         self.front = Front(self.loop, self.context, self.clock)
         await self._listen_clients()
         gc.freeze()
-        gc.set_threshold(YOUNG_OBJECTS_MAX, YOUNG_COLLECTIONS_MAX, 100)
+        gc.set_threshold(GC_GENERATION_0_THRESHOLD, GC_GENERATION_1_THRESHOLD, 100)
 
     async def _publish(self, service: Service) -> None:
         """Publish this member's name and client URLs, and wait until that is applied.

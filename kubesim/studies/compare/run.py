@@ -25,7 +25,7 @@ from kubesim.workload.traces.options import Pairs
 
 VARIANTS_MAX = 32
 OWNERS_MAX = 200  # of the users or teams that own a trace's jobs, only those with the most jobs are compared
-ADAPTIVE = 0  # upstream's default for percentageOfNodesToScore: the percentage shrinks as the cluster grows
+ADAPTIVE_PERCENTAGE = 0  # upstream's default for percentageOfNodesToScore, which then shrinks as the cluster grows
 
 
 def compare(
@@ -146,12 +146,13 @@ def _with_equal_sampling(configs: dict[str, Any], with_scheduler_config: Sequenc
     Without a configuration, kubesim scores every node. With one, it defaults to upstream's sample of the nodes. Above 100 nodes, that
     difference would be mistaken for an effect of the configuration.
     """
-    if not any(configs[name].scheduler.percentage == ADAPTIVE for name in with_scheduler_config):
+    if not any(configs[name].scheduler.percentage == ADAPTIVE_PERCENTAGE for name in with_scheduler_config):
         return configs
-    return {
-        name: config if name in with_scheduler_config else replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE))
-        for name, config in configs.items()
-    }
+
+    def with_adaptive_sampling(config: ClusterConfig) -> ClusterConfig:
+        return replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE_PERCENTAGE))
+
+    return {name: config if name in with_scheduler_config else with_adaptive_sampling(config) for name, config in configs.items()}
 
 
 def _run(

@@ -166,10 +166,10 @@ def _compiled(expression: str) -> cel.Program:
     return cel.compile_expression(expression, ("device",))
 
 
-def selected(device: Device, view: Mapping[str, Any] | None, selectors: Iterable[Mapping[str, Any]], owner: str) -> bool:
+def selected(device: Device, cel_value: Mapping[str, Any] | None, selectors: Iterable[Mapping[str, Any]], owner: str) -> bool:
     """Return whether a device satisfies all ``selectors``. Raises DeviceError.
 
-    ``view`` is the device's CEL value, or None to build it when needed. ``owner`` names the source of the selectors in error messages, such
+    If ``cel_value`` is None, it is built from the device when needed. ``owner`` names the source of the selectors in error messages, such
     as "claim default/c" or "class gpu".
     """
     cached_results = {} if device.matches is None else device.matches
@@ -179,7 +179,7 @@ def selected(device: Device, view: Mapping[str, Any] | None, selectors: Iterable
             raise DeviceError(f"{owner}, selector #{index}: CEL expression empty (unsupported selector type?)")
         try:
             if expression not in cached_results:
-                cached_results[expression] = _compiled(expression).evaluate({"device": view or cel_value_of(device)})
+                cached_results[expression] = _compiled(expression).evaluate({"device": cel_value or cel_value_of(device)})
             result = cached_results[expression]
         except cel.CompileError as error:
             raise DeviceError(f"{owner}: selector #{index}: CEL compile error: compilation failed: {error}") from error

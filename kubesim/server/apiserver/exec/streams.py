@@ -70,14 +70,14 @@ class StreamingSubresources:
         yield text.encode()
         container = call.query.get("container", "")
         while is_following and not self._is_stopping():
-            is_over = self._containers.has_terminated(target.namespace, target.name, container)
+            has_terminated = self._containers.has_terminated(target.namespace, target.name, container)
             try:
                 text, line_count = self._containers.log(target.namespace, target.name, call.query, line_count)
             except ApiError:
                 return
             if text:
                 yield text.encode()
-            if is_over:
+            if has_terminated:
                 return
             await asyncio.sleep(LOG_POLL_SECONDS)
             self._wake()

@@ -33,11 +33,11 @@ from kubesim.types import Object
 
 KV, LEASE = "/etcdserverpb.KV/", "/etcdserverpb.Lease/"
 STARTS_KEY = b"/kubesim/starts"  # written at each start to obtain a unique revision
-ALL_KEYS = {"key": b"\0", "range_end": b"\0"}
+ALL_KEYS_RANGE = {"key": b"\0", "range_end": b"\0"}
 CATCH_UP_SECONDS_MAX = 3.0  # how long a read waits for a revision that the replica lacks
 ATTEMPTS_MAX = 60
 RETRY_SECONDS = 0.5
-OPTIONS = orjson.OPT_NON_STR_KEYS
+JSON_OPTIONS = orjson.OPT_NON_STR_KEYS
 Done = Callable[[Any, Exception | None], object]
 
 
@@ -109,7 +109,7 @@ class ExternalEtcd:
         """Reserve a revision, fill the replica and start the watch. Raises EtcdError if etcd does not respond."""
         put = await self.client.call(KV + "Put", {"key": STARTS_KEY, "value": b""}, is_repeatable=True)
         self.identity = put["header"]["revision"]
-        response = await self.client.call(KV + "Range", ALL_KEYS, is_repeatable=True)
+        response = await self.client.call(KV + "Range", ALL_KEYS_RANGE, is_repeatable=True)
         self.replica.fill(records_of(response.get("kvs", ())), response["header"]["revision"])
         self._track(asyncio.get_running_loop().create_task(self._watch_etcd()))
 
@@ -221,7 +221,7 @@ class ExternalEtcd:
             return CurrentRevision(response["header"]["revision"])
         if operation_name == "put_if":
             key, value, mod_revision, lease = (*request[1:], 0)[:4]  # the lease is optional
-            put = {"request_put": {"key": key, "value": orjson.dumps(value, option=OPTIONS), "lease": lease}}
+            put = {"request_put": {"key": key, "value": orjson.dumps(value, option=JSON_OPTIONS), "lease": lease}}
             return await self._compare_and_swap(key, mod_revision, put)
         if operation_name == "delete_if":
             key, mod_revision = request[1:]

@@ -34,7 +34,7 @@ _REQUEST_HEADERS = {  # field -> a pattern for the words in a header that sugges
     "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
     "instances": r"instances?|inst|replicas?|workers?|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
 }
-_NOT_COUNTS = frozenset(("node", "instance", "worker", "replica", "inst"))  # as a whole header, these are identifiers, not counts
+_IDENTIFIER_HEADERS = frozenset(("node", "instance", "worker", "replica", "inst"))  # as a whole header, these are identifiers, not counts
 
 
 class Layout(NamedTuple):
@@ -61,12 +61,12 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     """Return the columns of a grid by field. Raises ValueError, with the header's line, for missing, duplicate or suspect columns."""
     where = f"{grid.source}:{grid.header_line}"
     user_columns = {column.field: (_column_index(grid, title, where), column) for title, column in mapping.columns}
-    taken = {index for index, _ in user_columns.values()} | {_column_index(grid, title, where) for title in mapping.ignored}
-    found = user_columns | _match_layout(grid.header, layout, taken, set(user_columns), where)  # field -> (column index, Column)
+    claimed_indexes = {index for index, _ in user_columns.values()} | {_column_index(grid, title, where) for title in mapping.ignored}
+    found = user_columns | _match_layout(grid.header, layout, claimed_indexes, set(user_columns), where)  # field -> (index, Column)
     _check_required(found, layout, grid, where)
-    silent = {header_key(title) for title, column in layout.columns.items() if column is None}
-    used = taken | {index for index, _ in found.values()}
-    unknown = [index for index, title in enumerate(grid.header) if title and index not in used and header_key(title) not in silent]
+    ignored_keys = {header_key(title) for title, column in layout.columns.items() if column is None}
+    used = claimed_indexes | {index for index, _ in found.values()}
+    unknown = [index for index, title in enumerate(grid.header) if title and index not in used and header_key(title) not in ignored_keys]
     if unknown:
         for index in unknown:
             _reject_unknown_request(grid.header[index], grid.columns[index], found, layout, where)
@@ -156,7 +156,9 @@ def _reject_unknown_request(title: str, cells: Cells, found: Mapping[str, Any], 
     """
     pattern = f"{_FILLER_WORDS}*(?:{{}}){_FILLER_WORDS}*(?:per(?:node|instance|worker))?"
     field = next((field for field, words in _REQUEST_HEADERS.items() if re.fullmatch(pattern.format(words), header_key(title))), None)
-    if field is None or field in found or header_key(title) in _NOT_COUNTS or (field == "instances" and found.keys() & {"nodes", "count"}):
+    if field is None or field in found or header_key(title) in _IDENTIFIER_HEADERS:
+        return
+    if field == "instances" and found.keys() & {"nodes", "count"}:
         return
     harmless = ("", "0", "0.0", *(("1", "1.0") if field == "instances" else ()))
     _, distinct_texts = cells.factorized
