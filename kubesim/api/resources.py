@@ -71,15 +71,15 @@ def _maximize(total: Amounts, other: Mapping[str, int]) -> None:
             total[name] = amount
 
 
-def effective(spec: Object, of_container: Callable[[Object], Amounts]) -> Amounts:
-    """Return ``max(sum, peak)`` per resource, as the module docstring defines it. ``of_container`` gives one container's amounts."""
+def effective(spec: Object, container_amounts: Callable[[Object], Amounts]) -> Amounts:
+    """Return ``max(sum, peak)`` per resource, as the module docstring defines it. ``container_amounts`` gives one container's amounts."""
     total: Amounts = {}
     for container in spec.get("containers") or ():
-        _add(total, of_container(container))
+        _add(total, container_amounts(container))
     sidecars: Amounts = {}
     peak: Amounts = {}
     for container in spec.get("initContainers") or ():
-        amounts = of_container(container)
+        amounts = container_amounts(container)
         if container.get("restartPolicy") == "Always":
             _add(total, amounts)
             _add(sidecars, amounts)

@@ -37,7 +37,7 @@ class Offering:
     capacity_type: str
     price: float
     template: NodeTemplate
-    stock_outs: int = 0  # the number of active faults that make it sold out
+    stock_outs: int = 0  # the active faults that make it sold out
 
     @property
     def provision_time_ns(self) -> int:

@@ -44,7 +44,7 @@ class Drained:
         return sorted({budget for budgets in self.blocked.values() for budget in budgets})
 
 
-class Evictor(Protocol):
+class DrainableCluster(Protocol):
     """The members of ``Cluster`` that a drain uses."""
 
     parts: ControlPlane  # the apiserver, the event loop (``kernel``) and the other components
@@ -61,7 +61,7 @@ def stays_with_node(pod: Object) -> bool:
     return (controller_of(pod) or {}).get("kind") == "DaemonSet" or is_mirror(pod)
 
 
-def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int, extends_timeout: bool = False) -> Drained:
+def empty_nodes(cluster: DrainableCluster, names: Sequence[str], timeout_ns: int, extends_timeout: bool = False) -> Drained:
     """Evict the Pods of cordoned nodes. Give up on a node after ``timeout_ns``, or when the cluster is idle and no eviction succeeds.
 
     With ``extends_timeout``, the timeout restarts whenever an eviction is accepted or a Pod disappears.
@@ -87,7 +87,7 @@ def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int, extends
     return outcome
 
 
-def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, extends_timeout: bool, evicted: list[str]) -> list[Object]:
+def _evict_all(cluster: DrainableCluster, pods: list[Object], timeout_ns: int, extends_timeout: bool, evicted: list[str]) -> list[Object]:
     """Evict Pods and wait until they are gone; return those that are not."""
     parts = cluster.parts
     deadline_ns, count = parts.kernel.now_ns + timeout_ns, len(pods)
@@ -103,7 +103,7 @@ def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, extends_ti
     return pods
 
 
-def _try_evict(cluster: Evictor, pod: Object) -> bool:
+def _try_evict(cluster: DrainableCluster, pod: Object) -> bool:
     try:
         cluster.evict(name_of(pod), namespace_of(pod))
     except ApiError as error:

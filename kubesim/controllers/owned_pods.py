@@ -57,13 +57,13 @@ class PodGroup(PodCounts):
     A controller that needs more than counts stores its own index of these Pods in ``pod_index``, and updates it from ``take_changes``.
     """
 
-    __slots__ = ("_pods", "changes", "owner", "owner_key", "pod_index", "signal")
+    __slots__ = ("_pods", "changes", "event_flag", "owner", "owner_key", "pod_index")
 
     def __init__(self, owner: Mapping[str, str], namespace: str, pods: Mapping[str, Object]) -> None:
         super().__init__()
         self.owner = owner
         self.owner_key = f"{namespace}/{owner['name']}"
-        self.signal = OWNED_PODS.get(owner["kind"], 0)  # the event flag that triggers the owner's controller
+        self.event_flag = OWNED_PODS.get(owner["kind"], 0)  # triggers the owner's controller
         self._pods = pods  # the whole Pod cache
         self.pod_index: Any = None
         self.changes: dict[str, None] | None = None  # keys of changed Pods; None until the first ``take_changes``
@@ -173,7 +173,7 @@ class OwnedPods:
             if group.changes is not None:
                 group.changes[key] = None
             self.changed, self.orphan = (group,), None
-            self._pods.changed |= group.signal
+            self._pods.changed |= group.event_flag
 
     @looks_at(
         "metadata.labels",
@@ -190,7 +190,7 @@ class OwnedPods:
         if group is not None and old is not None and new is not None and not self._pods.changed & self._membership_bits:
             if group.update_pod(key, old, new):
                 self.changed, self.orphan = (group,), None
-                self._pods.changed |= group.signal
+                self._pods.changed |= group.event_flag
             return
         self.changed = ()
         self.orphan = None
@@ -204,7 +204,7 @@ class OwnedPods:
             self._pods.changed |= ALL_OWNER_FLAGS
         for each in (group, new_group):
             if each is not None:
-                self._pods.changed |= each.signal
+                self._pods.changed |= each.event_flag
 
     def _add_or_move_pod(self, key: str, old_group: PodGroup | None, old: Object | None, new: Object) -> None:
         """Add a Pod to its owner's group or to the orphans, when it is new or its owner or labels may have changed."""

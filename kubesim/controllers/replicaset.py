@@ -73,12 +73,12 @@ class ReplicaSetController(ControllerBase):
     name = "replicaset-controller"
     resource = RESOURCE
     selector_of: SelectorOf = staticmethod(selector_of)
-    has_terminating = True  # whether the status has ``terminatingReplicas``
+    has_terminating = True
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicaSet", RESOURCE, selector_of)}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"controller": by_controller}}
     derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
     rate_limited_resources = frozenset((RESOURCE,))
-    defers_status = True
+    defers_status = True  # a status update over the rate limit is dropped, and the ReplicaSet is requeued for later
 
     def __init__(self) -> None:
         self._create_requests: dict[str, tuple[Object, Request]] = {}  # ReplicaSet uid -> (its template, the Pod create request)
@@ -114,7 +114,7 @@ class ReplicaSetController(ControllerBase):
         def after(error: ApiError | None) -> Sequence[Action]:
             return _status_update(self.resource, replica_set, status, error, surplus, now_ns)
 
-        return Result([RequestBatch(requests, None, on_failure, after, event=event)], wait_ns)
+        return Result([RequestBatch(requests, on_failure=on_failure, after=after, event=event)], wait_ns)
 
     def _create_request(self, replica_set: Object) -> Request:
         """Return the Pod create request, which is cached and reused for every Pod of the template."""

@@ -36,7 +36,7 @@ class AttributesClassProtection(ControllerBase):
 
     name = "volumeattributesclass-protection-controller"
     resource = CLASSES
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller starts only once a VolumeAttributesClass exists
     watches: Mapping[str, Mapper] = {CLASSES: enqueue_own_key, CLAIMS: claim_or_volume_to_classes, VOLUMES: claim_or_volume_to_classes}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"attributes": classes_of}, VOLUMES: {"attributes": classes_of}}
 

@@ -230,13 +230,13 @@ class Processes:
 
     def __init__(self, kernel: Kernel) -> None:
         self.kernel = kernel
-        self._all: dict[str, Process] = {}
+        self._by_name: dict[str, Process] = {}
         self._servers: list[Any] = []  # shared with every process; contains ``server_loop`` once that has been created
 
     @property
     def alive(self) -> list[Process]:
         """The processes that have not ended, oldest first."""
-        return [each for each in self._all.values() if each.is_alive]
+        return [each for each in self._by_name.values() if each.is_alive]
 
     @property
     def server_loop(self) -> "ServerLoop":
@@ -248,7 +248,7 @@ class Processes:
         return self._servers[0]
 
     def _wake_all(self) -> None:
-        for process in self._all.values():
+        for process in self._by_name.values():
             process.wake()
 
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
@@ -267,16 +267,16 @@ class Processes:
         call = bind(function, arguments)
         if name is None:
             name = self._unused_name(default_name(function))
-        elif name in self._all and self._all[name].is_alive:
+        elif name in self._by_name and self._by_name[name].is_alive:
             raise ValueError(f"name is {name!r}; expected a name that no live process has")
-        process = self._all[name] = Process(self.kernel, call, name, timeout)
+        process = self._by_name[name] = Process(self.kernel, call, name, timeout)
         process.servers = self._servers
         process.restart()
         return process
 
     def _unused_name(self, stem: str) -> str:
         name, number = stem, 1
-        while name in self._all:
+        while name in self._by_name:
             number += 1
             name = f"{stem}-{number}"
         return name

@@ -42,27 +42,27 @@ class Trial:
         # With ``restores_draws``, the undo also restores the state of the engine's choices between nodes: the random number generator
         # that breaks ties, and the node at which the next search for feasible nodes starts.
         self._engine = engine
-        self._log = engine.table.undo_log
-        self._restores_draws = restores_draws
-        self._mark = 0
+        self._undo_log = engine.table.undo_log
+        self._restores_selection_state = restores_draws
+        self._undo_mark = 0
         self._is_kept = False
 
     def __enter__(self) -> Self:
         if self in self._engine.open_trials:
             raise RuntimeError("this trial is open already; call engine.trial() again to nest another")
-        self._mark = self._log.mark()
+        self._undo_mark = self._undo_log.mark()
         self._is_kept = False
         self._engine.open_trials.append(self)
-        if self._restores_draws:
+        if self._restores_selection_state:
             self._engine.save_draws()
-        self._log.record(self._engine.waiting.restore, self._engine.waiting.snapshot())
+        self._undo_log.record(self._engine.waiting.restore, self._engine.waiting.snapshot())
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         self._check_innermost()
         self._engine.open_trials.pop()
         if kind is not None or not self._is_kept:
-            self._log.undo(self._mark)
+            self._undo_log.undo(self._undo_mark)
         elif not self._engine.open_trials:
             self._engine.recorder.keep_all()
 

@@ -66,7 +66,6 @@ def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
                 snapshot.put(REVISIONS, {**history[-1], "data": patch_of(owner)})
             continue
         # The dump has no revisions for this owner, so rebuild those that its status or its newest Pod names.
-        # ``POD_LABEL`` is controller-revision-hash, and ``stand_in`` adds a placeholder object to the dump.
         newest_pod_hashes = [labels_of(pod).get(POD_LABEL) for pod in pods.get(uid_of(owner), [])[-1:]]
         hashes = [status.get("currentRevision"), status["updateRevision"]] if "updateRevision" in status else newest_pod_hashes
         for hash_ in filter(None, dict.fromkeys(hashes)):

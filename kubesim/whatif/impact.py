@@ -81,15 +81,15 @@ class ImpactTracker:
         self.services, self._budgets = availability.of_services(cluster), availability.of_budgets(cluster)
         self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
         self._initial_pods = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
-        self._on_node: defaultdict[str, list[Object]] = defaultdict(list)
-        self._ready: set[str] = set()  # the uids of the Pods that are ready now
-        self._changed: dict[str, Object | None] = {}  # the latest state of each changed Pod by uid; None if it was deleted
+        self._initial_pods_by_node: defaultdict[str, list[Object]] = defaultdict(list)
+        self._ready_uids: set[str] = set()
+        self._changed_pods: dict[str, Object | None] = {}  # the latest state of each changed Pod by uid; None if it was deleted
         self._warnings: dict[tuple[str, str], str] = {}  # the last warning Event by namespace and name
         self._failed_creators: set[str] = set()  # the uids of controllers that failed to create a Pod
         for uid, pod in self._initial_pods.items():
-            self._on_node[node_of(pod)].append(pod)
+            self._initial_pods_by_node[node_of(pod)].append(pod)
             self._update_ready(uid, pod)
-        self._was_ready = set(self._ready)
+        self._initially_ready_uids = set(self._ready_uids)
         cluster.apiserver.audit.append(self._on_write)  # the API server calls it after each write
 
     def mark_nodes_down(self, nodes: Iterable[str]) -> None:
@@ -97,16 +97,16 @@ class ImpactTracker:
         for name in nodes:
             if name not in self._down_nodes:
                 self._down_nodes.add(name)
-                for pod in self._on_node[name]:
-                    self._update_ready(uid_of(pod), self._changed.setdefault(uid_of(pod), pod))
+                for pod in self._initial_pods_by_node[name]:
+                    self._update_ready(uid_of(pod), self._changed_pods.setdefault(uid_of(pod), pod))
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         if request.resource == "pods":
             uid = uid_of(obj)
             if obj["status"].get("phase") == "Succeeded" and not is_terminating(obj):  # a completed Pod is not a loss
                 self._initial_pods.pop(uid, None)
-            self._changed[uid] = None if is_removal(request, obj, revision) else obj
-            self._update_ready(uid, self._changed[uid])
+            self._changed_pods[uid] = None if is_removal(request, obj, revision) else obj
+            self._update_ready(uid, self._changed_pods[uid])
 
     def _is_alive(self, pod: Object) -> bool:
         return is_active(pod) and node_of(pod) not in self._down_nodes
@@ -114,13 +114,13 @@ class ImpactTracker:
     def _update_ready(self, uid: str, pod: Object | None) -> None:
         is_ready = pod is not None and self._is_alive(pod) and is_true(pod, "Ready")
         if is_ready:
-            self._ready.add(uid)
+            self._ready_uids.add(uid)
         else:
-            self._ready.discard(uid)
+            self._ready_uids.discard(uid)
 
     def gone(self) -> list[Object]:
         """Return the Pods that no longer run, in their original state."""
-        changed = ((self._initial_pods[uid], pod) for uid, pod in self._changed.items() if uid in self._initial_pods)
+        changed = ((self._initial_pods[uid], pod) for uid, pod in self._changed_pods.items() if uid in self._initial_pods)
         return [old for old, pod in changed if pod is None or not self._is_alive(pod)]
 
     def impact(self) -> Impact:
@@ -131,7 +131,7 @@ class ImpactTracker:
         self._read_events()
         gone: defaultdict[str, list[Object]] = defaultdict(list)  # by workload: the initial Pods that no longer run
         new: defaultdict[str, list[Object]] = defaultdict(list)  # by workload: the Pods that were created since
-        for uid, pod in self._changed.items():
+        for uid, pod in self._changed_pods.items():
             old = self._initial_pods.get(uid)
             is_alive = pod is not None and self._is_alive(pod)
             if old is not None and not is_alive and not stays_with_node(old):
@@ -163,7 +163,8 @@ class ImpactTracker:
         for old, pod in zip(sorted(gone, key=lambda old: key_of(old) not in placed_keys), placed):
             move = {"pod": key_of(old), "from": node_of(old), "replacement": key_of(pod), "to": node_of(pod)}
             impact.moved.append({"workload": workload, **move})
-        missing = sum(uid_of(pod) in self._was_ready for pod in gone) - sum(uid_of(pod) in self._ready for pod in new)
+        ready_lost = sum(uid_of(pod) in self._initially_ready_uids for pod in gone)
+        missing = ready_lost - sum(uid_of(pod) in self._ready_uids for pod in new)
         if missing > 0 and not self._has_completed(gone[0]):
             impact.degraded[workload] = missing
             impact.reasons[workload] = self._why_degraded(gone, placed)
@@ -181,8 +182,8 @@ class ImpactTracker:
         return job is not None and is_true(job, "Complete")
 
     def _why_degraded(self, gone: list[Object], placed: list[Object]) -> str:
-        unready = [pod for pod in placed if uid_of(pod) not in self._ready]
-        if not unready and any(self._changed[uid_of(pod)] is not None for pod in gone):
+        unready = [pod for pod in placed if uid_of(pod) not in self._ready_uids]
+        if not unready and any(self._changed_pods[uid_of(pod)] is not None for pod in gone):
             return "the old Pod stays on its node, and is not replaced until it is gone"
         involved = unready[0]["metadata"] if unready else controller_of(gone[0]) or {}
         message = self._warnings.get((namespace_of(gone[0]), involved["name"]))

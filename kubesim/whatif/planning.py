@@ -39,8 +39,8 @@ from kubesim.workload.pools import Pool, PoolSource, read_pools
 
 SIMULATIONS = 100
 SIMULATED_PODS_MAX = 500  # with more Pods, or with spare capacity, simulations only verify a plan and do not search for a cheaper one
-SEARCH_PODS = 10_000  # limits the total number of Pods over all simulations in the search for a cheaper plan
-DIGITS = 6  # costs are rounded to this many decimal places
+SEARCH_PODS_MAX = 10_000  # limits the total number of Pods over all simulations in the search for a cheaper plan
+COST_DECIMALS = 6
 
 
 @dataclass(kw_only=True)
@@ -151,8 +151,12 @@ class _Planner:
 
     def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: SpareCapacity, simulations: int, runner: SimulationRunner) -> None:
         self._cluster, self._pools, self._spare, self._simulations, self._runner = cluster, pools, spare, simulations, runner
-        cost = round(sum(pool.price for pool in pools for node in cluster.objects("nodes") if pool.has(node)), DIGITS)
+        cost = round(sum(pool.price for pool in pools for node in cluster.objects("nodes") if pool.has(node)), COST_DECIMALS)
         self._answer = Plan(unplaceable={}, cost_before=cost, cost=cost, lower_bound=cost, exhaustive=False, simulations=0)
+
+    @property
+    def _wants_spare(self) -> bool:
+        return self._spare != SpareCapacity()
 
     def plan(self, manifest: Manifest) -> Plan:
         cluster, answer = self._cluster, self._answer
@@ -168,7 +172,7 @@ class _Planner:
                 answer.kept = {name_of(node): reason for node in cluster.objects("nodes")}
             else:
                 pods += self._plan_removals()
-        if self._spare != SpareCapacity():  # the user has asked for spare capacity
+        if self._wants_spare:
             self._check_spare()
         involved_keys += (key_of(each) for resource in ("nodes", "cronjobs.batch") for each in cluster.objects(resource))
         add_warnings(answer, cluster, pods, ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume"), involved_keys)
@@ -178,12 +182,14 @@ class _Planner:
     def _why_no_removals(self, demand: Demand) -> str:
         if demand.uncounted:
             return "the manifests have demand that is not counted"
-        lacks_spare = self._spare != SpareCapacity() and self._spare.unmet(self._cluster)[0]
-        return "spare capacity is lacking already" if lacks_spare else ""
+        if not self._wants_spare:
+            return ""
+        spare_lacking, _tied = self._spare.unmet(self._cluster)
+        return "spare capacity is lacking already" if spare_lacking else ""
 
     def _simulation_budget(self, pod_count: int) -> int:
-        is_cheap = pod_count <= SIMULATED_PODS_MAX and self._spare == SpareCapacity()
-        return min(self._simulations, SEARCH_PODS // max(pod_count, 1)) if is_cheap else 0
+        is_cheap = pod_count <= SIMULATED_PODS_MAX and not self._wants_spare
+        return min(self._simulations, SEARCH_PODS_MAX // max(pod_count, 1)) if is_cheap else 0
 
     def _plan_additions(self, demand: Demand) -> list[Object]:
         """Add the nodes and apply the manifests; return the new Pods."""
@@ -218,7 +224,8 @@ class _Planner:
     def _record_costs(self, search: Search, base: float) -> None:
         """Copy the search's result into the answer. ``base`` is the cost of the nodes that the search does not decide on."""
         answer = self._answer
-        answer.cost, answer.lower_bound = round(base + search.cost(search.best), DIGITS), round(base + search.lower_bound, DIGITS)
+        answer.cost = round(base + search.cost(search.best), COST_DECIMALS)
+        answer.lower_bound = round(base + search.lower_bound, COST_DECIMALS)
         answer.exhaustive = search.exhaustive
         if search.budget == self._simulations and search.calls_left <= 0 and not search.exhaustive:
             answer.warnings.append(f"the search stopped at its limit of {self._simulations:,} simulations")

@@ -41,7 +41,7 @@ def _scaled(number: int, factor: float) -> int:
 
 
 UNKNOWN = Range(0, LIMIT)
-FREE = Range(0, 0)  # no cost
+FREE = Range(0, 0)  # a cost of zero
 ONE = Range(1, 1)
 
 

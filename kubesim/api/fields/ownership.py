@@ -44,10 +44,10 @@ def updated(
     changed = without(frozenset(difference.added | difference.modified), ignored)
     removed = without(frozenset(difference.removed), ignored)
     new_claims = _take_from_others(claims, manager, changed, removed)
-    previous = new_claims.get(manager, Claim(NOTHING, version, False))
+    previous = new_claims.get(manager, Claim(NOTHING, version, applied=False))
     paths = without((previous.paths - removed) | changed, ignored)
     if paths:
-        new_claims[manager] = Claim(paths, version, False)
+        new_claims[manager] = Claim(paths, version, applied=False)
     else:
         new_claims.pop(manager, None)
     return new_claims
@@ -62,7 +62,7 @@ def applied(
     """
     merged = merge(live, config, schema)
     last_applied = claims.get(manager)
-    claims = {**claims, manager: Claim(without(field_set(config, schema), ignored), version, True)}
+    claims = {**claims, manager: Claim(without(field_set(config, schema), ignored), version, applied=True)}
     new = _prune(merged, schema, claims, last_applied)
     difference = compare(live, new, schema)
     changed = without(frozenset(difference.added | difference.modified), ignored)

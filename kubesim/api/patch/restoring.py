@@ -1,8 +1,7 @@
 """Reword a wrong-type error as Go's unstructured-to-typed converter reports it, such as "cannot restore slice from string".
 
 Upstream uses that converter for strategic merge patches and server-side apply. Other request bodies get the JSON decoder's errors, which
-come from ``api/schema.py``. That module also defines the type codes used here: "a" list, "m" map, "y" bytes, "@" struct, "o" any object,
-"s" string, and "i", "l" and "n" for int32, int64 and float.
+come from ``api/schema.py``.
 
 Upstream: apimachinery/pkg/runtime/converter.go.
 """
@@ -13,8 +12,12 @@ from typing import Any
 from kubesim.api.schema import Problem, go_type
 
 _GO_KINDS = {bool: "bool", str: "string", int: "int64", float: "float64", list: "slice", dict: "map"}
+# The type codes of ``api/schema.py``, which has one character for each type.
+_LIST, _MAP, _BYTES, _STRING = "a", "m", "y", "s"
+_STRUCT_CODES = "@o"  # a struct, or any object
+_NUMBER_CODES = "iln"  # int32, int64 and float
 _CUSTOM_DECODER_CODES = "qtux"  # quantities, times and int-or-strings have custom JSON unmarshallers
-_FIELD = re.compile("Go struct field [^ ]+ of")
+_STRUCT_FIELD_PHRASE = re.compile("Go struct field [^ ]+ of")
 
 
 def restore_message(problem: Problem) -> str:
@@ -22,14 +25,14 @@ def restore_message(problem: Problem) -> str:
     value, expected = problem.value, problem.at
     kind = _GO_KINDS[type(value)]
     if expected.code in _CUSTOM_DECODER_CODES:
-        return _FIELD.sub("Go value of", problem.message)
-    if expected.code == "y" and kind == "string":
+        return _STRUCT_FIELD_PHRASE.sub("Go value of", problem.message)
+    if expected.code == _BYTES and kind == "string":
         return f"error decoding from json: {problem.message}"
-    if expected.code in "ay":
+    if expected.code in _LIST + _BYTES:
         return f"cannot restore slice from {kind}"
-    if expected.code == "m":
+    if expected.code == _MAP:
         return f"cannot restore map from {kind}"
-    if expected.code in "@o":
+    if expected.code in _STRUCT_CODES:
         return f"cannot restore struct from: {kind}"
     name = go_type(expected)
     return f"cannot convert {kind} to {name}" if _is_convertible(value, expected.code) else f"unrecognized type: {name}"
@@ -39,4 +42,4 @@ def _is_convertible(value: Any, code: str) -> bool:
     """Whether Go's reflect considers the types convertible (number to number, integer to string), though the converter refuses."""
     if isinstance(value, bool) or not isinstance(value, (int, float)):
         return False
-    return code in "iln" or (code == "s" and isinstance(value, int))
+    return code in _NUMBER_CODES or (code == _STRING and isinstance(value, int))

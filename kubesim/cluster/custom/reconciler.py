@@ -30,7 +30,7 @@ from kubesim.types import Object
 
 Mapper = Callable[[Client, Object], Sequence[tuple[str, str]]]  # maps a watched object to the (namespace, name) pairs to reconcile
 HOT_LOOP_GAP_NS = 50 * MILLISECOND
-HOT_LOOP_RECONCILES = 5_000  # this many reconciles of one object, each within HOT_GAP_NS of the previous one, are a hot loop
+HOT_LOOP_RECONCILES = 5_000  # this many reconciles of one object, each within HOT_LOOP_GAP_NS of the previous one, are a hot loop
 
 
 class _Requeue(NamedTuple):
@@ -59,7 +59,7 @@ class Reconciler(Controller):
         self._handlers: list[tuple[str, Callable[[Object], object]]] = [
             (self._resource.name, lambda obj: self._queue.add(meta.key_of(obj))),
             *((resolve(each).name, self._enqueue_owner) for each in ([owns] if isinstance(owns, str) else owns)),
-            *((resolve(each).name, partial(self._map_later, mapper)) for each, mapper in watches.items()),
+            *((resolve(each).name, partial(self._queue_for_mapping, mapper)) for each, mapper in watches.items()),
         ]
         self._supervisor = supervisor
         self._kernel = supervisor.kernel
@@ -85,7 +85,7 @@ class Reconciler(Controller):
         if self._connection.is_remote:  # requests cross the simulated network, so starting the watches would block
             self._wakeup.set()
         else:
-            self._prepare(self._connection)
+            self._start_watches_and_map_events(self._connection)
 
     def kill(self) -> None:
         if self._connection is not None:
@@ -119,7 +119,7 @@ class Reconciler(Controller):
         if owner is not None and (owner["kind"], owner["apiVersion"].rpartition("/")[0]) == (kind.kind, kind.group):
             self._queue.add(meta.key(meta.namespace_of(obj) if self._resource.namespaced else "", owner["name"]))
 
-    def _map_later(self, mapper: Mapper, obj: Object) -> None:
+    def _queue_for_mapping(self, mapper: Mapper, obj: Object) -> None:
         self._pending_mappings.append((mapper, obj))
         self._wakeup.set()
 
@@ -131,7 +131,7 @@ class Reconciler(Controller):
         else:
             self._work()
 
-    def _prepare(self, connection: Connection) -> bool:
+    def _start_watches_and_map_events(self, connection: Connection) -> bool:
         """Start pending watches and map pending events to keys. On an API error, schedule a retry and return False."""
         try:
             while self._pending_watches:
@@ -153,7 +153,7 @@ class Reconciler(Controller):
         if self._connection is None or self._pause_count:
             return
         try:
-            if self._prepare(self._connection) and self._queue:
+            if self._start_watches_and_map_events(self._connection) and self._queue:
                 self.had_choice |= len(self._queue) > 1
                 if self._supervisor.shuffles_work:  # take a random key next, as if there were several workers
                     self._queue.keys.rotate(self._kernel.rng(f"{self.name}/order").below(len(self._queue)))
@@ -208,7 +208,7 @@ class Reconciler(Controller):
             self._queue.forget(key)
             self._requeues.pop(key, None)
         if delay_ns := _delay_ns(result):
-            self._queue.add_after(key, delay_ns, True)
+            self._queue.add_after(key, delay_ns, is_background=True)
             if delay_ns <= TIMER_NS_MAX:  # convergence does not wait for a longer timer, such as an hourly resync
                 requeue = _Requeue(now_ns + delay_ns, is_idle_poll and delay_ns >= HOT_LOOP_GAP_NS, changes_before)
                 self._requeues[key] = min(self._requeues.get(key, requeue), requeue)  # keep the one that is due first

@@ -24,7 +24,7 @@ PREFIX = "deployment.kubernetes.io/"
 REVISION, HISTORY = f"{PREFIX}revision", f"{PREFIX}revision-history"
 DESIRED, MAX = f"{PREFIX}desired-replicas", f"{PREFIX}max-replicas"
 ROLLBACK_TO = "deprecated.deployment.rollback.to"
-NOT_COPIED = frozenset(("kubectl.kubernetes.io/last-applied-configuration", REVISION, HISTORY, DESIRED, MAX, ROLLBACK_TO))
+UNCOPIED_ANNOTATIONS = frozenset(("kubectl.kubernetes.io/last-applied-configuration", REVISION, HISTORY, DESIRED, MAX, ROLLBACK_TO))
 HISTORY_LENGTH_MAX = 2000
 NAME_LENGTH_MAX = 253
 
@@ -69,7 +69,7 @@ def synced_annotations(deployment: Object, current: dict[str, str], revision: in
     """
     annotations = {**current}
     for key, value in annotations_of(deployment).items():
-        if key not in NOT_COPIED:
+        if key not in UNCOPIED_ANNOTATIONS:
             annotations[key] = value
     old_text = current.get(REVISION, "")
     if old_text and not (old_text.isascii() and old_text.isdigit()):
@@ -140,8 +140,8 @@ def rolled_back(deployment: Object, replica_set: Object) -> Object:
     template = replica_set["spec"]["template"]
     metadata = template.get("metadata") or {}
     labels = {key: value for key, value in (metadata.get("labels") or {}).items() if key != HASH_LABEL}
-    kept = {key: value for key, value in annotations_of(deployment).items() if key in NOT_COPIED}
-    annotations = {**kept, **{key: value for key, value in annotations_of(replica_set).items() if key not in NOT_COPIED}}
+    kept = {key: value for key, value in annotations_of(deployment).items() if key in UNCOPIED_ANNOTATIONS}
+    annotations = {**kept, **{key: value for key, value in annotations_of(replica_set).items() if key not in UNCOPIED_ANNOTATIONS}}
     spec = {**deployment["spec"], "template": {**template, "metadata": {**metadata, "labels": labels}}}
     return with_annotations({**deployment, "spec": spec}, annotations)
 

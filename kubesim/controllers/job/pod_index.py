@@ -26,7 +26,7 @@ class PodIndex:
         self.ready = 0  # number of active Pods that are ready
         self.ended: dict[str, Object] = {}  # terminating Pods, and terminal ones that still have the finalizer
         self.mismatched: dict[str, Object] = {}  # owned Pods that no longer match the (immutable) selector
-        self.tracked: dict[str, None] = {}  # uids of Pods with the finalizer
+        self.tracked: dict[str, None] = {}  # of the Pods with the tracking finalizer
         self.restarts: dict[str, int] = {}  # container restarts of each Running or Pending Pod that has any
 
     def update(self, keys: Iterable[str], view: View) -> None:

@@ -39,6 +39,7 @@ class Watch:
     __slots__ = (
         "backlog",
         "is_behind",
+        "is_progress_due",
         "request",
         "start_revision",
         "wants_fragments",
@@ -57,8 +58,8 @@ class Watch:
         self.is_behind = False  # it is catching up, so its events are sent in batches
         self.wants_previous = request.get("prev_kv", False)
         self.wants_fragments = request.get("fragment", False)
-        # None if the client did not request progress notifications. False if events were sent in the current progress interval.
-        self.wants_progress: bool | None = True if request.get("progress_notify") else None
+        self.wants_progress = bool(request.get("progress_notify"))
+        self.is_progress_due = self.wants_progress  # false once events were sent in the current progress interval
 
 
 class WatchStream:
@@ -127,7 +128,7 @@ class WatchStream:
             return
         self._watches[watch_id] = watch
         self._send({"header": self._header(), "watch_id": watch_id, "created": True})
-        if watch.wants_progress and not self._progress_timer:
+        if watch.is_progress_due and not self._progress_timer:
             self._start_progress_timer()
         if watch.watcher is None:
             self._end_compacted(watch)
@@ -228,8 +229,7 @@ class WatchStream:
                     return
 
     def _send_events(self, watch: Watch, changes: list[Change], revision: int) -> None:
-        if watch.wants_progress is not None:
-            watch.wants_progress = False
+        watch.is_progress_due = False
         events = [event_of(change, watch.wants_previous) for change in changes]
         message: Fields = {"header": {**self._context.base_header(), "revision": revision}, "watch_id": watch.watch_id, "events": events}
         if watch.wants_fragments:
@@ -282,10 +282,9 @@ class WatchStream:
     def _on_progress_timer(self, interval_ns: int) -> None:
         self._progress_timer = self._context.member.after_background(interval_ns, self._on_progress_timer, interval_ns)
         for watch in list(self._watches.values()):
-            if watch.wants_progress and not self._is_full():
+            if watch.is_progress_due and not self._is_full():
                 self._send_progress(watch.watch_id, [watch])
-            if watch.wants_progress is not None:
-                watch.wants_progress = True
+            watch.is_progress_due = watch.wants_progress
 
 
 # -- messages

@@ -35,7 +35,8 @@ def oom_score_adjust(container: TrackedContainer, capacity: int) -> int:
     ``capacity``.
     """
     parsed = container.worker.state.parsed
-    is_critical = container.worker.is_static or (container.worker.pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
+    is_static_pod = container.worker.is_static
+    is_critical = is_static_pod or (container.worker.pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
     if is_critical or parsed.qos == "Guaranteed":
         return -997
     if parsed.qos == "BestEffort":

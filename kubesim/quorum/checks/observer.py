@@ -16,7 +16,7 @@ from kubesim.quorum.checks.raft_rules import RaftRules, check_logs
 from kubesim.quorum.checks.reference import Reference
 from kubesim.quorum.checks.rules import Broken
 
-COMPARED_EVERY = 8  # StepChecks compares a member's whole state with the reference once per this many entries
+FULL_COMPARISON_INTERVAL = 8  # StepChecks compares a member's whole state with the reference once per this many entries
 
 
 class Checks:
@@ -98,7 +98,7 @@ class StepChecks(Checks):
     """Also checks all of Raft's rules after every step and message of every member, and raises a violation at once."""
 
     def __init__(self) -> None:
-        super().__init__(Reference(compared_every=COMPARED_EVERY))
+        super().__init__(Reference(compared_every=FULL_COMPARISON_INTERVAL))
         self.raft = RaftRules()
 
     def started(self, member: Member) -> None:

@@ -21,7 +21,7 @@ from kubesim.etcd.txn import TxnRequest
 from kubesim.etcd.unavailable import ClusterError
 from kubesim.kernel.time import SECOND
 
-REVISION_IS_RESPONSE = ("put", "put_if", "delete_if", "revoke")  # the kinds of request whose response is just a revision
+KINDS_RETURNING_REVISION = ("put", "put_if", "delete_if", "revoke")  # their whole response is a revision number
 RECORDS_SHOWN_MAX = 3  # the most key-values that are printed for a range
 BYTES_SHOWN_MAX = 40
 
@@ -91,7 +91,7 @@ def is_read(request: Request) -> bool:
 def revision_of(request: Request, response: Any) -> int:
     """Return the store's revision in a response, or 0 if the response has none."""
     kind = request[0]
-    if kind in REVISION_IS_RESPONSE or kind == "barrier":
+    if kind in KINDS_RETURNING_REVISION or kind == "barrier":
         return int(response)
     if kind == "api":
         return int(response.get("header", {}).get("revision", 0))

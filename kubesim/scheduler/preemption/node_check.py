@@ -32,12 +32,11 @@ class NodeCheck:
         self._table = state.table
         self._row = row
         self._rows = np.array([row], np.int64)
-        self._name: str = state.table.names[row] or ""
-        self._nominated = (
-            nominator.nominated_ahead_of(pod, self._name) if len(nominator) else []
-        )  # the Pods of at least this Pod's priority
+        self._node_name: str = state.table.names[row] or ""
+        # The Pods that are nominated for this node and have at least this Pod's priority.
+        self._nominated = nominator.nominated_ahead_of(pod, self._node_name) if len(nominator) else []
         # A filter with the scope CLUSTER also depends on other nodes. It needs the row's original counts to compute the effect of a change.
-        self._counts_before: list[Any] = [
+        self._original_row_counts: list[Any] = [
             plugin.row_counts(plugin_state, row) if plugin.filter_scope is Scope.CLUSTER else None for plugin, plugin_state in state.filters
         ]
         self._is_changed = False
@@ -45,7 +44,7 @@ class NodeCheck:
     def add(self, info: PodInfo) -> None:
         """Put a Pod on the row."""
         self._is_changed = True
-        self._table.add_pod(info, self._name)
+        self._table.add_pod(info, self._node_name)
 
     def remove(self, info: PodInfo) -> None:
         """Take a Pod off the row."""
@@ -68,7 +67,7 @@ class NodeCheck:
     def _first_rejection(self) -> tuple[int, int] | None:
         for index, (plugin, state) in enumerate(self._filters):
             if plugin.filter_scope is Scope.CLUSTER and self._is_changed:
-                code = plugin.filter_changed(state, self._row, self._counts_before[index])
+                code = plugin.filter_changed(state, self._row, self._original_row_counts[index])
             else:
                 code = int(plugin.filter(state, self._rows)[0])
             if code:

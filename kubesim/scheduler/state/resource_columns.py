@@ -1,6 +1,6 @@
 """The resources that NodeResourcesFit and NodeResourcesBalancedAllocation score for one Pod, and their usage on each node.
 
-The node table has one row per node and one column per resource. Real requests are those in the spec. Nominal requests (upstream's
+The node table has one row per node and one column per resource. *Real* requests are those in the spec. *Nonzero* requests (upstream's
 NonZeroRequested) add a default for containers without a cpu or memory request.
 
 In the table's arrays, the suffix ``_NR`` means the shape (nodes, resources), and ``_N2`` the shape (nodes, 2) for cpu and memory.
@@ -18,8 +18,8 @@ from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY
 if TYPE_CHECKING:
     from kubesim.scheduler.state.node_table import NodeTable
 
-NOMINAL_COLUMNS = {CPU: 0, MEMORY: 1}  # the columns of ``nominal_used_N2``
-REAL = -1  # in place of such a column: use the real requests
+NONZERO_COLUMNS = {CPU: 0, MEMORY: 1}  # the columns of ``nominal_used_N2``
+USE_REAL_REQUESTS = -1  # stands in for such a column
 DEFAULT_RESOURCES = ((CPU, 1), (MEMORY, 1))
 
 
@@ -29,7 +29,7 @@ class ResourceColumns(NamedTuple):
     columns: list[int]  # its column in the node table
     requests: list[int]  # the Pod's request
     weights: list[int]
-    nominal: list[int]  # its column in ``nominal_used_N2``, or ``REAL`` to read the usage from ``used_NR``
+    nonzero_columns: list[int]  # its column in ``nominal_used_N2``, or ``USE_REAL_REQUESTS`` to read the usage from ``used_NR``
 
 
 def weighted_resources(specs: Iterable[Mapping[str, Any]] | None) -> tuple[tuple[str, int], ...]:
@@ -40,27 +40,28 @@ def weighted_resources(specs: Iterable[Mapping[str, Any]] | None) -> tuple[tuple
 def columns_for(pod: PodInfo, resources: Iterable[tuple[str, int]], table: "NodeTable", is_nominal: bool) -> ResourceColumns:
     """Return the columns, requests and weights to score for a Pod. Extended resources that the Pod does not request are left out.
 
-    With ``is_nominal``, as for NodeResourcesFit, cpu and memory use the nominal requests instead of the real ones.
+    With ``is_nominal``, as for NodeResourcesFit, cpu and memory use the nonzero requests instead of the real ones.
     """
     requests = pod.facts.requests
     found = ResourceColumns([], [], [], [])
     for name, weight in resources:
-        nominal = NOMINAL_COLUMNS.get(name, REAL) if is_nominal else REAL
-        request = requests.nominal_scored[nominal] if nominal != REAL else requests.real.get(name, 0)
+        nonzero_column = NONZERO_COLUMNS.get(name, USE_REAL_REQUESTS) if is_nominal else USE_REAL_REQUESTS
+        request = requests.nominal_scored[nonzero_column] if nonzero_column != USE_REAL_REQUESTS else requests.real.get(name, 0)
         if not request and name not in (CPU, MEMORY, EPHEMERAL_STORAGE):
             continue
         found.columns.append(table.column(name))
         found.requests.append(request)
         found.weights.append(weight)
-        found.nominal.append(nominal)
+        found.nonzero_columns.append(nonzero_column)
     return found
 
 
 def usage_of_rows(scored: ResourceColumns, table: "NodeTable", rows: RowsOrAll, with_request: bool = True) -> list[tuple[Ints, Ints, int]]:
     """Return (used, allocatable, weight) per resource, with int64 arrays over ``rows``. ``with_request`` adds the Pod's request."""
     found = []
-    for column, request, weight, nominal in zip(*scored):
-        used = table.take(table.used_NR[:, column] if nominal == REAL else table.nominal_used_N2[:, nominal], rows)
+    for column, request, weight, nonzero_column in zip(*scored):
+        used_N = table.used_NR[:, column] if nonzero_column == USE_REAL_REQUESTS else table.nominal_used_N2[:, nonzero_column]
+        used = table.take(used_N, rows)
         found.append((used + (request if with_request else 0), table.take(table.allocatable_NR[:, column], rows), weight))
     return found
 
@@ -68,9 +69,9 @@ def usage_of_rows(scored: ResourceColumns, table: "NodeTable", rows: RowsOrAll, 
 def usage_of_row(scored: ResourceColumns, table: "NodeTable", row: int, with_request: bool = True) -> list[tuple[int, int, int]]:
     """Like ``usage_of_rows`` for one row, without the resources that the node lacks. The reference implementations use it."""
     found = []
-    for column, request, weight, nominal in zip(*scored):
+    for column, request, weight, nonzero_column in zip(*scored):
         allocatable = int(table.allocatable_NR[row, column])
-        used = int(table.used_NR[row, column] if nominal == REAL else table.nominal_used_N2[row, nominal])
+        used = int(table.used_NR[row, column] if nonzero_column == USE_REAL_REQUESTS else table.nominal_used_N2[row, nonzero_column])
         if allocatable:
             found.append((used + (request if with_request else 0), allocatable, weight))
     return found

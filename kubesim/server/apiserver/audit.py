@@ -152,7 +152,7 @@ class Audit:
         """Start auditing an authenticated request (stage RequestReceived)."""
         rule = next((rule for rule in self._policy.rules if rule_matches(rule, call)), None)
         if rule is None or rule.level == NONE:
-            return Record(NONE, frozenset(), False, {})
+            return Record(NONE, omitted_stages=frozenset(), omits_managed_fields=False, event={})
         target, now = call.target, format_micro_time(self._now_ns())
         event: Object = {
             "kind": "Event", "apiVersion": API_VERSION, "level": rule.level, "auditID": call.headers.get("audit-id") or self._new_id(),

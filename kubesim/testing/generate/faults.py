@@ -25,8 +25,8 @@ def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchS
     """
     table = _component_faults(cluster) | _host_faults(cluster) | _node_faults(cluster) | _pod_faults(cluster)
     allowed = {kind: parameters for kind, parameters in table.items() if kinds is None or kind in kinds}
-    chosen = [{"kind": st.just(kind), "duration": SHORT_DURATIONS, **parameters} for kind, parameters in allowed.items()]
-    return st.one_of([st.fixed_dictionaries(each).flatmap(lambda fault: _with_location(cluster, fault)) for each in chosen])
+    argument_strategies = [{"kind": st.just(kind), "duration": SHORT_DURATIONS, **parameters} for kind, parameters in allowed.items()]
+    return st.one_of([st.fixed_dictionaries(each).flatmap(lambda fault: _with_location(cluster, fault)) for each in argument_strategies])
 
 
 def _with_location(cluster: Cluster, fault: Object) -> st.SearchStrategy[Object]:

@@ -20,23 +20,22 @@ LONG_SECONDS_MIN, LONG_SECONDS_MAX = 10, 600
 BEYOND_LEASE_SECONDS = 5  # how far a long fault outlasts a lease: enough for it to be revoked, and for another client to react
 LATENCIES = ("3s", "300ms", "20ms")
 Names = tuple[str, ...]
-Table = list[tuple[str, list[Object]]]  # each kind with all its sets of parameters; a kind that is listed twice is drawn twice as often
+FaultTable = list[tuple[str, list[Object]]]  # each kind with all its sets of parameters; a kind listed twice is drawn twice as often
 
 
 def quorum_faults(quorum: Quorum, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
     """Return a strategy for faults of the etcd members or their network. Pass a drawn fault to ``quorum.inject(**fault)``.
 
     Each fault ends by itself. One of its three possible durations is long enough for the existing leases to expire, except for leases with
-    a
-    TTL of more than ten minutes. ``kinds`` restricts the kinds of faults.
+    a TTL of more than ten minutes. ``kinds`` restricts the kinds of faults.
     """
-    functions = tuple(process.name for process in quorum.processes)
-    return _member_faults(tuple(quorum.members), functions, _allowed_kinds(kinds), _long_seconds(quorum))
+    process_names = tuple(process.name for process in quorum.processes)
+    return _member_faults(tuple(quorum.members), process_names, _allowed_kinds(kinds), _long_seconds(quorum))
 
 
 def process_faults(quorum: Quorum, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
     """Like ``quorum_faults``, for the spawned functions. The strategy is empty if there are none, or if none of ``kinds`` fits."""
-    return _function_faults(tuple(process.name for process in quorum.processes), _allowed_kinds(kinds), _long_seconds(quorum))
+    return _spawned_process_faults(tuple(process.name for process in quorum.processes), _allowed_kinds(kinds), _long_seconds(quorum))
 
 
 def _allowed_kinds(kinds: Collection[str] | None) -> Names:
@@ -52,20 +51,20 @@ def _long_seconds(quorum: Quorum) -> int:
 
 
 @lru_cache(64)
-def _function_faults(functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
+def _spawned_process_faults(process_names: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
     """Return the faults of spawned functions. Pauses are drawn twice as often, since few programs handle them."""
-    table = _host_fault_table(functions, PROCESS)
+    table = _host_fault_table(process_names, PROCESS)
     pauses = table[0]
     return _strategy_from_table([pauses, *table], kinds, long_seconds)
 
 
 @lru_cache(64)
-def _member_faults(members: Names, functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
-    """Return the faults of the etcd members and their links. The spawned ``functions`` take part in partitions and cut links."""
+def _member_faults(members: Names, process_names: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
+    """Return the faults of the etcd members and their links. The spawned functions take part in partitions and cut links."""
     minorities = [list(members[start : start + size]) for size in range(1, len(members) // 2 + 1) for start in range(len(members))]
     # Each partition cuts off a minority of the members, alone or together with one spawned function.
-    groups = [[[*minority, *others]] for others in ([], *([name] for name in functions)) for minority in minorities]
-    links = [{"host": one, "to": other} for one, other in permutations((*members, *functions), 2) if one in members or other in members]
+    groups = [[[*minority, *others]] for others in ([], *([name] for name in process_names)) for minority in minorities]
+    links = [{"host": one, "to": other} for one, other in permutations((*members, *process_names), 2) if one in members or other in members]
     table = [
         *_host_fault_table(members, "etcd"),
         ("partition-members", _combinations(groups=groups)),
@@ -78,7 +77,7 @@ def _member_faults(members: Names, functions: Names, kinds: Names, long_seconds:
     return _strategy_from_table(table, kinds, long_seconds)
 
 
-def _host_fault_table(names: Names, process: str) -> Table:
+def _host_fault_table(names: Names, process: str) -> FaultTable:
     return [
         ("pause-host", _combinations(host=names)),
         ("fail-host", [*_combinations(host=names), *_combinations(host=names, process=[process])]),
@@ -92,7 +91,7 @@ def _combinations(**values: Collection[Any]) -> list[Object]:
     return [dict(zip(values, combination, strict=True)) for combination in product(*values.values())]
 
 
-def _strategy_from_table(table: Table, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
+def _strategy_from_table(table: FaultTable, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
     """Draw a fault as three choices whose types do not depend on its kind, so that hypothesis shrinks it in a few runs."""
     allowed_rows = [(kind, choices) for kind, choices in table if kind in kinds and choices]
     if not allowed_rows:

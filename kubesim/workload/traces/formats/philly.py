@@ -21,7 +21,9 @@ from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_
 FILES, NODE_FILES = ("cluster_job_log",), ("cluster_machine_list",)  # the usual file names, without suffixes
 MACHINE_HEADER = ("machineId", "number of GPUs", "single GPU mem")
 # Of the machine list, only the number of GPUs is read. That column is required.
-MACHINES = Layout({**headers_for("gpu", "number of GPUs"), **ignored_headers(MACHINE_HEADER[::2])}, (("gpu",),), can_map=False)
+MACHINES = Layout(
+    {**headers_for("gpu", "number of GPUs"), **ignored_headers(("machineId", "single GPU mem"))}, (("gpu",),), can_map=False
+)
 
 
 def matches(content: Content) -> bool:
