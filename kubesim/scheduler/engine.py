@@ -1,20 +1,16 @@
 """The scheduler as a library: add nodes and Pods, and get scheduling decisions. It needs no cluster, and no time passes.
 
     engine = SchedulingEngine()
-    engine.add_node(node); engine.add_pod(bound_pod)
-    decision = engine.schedule(pod)          # chooses a node and assumes the Pod on it
+    engine.add_node(node)
+    decision = engine.schedule(pod)
     decision.node_name, decision.message, decision.unschedulable_plugins
 
-In a cluster, ``Scheduler`` (scheduler.py) drives the same engine. Explanations are computed only on request.
+``schedule`` follows kube-scheduler: it runs PreEnqueue, chooses a node (``decide``), *assumes* the Pod there (counts it on the node before
+it is bound), and runs Reserve and Permit. ``schedule_all`` does the same faster, by placing each *run* of consecutive identical Pods as a
+batch. In a cluster, ``Scheduler`` (scheduler.py) drives the same engine.
 
-Terms used in this file:
-
-- To *assume* a Pod is, as in kube-scheduler, to count it on a node before it is bound.
-- An ``info`` is the ``PodInfo`` of one Pod. Its ``facts`` are the parsed spec, which all Pods of one template share.
-- A *row* is a node's index in the node table, which stores the nodes as arrays. The suffix ``_N`` marks an array with an entry per row.
-- A *run* is a sequence of consecutive Pods that no plugin can tell apart, which the engine schedules as a batch.
-- A *signature* is the key under which such Pods share cached filter results and scores (a ``SignatureState``).
-- A ``Framework`` holds the plugins of one profile, and a ``Placer`` chooses nodes with them.
+An ``info`` is the ``PodInfo`` of one Pod, and its ``facts`` are the parsed spec, which all Pods of a template share. A *row* is a node's
+index in the node table, which stores the nodes as arrays.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -100,34 +96,57 @@ class SchedulingEngine(EngineState):
         plugins = (*scheduler_plugins, *plugins)
         transport = extender_transport or door
         self.config = configure_scheduler(scheduler_config if config is None else config, plugins, tie_break)
+        self._plugins = plugins
+        self._transport = transport
+
         self.warnings = scheduler_warnings(self.config, plugins, transport)
         if seed and (stream or self.config.tie_break != SEEDED):
             self.warnings.append(Problem("seed", f"has no effect beside {'stream' if stream else 'tie_break=first'}"))
         if copies_input:  # a cluster passes False, and reports the warnings itself
             for problem in self.warnings:
                 warn(str(problem), stacklevel=2)
-        self._plugins, self._transport = plugins, transport
-        # Each profile's percentageOfNodesToScore.
-        percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
+
+        # The base class stores the nodes, Pods and other objects.
+        percentages = {  # each profile's percentageOfNodesToScore
+            profile.scheduler_name: self.config.percentage if profile.percentage is None else profile.percentage
+            for profile in self.config.profiles
+        }
         super().__init__(copies_input, samples_nodes=any(percentage != ALL for percentage in percentages.values()))
         self.availability = AvailabilityCache(self.table, self.nominator)  # the resources available on each node, by Pod priority
         self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
         self._random_below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
-        shared = (self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._random_below)
-        handle = Handle(*shared, gangs=self.gangs, waiting=self.waiting, availability=self.availability)
-        custom_plugins = {plugin.name: plugin for plugin in plugins}
-        extenders = [named_plugin(number, found)(found, transport, handle) for number, found in enumerate(self.config.extenders)]
-        for profile in self.config.profiles:
-            self.frameworks[profile.scheduler_name] = Framework(profile, handle, custom_plugins, extenders)
+
+        # Each profile gets a ``Framework``, which holds its plugins, and a ``Placer``, which chooses nodes with them.
+        self._create_frameworks()
         hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
         self.assumptions = Assumptions(self.cache, self.nominator, hooks)
         self.table.logs_every_update = bool(plugins)  # a custom plugin may read any field of a node
-        self._states = SignatureStateCache()
+        self._states = SignatureStateCache()  # the cycle state after PreFilter, shared by Pods that look the same to all plugins
         self._nominations = Nominations(self.table, self.nominator)
         self.placers = {
             name: Placer(framework, self.availability, self._states, self._nominations, self._stream, self._sampler, percentages[name])
             for name, framework in self.frameworks.items()
         }
+
+    def _create_frameworks(self) -> None:
+        """Instantiate the extenders, and the plugins of each profile."""
+        handle = Handle(  # the plugins' access to the scheduler's state
+            self.table,
+            self.objects,
+            self.nominator,
+            self.config.tries_all_nodes,
+            self._random_below,
+            gangs=self.gangs,
+            waiting=self.waiting,
+            availability=self.availability,
+        )
+        custom_plugins = {plugin.name: plugin for plugin in self._plugins}
+        extenders = []
+        for number, extender_config in enumerate(self.config.extenders):
+            plugin_class = named_plugin(number, extender_config)
+            extenders.append(plugin_class(extender_config, self._transport, handle))
+        for profile in self.config.profiles:
+            self.frameworks[profile.scheduler_name] = Framework(profile, handle, custom_plugins, extenders)
 
     def __repr__(self) -> str:
         return f"<SchedulingEngine: {sum(map(bool, self.table.names)):,} nodes, profiles {', '.join(self.frameworks)}>"
@@ -163,7 +182,8 @@ class SchedulingEngine(EngineState):
         self.table.undo_log.record(self._set_random_state, *self._random_state())
 
     def _random_state(self) -> tuple[bytes, int]:
-        return self._stream.position if self._stream else b"", self._sampler.next_start
+        position = self._stream.position if self._stream else b""
+        return position, self._sampler.next_start
 
     def _set_random_state(self, position: bytes, next_start: int) -> None:
         if self._stream:
@@ -187,6 +207,7 @@ class SchedulingEngine(EngineState):
         return decision
 
     def _register_pending(self, infos: list[PodInfo]) -> None:
+        """Add the Pods to their gangs (groups that must start together). In a trial, first save what is needed to undo that."""
         for info in infos:
             if self.open_trials:
                 self.recorder.save_pod(info)
@@ -232,8 +253,10 @@ class SchedulingEngine(EngineState):
         infos = [self.parse(pod) for pod in pods]
         self._register_pending(infos)
         decisions: list[ScheduleResult] = []
-        while (start := len(decisions)) < len(infos):
-            if start + 1 < len(infos) and infos[start].facts is infos[start + 1].facts:
+        while len(decisions) < len(infos):
+            start = len(decisions)  # the first Pod without a decision
+            next_has_same_template = start + 1 < len(infos) and infos[start].facts is infos[start + 1].facts
+            if next_has_same_template:
                 decisions += self._schedule_run(self.run_of(infos, start))
             else:
                 decisions.append(self._schedule(infos[start]))
@@ -246,10 +269,10 @@ class SchedulingEngine(EngineState):
     def _schedule_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
         """Schedule all Pods of a run: as many as possible in one batch, and the rest one by one."""
         framework = self.frameworks.get(run[0].facts.scheduler_name)
-        # Fall back to single Pods if any is gated. Without custom plugins, the first Pod stands for all.
-        if framework is None or any(map(framework.gate, run if framework.custom else run[:1])):
+        if framework is None or _is_any_gated(framework, run):
             return list(map(self._schedule, run))
-        decisions = [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[: self.place_run(run)]]
+        placed_count = self.place_run(run)
+        decisions = [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[:placed_count]]
         while len(decisions) < len(run):
             decision = self._schedule(run[len(decisions)])
             decisions.append(decision)
@@ -262,8 +285,10 @@ class SchedulingEngine(EngineState):
 
         If ``place_run`` placed them, they are already assumed. Otherwise the caller must assume the Pod that got a node, if there is one.
         """
-        count = self.place_run(run)
-        return [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[:count]] if count else self.decide_first(run)
+        placed_count = self.place_run(run)
+        if not placed_count:
+            return self.decide_first(run)
+        return [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[:placed_count]]
 
     def decide_first(self, run: list[PodInfo], *, brief: bool = False) -> list[ScheduleResult]:
         """Return the decision for the first Pod of a run, plus copies for the other Pods if the same rejection applies to them."""
@@ -275,27 +300,33 @@ class SchedulingEngine(EngineState):
     def _is_shared_rejection(self, decision: ScheduleResult, run: list[PodInfo]) -> bool:
         """Return whether this rejection applies to the rest of the run too, because it changes no state."""
         outcome = decision.post_filter
-        if outcome is not None and outcome.node_name:
+        if outcome is not None and outcome.node_name:  # preemption nominated a node
             return False
         framework = self.frameworks[decision.pod.facts.scheduler_name]
         # A custom plugin may have read more Pod fields during this attempt, which can make the Pods of the run differ.
-        if framework.custom and not all(map(self.alike(decision.pod), run[run.index(decision.pod) + 1 :])):
-            return False
-        return framework.signature(decision.pod) is not None and all(plugin.post_filter_is_shared for plugin in framework.post_filter)
+        if framework.custom:
+            later_pods = run[run.index(decision.pod) + 1 :]
+            if not all(map(self.alike(decision.pod), later_pods)):
+                return False
+        can_share_filter_results = framework.signature(decision.pod) is not None
+        return can_share_filter_results and all(plugin.post_filter_is_shared for plugin in framework.post_filter)
 
     def run_of(self, infos: Sequence[PodInfo], start: int) -> list[PodInfo]:
         """Return the run that begins at ``start``: the Pods with the same template, labels, namespace and owner. O(its length)."""
         first = infos[start]
         run = [first]
         if first.facts.scheduler_name in self.frameworks:
-            run += takewhile(self.alike(first), map(infos.__getitem__, range(start + 1, len(infos))))
+            later_pods = map(infos.__getitem__, range(start + 1, len(infos)))  # a lazy infos[start + 1 :], which copies nothing
+            run += takewhile(self.alike(first), later_pods)
         return run
 
     def alike(self, first: PodInfo) -> Callable[[PodInfo], bool]:
         """Return a predicate that tests whether a Pod can be in the same run as ``first``."""
         framework = self.frameworks.get(first.facts.scheduler_name)
-        custom = framework.custom if framework else []
-        return partial(is_alike, custom, self.nominator, first) if custom or self.nominator else first.is_like
+        custom_plugins = framework.custom if framework else []
+        if custom_plugins or self.nominator:  # the nominator is true while any Pod is nominated
+            return partial(is_alike, custom_plugins, self.nominator, first)
+        return first.is_like
 
     def place_run(self, run: list[PodInfo]) -> int:
         """Choose nodes for the leading Pods of a run (``run_of``) and assume them, in one compiled loop. Return how many were placed.
@@ -314,7 +345,8 @@ class SchedulingEngine(EngineState):
 
         With ``brief``, a rejection may lack its per-node diagnosis.
         """
-        placer, node_name = self.placers[info.facts.scheduler_name], info.nominated_node
+        placer = self.placers[info.facts.scheduler_name]
+        node_name = info.nominated_node  # as upstream, the nominated node is tried first
         if node_name and placer.fits(info, node_name):
             decision = ScheduleResult(info, SCHEDULED, node_name)
             decision.is_nominated = True
@@ -327,6 +359,7 @@ class SchedulingEngine(EngineState):
             return decision
         if row >= 0:
             return ScheduleResult(info, SCHEDULED, self.table.names[row] or "")
+        # No node fits.
         rejection = placer.rejection(info) if brief else None
         if rejection is not None:
             return rejection
@@ -360,7 +393,7 @@ class SchedulingEngine(EngineState):
         if cached is None or self.table.find(cached.node_name) < 0:
             return Explanation(info, self.state(pod), "")
         unbound_info = self.memo.info(_unbound(info.obj))
-        with self.table.trial(cached.row):
+        with self.table.trial(cached.row):  # takes the Pod off its node only for this block
             self.table.remove_pod(cached)
             state = SignatureState(self._framework(unbound_info), unbound_info, bypasses_caches=True)
             return Explanation(unbound_info, state, cached.node_name)
@@ -383,13 +416,21 @@ class SchedulingEngine(EngineState):
         self.cache.check()
         self._states.check()
         for cached in self.cache.latest(CHECKED_PODS_MAX):
-            name, info = cached.facts.scheduler_name, PodInfo(_unbound(cached.obj), cached.facts)
+            name = cached.facts.scheduler_name
+            info = PodInfo(_unbound(cached.obj), cached.facts)
             if name in self.frameworks and not self.frameworks[name].extenders:
                 with suppress(CycleError):
                     self.placers[name].check(info)
 
 
+def _is_any_gated(framework: Framework, run: list[PodInfo]) -> bool:
+    """Return whether PreEnqueue rejects any Pod of a run. Without custom plugins, the first Pod stands for all."""
+    pods = run if framework.custom else run[:1]
+    return any(map(framework.gate, pods))
+
+
 def _unbound(pod: Object) -> Object:
+    """Return a shallow copy of a Pod without ``spec.nodeName``."""
     return {**pod, "spec": {name: value for name, value in pod["spec"].items() if name != "nodeName"}}
 
 

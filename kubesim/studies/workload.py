@@ -1,9 +1,11 @@
-"""Read the inputs of ``replay`` and ``compare`` once, and start runs from them.
+"""Read the inputs of the ``replay`` and ``compare`` commands once, and start any number of simulation runs from them.
 
-The input is a *trace* (a recorded list of batch jobs), Kubernetes manifests, or a *snapshot* (a dump of a real cluster).
-``read_workload`` parses it into a ``Workload``, which can be pickled and sent to a worker process.
-``Workload.configure`` builds a cluster configuration for it, and ``Workload.start`` returns a ``Run`` for one configuration and seed.
-A trace runs either in *direct mode* (only the scheduler and a clock) or in *cluster mode* (a whole simulated cluster).
+    workload = read_workload(trace="jobs.csv")     # parses the input; the result can be pickled for a worker process
+    config = workload.configure({"nodes": 100})    # one cluster configuration to try
+    results = workload.start(config, seed=0).finish()
+
+The input is a *trace* (a recorded list of batch jobs), Kubernetes manifests, or a *snapshot* (a dump of a real cluster). A trace runs
+either in *direct mode* (only the scheduler and a clock) or in *cluster mode* (a whole simulated cluster). Other inputs need cluster mode.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -78,14 +80,20 @@ class Run(NamedTuple):
         source = self.player or self.cluster
         assert source is not None
         results = source.results()
+        run_warnings = [*warnings, *self._plugin_warnings()]
+        if self.player:
+            run_warnings += self.player.warnings(self.until_ns)
+        input_warnings = self.warnings
+        if self.queues:  # a column of the trace was not ignored after all if the user's function that orders the batch queue read it
+            input_warnings = drop_ignored_column_warnings(self.warnings, self.queues.columns.read)
+        all_warnings = [*input_warnings, *run_warnings, *results.warnings]
+        return replace(results, warnings=all_warnings, mode=self.mode, mode_reason=self.mode_reason)
+
+    def _plugin_warnings(self) -> list[str]:
+        """Return the distinct warnings about the behaviour of custom scheduler plugins."""
         engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
-        # Add the warnings that the checks of custom scheduler plugins have produced.
         plugins = [plugin for framework in engine.frameworks.values() for plugin in framework.plugins]
-        warnings = [*warnings, *dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning)]
-        warnings += self.player.warnings(self.until_ns) if self.player else ()
-        # Do not report a trace's column as ignored if the user's function that orders the batch queue has read it.
-        earlier = drop_ignored_column_warnings(self.warnings, self.queues.columns.read) if self.queues else self.warnings
-        return replace(results, warnings=[*earlier, *warnings, *results.warnings], mode=self.mode, mode_reason=self.mode_reason)
+        return list(dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning))
 
     def _run(self, progress: Callable[[], object] | None) -> None:
         if self.player is not None:
@@ -114,8 +122,11 @@ class Workload(ClusterContents):
 
         The manifests' source documents are needed only for validation, and each configuration has its own reference to the snapshot.
         """
-        items = tuple(replace(item, document=None) for item in self.manifest.items) if self.manifest else ()
-        return {**vars(self), "snapshot": None, "manifest": self.manifest and replace(self.manifest, items=items)}
+        state = {**vars(self), "snapshot": None}
+        if self.manifest:
+            items = tuple(replace(item, document=None) for item in self.manifest.items)
+            state["manifest"] = replace(self.manifest, items=items)
+        return state
 
     @POSTPONEMENT.during_call()  # postpones the slow passes of Python's garbage collector
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
@@ -123,6 +134,7 @@ class Workload(ClusterContents):
         replay_options = {name: options[name] for name in dispatch.OPTIONS if name in options}
         if replay_options and self.trace is None:
             raise ValueError(f"{' and '.join(replay_options)} can only be used with a trace, and there is none")
+        # Collect the arguments of ``Cluster``. Later lines override earlier ones.
         arguments = {"timeline_entries_max": 0, **(self.snapshot.arguments if self.snapshot else {})}
         arguments |= {name: value for name, value in options.items() if name not in replay_options}
         arguments |= self._node_arguments(options.get("nodes"), options.get("pools") is not None)
@@ -137,7 +149,8 @@ class Workload(ClusterContents):
             raise ValueError(f"expected arguments of Cluster: {error}") from error
         for node in config.all_nodes:
             price_of(node)  # raises ValueError for an invalid price annotation
-        config = variant.for_trace(config, self.trace, options.get("overcommit", 1)) if self.trace else config
+        if self.trace:
+            config = variant.for_trace(config, self.trace, options.get("overcommit", 1))
         return ReplayConfig.of(config, options) if replay_options else config
 
     def _node_arguments(self, nodes: Any, has_pools: bool) -> dict[str, Any]:
@@ -145,18 +158,10 @@ class Workload(ClusterContents):
 
         If the trace or snapshot supplies nodes, ``nodes=None`` selects all of them, and a number selects that many.
         """
+        if self.snapshot is not None:
+            return self._snapshot_node_arguments(self.snapshot, nodes)
         uses_input_nodes = nodes is None or isinstance(nodes, int)
-        if (snapshot := self.snapshot) is not None:
-            if self.reschedule:
-                from kubesim.studies import rescheduling
-
-                kept: list[Object] = []
-                if uses_input_nodes:
-                    kept = variant.node_subset(snapshot.all("nodes"), nodes)
-                    nodes = 0
-                snapshot = rescheduling.with_pods_pending(snapshot, set(map(name_of, kept)))
-            return {"nodes": 0 if nodes is None else nodes, "snapshot": snapshot, "start_ns": snapshot.now_ns}
-        if has_pools and (nodes is None or (uses_input_nodes and not nodes)):  # the node pools define the initial nodes
+        if has_pools and uses_input_nodes and not nodes:  # the node pools define the initial nodes
             return {"nodes": 0}
         if self.trace and self.trace.nodes and uses_input_nodes:
             return {"nodes": variant.node_subset(self.trace.nodes, nodes)}
@@ -166,12 +171,27 @@ class Workload(ClusterContents):
             self.warn_of_default_nodes(DEFAULT_NODES)
         return {"nodes": DEFAULT_NODES if nodes is None else nodes}
 
+    def _snapshot_node_arguments(self, snapshot: "Snapshot", nodes: Any) -> dict[str, Any]:
+        """Like ``_node_arguments``, for a snapshot. In the result, "nodes" are those to create in addition to the snapshot's."""
+        if self.reschedule:
+            from kubesim.studies import rescheduling
+
+            kept_nodes: list[Object] = []
+            if nodes is None or isinstance(nodes, int):
+                kept_nodes = variant.node_subset(snapshot.all("nodes"), nodes)
+                nodes = 0
+            snapshot = rescheduling.with_pods_pending(snapshot, set(map(name_of, kept_nodes)))
+        return {"nodes": 0 if nodes is None else nodes, "snapshot": snapshot, "start_ns": snapshot.now_ns}
+
     def cluster_requirement(self, config: ClusterConfig) -> str:
         """Return the first feature of this workload or of ``config`` that requires cluster mode, or "" if none does."""
         if self.trace is None:
             return "a workload that is no trace"
-        needs = {"manifests": self.manifest, "generated Deployments": self.pods, "faults": self.faults}
-        return next((need for need, given in needs.items() if given), "") or next(cluster_requirements(config, self.trace), "")
+        other_inputs = {"manifests": self.manifest, "generated Deployments": self.pods, "faults": self.faults}
+        for description, given in other_inputs.items():
+            if given:
+                return description
+        return next(cluster_requirements(config, self.trace), "")
 
     def start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = (), *, mode: str = "", need: str = "") -> Run:
         """Prepare a run. Raises ValueError.
@@ -182,9 +202,11 @@ class Workload(ClusterContents):
         run = self._start(config, seed, reference_nodes, mode, need)
         if run.player is None or not isinstance(config, ReplayConfig):
             return run
+        # Add the batch queues. They need to know whether anything but the trace can use or disturb the nodes.
         interference = NodeInterference(has_faults=self.faults is not None, has_other_pods=self.manifest is not None or bool(self.pods))
         queues = config.attach_queues(run.player, interference)
-        return run._replace(warnings=[*run.warnings, *(queues.warnings if queues else ())], policy=config.policy, queues=queues)
+        queue_warnings = queues.warnings if queues else ()
+        return run._replace(warnings=[*run.warnings, *queue_warnings], policy=config.policy, queues=queues)
 
     def _start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], mode: str, need: str) -> Run:
         mode, reason = choose_mode(mode or self.mode, need or self.cluster_requirement(config))
@@ -210,7 +232,8 @@ class Workload(ClusterContents):
         if self.reschedule:
             rescheduling.release(cluster)  # removes the scheduling gates that ``rescheduling.with_pods_pending`` added
         self.apply(cluster, nodes)
-        return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, CLUSTER, reason)
+        player = None if trace is None else ClusterPlayer(cluster, trace)
+        return Run(cluster, self.until_ns, player, self.warnings, CLUSTER, reason)
 
 
 def read_workload(
@@ -237,10 +260,13 @@ def read_workload(
     """
     if trace is None and (limit is not None or saturate is not None):
         raise ValueError("limit and saturate apply to a trace, and there is none")
-    if (snapshot and trace is not None) or (reschedule and not snapshot):
-        raise ValueError("a trace cannot run on a dump; expected one of them" if snapshot else "reschedule needs a dump")
+    if snapshot and trace is not None:
+        raise ValueError("a trace cannot run on a dump; expected one of them")
+    if reschedule and not snapshot:
+        raise ValueError("reschedule needs a dump")
     if limit is not None and limit < 1:
         raise ValueError(f"limit is {limit}; expected 1 or more")
+
     workload = Workload.read(manifests, pods, faults, recursive, create_namespaces)
     workload.saturate = saturate
     workload.mode = mode
@@ -248,27 +274,44 @@ def read_workload(
     if trace is not None and demand is not None:
         raise ValueError("demand applies to manifests or a dump; expected no trace beside it")
     demand_end_ns = workload.read_demand(demand)
-    workload.until_ns = demand_end_ns if until is None else workload.until_ns
-    if until is not None and (problem := unit_warning("until", until)):
+    if until is None:
+        workload.until_ns = demand_end_ns
+    elif problem := unit_warning("until", until):
         workload.warnings.append(str(problem))
     if trace is not None:
-        # The nodes are built only if the trace's format needs their size.
-        target = nodes if nodes is None or isinstance(nodes, int) else cache(partial(make_nodes, nodes, lambda _: None))
+        target = nodes
+        if nodes is not None and not isinstance(nodes, int):
+            # Pass a function, so that the nodes are built only if the trace's format needs their size. The lambda discards warnings.
+            target = cache(partial(make_nodes, nodes, lambda _: None))
         needs_times = saturate is None or trace_options.get("window") is not None
         workload.trace = read_trace(
             trace, warn=workload.warnings.append, limit=limit, target=target, needs_times=needs_times, **trace_options
         )
     else:
-        non_default = [name for name, value in trace_options.items() if value and (name, value) != ("load", 1)]
-        if non_default:
-            raise ValueError(f"{non_default[0]} applies to a trace, and there is none")
-    if snapshot:
-        from kubesim.snapshot import Snapshot, read_snapshot
-        from kubesim.studies import rescheduling
+        _reject_trace_options(trace_options)
 
-        paths = snapshot if isinstance(snapshot, list | tuple) else [snapshot]
-        workload.snapshot = snapshot if isinstance(snapshot, Snapshot) else read_snapshot(*paths)
-        # A snapshot without any other input is always rescheduled.
-        workload.reschedule = reschedule or not (manifests or pods or faults or workload.demand)
-        workload.warnings += [*workload.snapshot.warnings, *([rescheduling.NOTE] if workload.reschedule else [])]
+    if snapshot:
+        has_other_input = manifests or pods or faults or workload.demand
+        _add_snapshot(workload, snapshot, reschedule or not has_other_input)  # a snapshot on its own is always rescheduled
     return workload
+
+
+def _reject_trace_options(trace_options: Mapping[str, Any]) -> None:
+    """Raise ValueError if any option of ``read_trace`` differs from its default."""
+    for name, value in trace_options.items():
+        is_default = not value or (name == "load" and value == 1)
+        if not is_default:
+            raise ValueError(f"{name} applies to a trace, and there is none")
+
+
+def _add_snapshot(workload: Workload, source: Any, reschedule: bool) -> None:
+    """Set the workload's snapshot from ``source``, which is a ``Snapshot``, a path, or several paths."""
+    from kubesim.snapshot import Snapshot, read_snapshot
+    from kubesim.studies import rescheduling
+
+    paths = source if isinstance(source, list | tuple) else [source]
+    workload.snapshot = source if isinstance(source, Snapshot) else read_snapshot(*paths)
+    workload.reschedule = reschedule
+    workload.warnings += workload.snapshot.warnings
+    if reschedule:
+        workload.warnings.append(rescheduling.NOTE)

@@ -1,12 +1,11 @@
-"""Group unschedulable Pods into classes, so that the scheduler can cheaply skip the retries that are certain to fail (see screen.py).
+"""Keep track of which nodes could take each class of unschedulable Pods, so that retries that must fail can be skipped (see screen.py).
 
-The Pods of a class differ at most in their resource requests, so they share one *mask*: a boolean per node that says whether the node could
-take them, resources aside. A node is *open* if the mask includes it. A mask may include a node that the filters would reject, but never
-excludes one that they would accept. A node that becomes open is marked as changed, so that the waiting Pods are checked against it again.
+Example: 1,000 Pods wait with the same ``nodeSelector`` and different CPU requests. They form one *class*. The class has one *mask*, a
+boolean per node that is true (the node is *open*) if the node matches the selector. The compiled ``Backlog`` stores the Pods, and compares
+their requests only with the open nodes. This module creates the classes, and recomputes their masks when the cluster changes.
 
-The compiled ``Backlog`` stores the waiting Pods, and compares their requests with the resources of the open nodes. This module keeps its
-masks up to date. A *row* is a node's index in the node table. Arrays that end in ``_C`` have an entry per class, and those in ``_N`` one
-per row.
+A mask may be too wide, which costs a needless attempt, but is never too narrow. A *row* is a node's index in the scheduler's node table.
+Arrays that end in ``_C`` have an entry per class, and those in ``_N`` one per row.
 """
 
 from collections.abc import Hashable
@@ -36,55 +35,81 @@ class PodClass:
     pod: PodInfo  # any one of its Pods
     filters: ProfileFilters  # the filter plugins of its scheduler profile
     preempts: bool  # whether its Pods may preempt others
-    local: tuple[Plugin, ...]  # filters that are not in the mask; they are called for the nodes where a Pod's requests fit
+    per_node_plugins: tuple[Plugin, ...]  # the filters that the mask omits; they are called for each node where a Pod's requests fit
     topology: TopologyFilter | None = None  # its topology spread and Pod affinity rules, if the mask takes them into account
-    key: Hashable = None  # equal for equal classes
-    number: int = RETRY  # its index in the ``_C`` arrays; RETRY is the class of the Pods that are always retried
-    computed_at: int = -1  # the value of the node change counter, ``Backlog.changes.clock``, when the mask was computed
+    key: Hashable = None  # identifies the class; set by ``PodClasses.join``
+    number: int = RETRY  # its index in the ``_C`` arrays, once registered; the number RETRY stands for Pods that are always retried
+    computed_at: int = -1  # the value of ``Backlog.changes.clock``, a counter of node changes, when the mask was computed
 
 
 class PodClasses:
     """The classes in use, by number. It maintains the per-class arrays of the compiled ``Backlog``; call ``refresh`` to update them."""
 
     def __init__(self, table: NodeTable, backlog: Backlog) -> None:
-        self._table, self._backlog, self._changes = table, backlog, backlog.changes
-        self.by_number: dict[int, PodClass] = {}
-        self.masks_C = backlog.masks_C
-        self._by_key: dict[Hashable, PodClass] = {}
+        self._table = table
+        self._backlog = backlog
+        self._changes = backlog.changes  # records when each row last changed; waiting Pods are checked only against changed rows
+        self.masks_C = backlog.masks_C  # each mask has one byte per row; None means that the class's Pods are always retried
+        self.by_number: dict[int, PodClass] = {}  # includes dissolved classes that still have Pods
+        self._by_key: dict[Hashable, PodClass] = {}  # the classes that new Pods can join
         self._free_numbers: list[int] = []
         self._stale: dict[PodClass, None] = backlog.stale  # the classes whose masks must be recomputed
-        self._classes_by_selector: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()
+        # Two indexes find the masks that a Pod on a node affects: by its labels, and by its anti-affinity terms.
+        self._classes_by_selector: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()  # holds (class, position of its selector)
         self._classes_by_anti_affinity: dict[AffinityTerm, dict[PodClass, None]] = {}
         self._nodes_version = (-1, -1)  # (the end of the node table's change log, its number of rows) at the last refresh
         self._nodes: list[Object | None] = []  # the Node objects at ``_nodes_version``
 
     def join(self, proposed: PodClass) -> PodClass:
         """Return the existing class that equals ``proposed``, or register ``proposed`` as a new class and return it."""
-        signatures = [(plugin, plugin.signature(proposed.pod)) for plugin in (*proposed.filters.static, *proposed.local)]
-        proposed.key = (proposed.filters, proposed.preempts, proposed.topology and proposed.topology.key, *signatures)
+        # A plugin's signature is the part of a Pod that the plugin reads. The ``static`` filters read only the Node object.
+        plugins = (*proposed.filters.static, *proposed.per_node_plugins)
+        signatures = [(plugin, plugin.signature(proposed.pod)) for plugin in plugins]
+        topology_key = None if proposed.topology is None else proposed.topology.key
+        proposed.key = (proposed.filters, proposed.preempts, topology_key, *signatures)
         pod_class = self._by_key.setdefault(proposed.key, proposed)
-        if pod_class is proposed:
+        is_new = pod_class is proposed
+        if is_new:
             self._register(pod_class)
-        if pod_class is proposed or pod_class.topology is not None:
+        if is_new or pod_class.topology is not None:
             self._stale[pod_class] = None
         return pod_class
 
     def _register(self, new: PodClass) -> None:
-        if not self._free_numbers:
-            self._free_numbers.append(len(self.masks_C))
-            self.masks_C.append(None)
-            for column_C in (self._backlog.counts_C, self._backlog.plane_C, self._backlog.is_local_C):
-                column_C.append(0)
-        new.number = self._free_numbers.pop()
+        new.number = self._allocate_number()
         self.by_number[new.number] = new
-        # Pods that may preempt are compared with the resources that preemption would free, and others with the free resources.
+        # The "plane" selects what requests are compared with: the resources available after preemption, or only the free ones.
         self._backlog.plane_C[new.number] = AFTER_PREEMPTION if new.preempts else FREE
-        self._backlog.is_local_C[new.number] = bool(new.local)
+        self._backlog.is_local_C[new.number] = bool(new.per_node_plugins)
         if new.topology is not None:
-            for index, selector in enumerate(new.topology.selectors):
-                self._classes_by_selector.set((new, index), selector, None)
-            for term in new.topology.existing_anti_affinity:
-                self._classes_by_anti_affinity.setdefault(term, {})[new] = None
+            self._add_to_indexes(new, new.topology)
+        self._update_depends_on_pods()
+
+    def _allocate_number(self) -> int:
+        """Return an unused class number, extending the per-class arrays if there is none."""
+        if self._free_numbers:
+            return self._free_numbers.pop()
+        self.masks_C.append(None)
+        for column_C in (self._backlog.counts_C, self._backlog.plane_C, self._backlog.is_local_C):
+            column_C.append(0)
+        return len(self.masks_C) - 1
+
+    def _add_to_indexes(self, pod_class: PodClass, topology: TopologyFilter) -> None:
+        for index, selector in enumerate(topology.selectors):
+            self._classes_by_selector.set((pod_class, index), selector, None)
+        for term in topology.existing_anti_affinity:
+            self._classes_by_anti_affinity.setdefault(term, {})[pod_class] = None
+
+    def _remove_from_indexes(self, pod_class: PodClass, topology: TopologyFilter) -> None:
+        for index in range(len(topology.selectors)):
+            self._classes_by_selector.remove((pod_class, index))
+        for term in topology.existing_anti_affinity:
+            del self._classes_by_anti_affinity[term][pod_class]
+            if not self._classes_by_anti_affinity[term]:
+                del self._classes_by_anti_affinity[term]
+
+    def _update_depends_on_pods(self) -> None:
+        """Record in the backlog whether any mask depends on the Pods that are on the nodes."""
         self._backlog.depends_on_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
 
     def drop(self, number: int) -> None:
@@ -95,23 +120,19 @@ class PodClasses:
 
     def dissolve(self, old: PodClass) -> None:
         """Discard the mask of a class, so that all its Pods are retried. Those that fail again join a new class."""
-        if not self._backlog.counts_C[old.number]:
+        has_pods = self._backlog.counts_C[old.number] != 0
+        if not has_pods:  # otherwise ``drop`` frees the number later
             del self.by_number[old.number]
             self._free_numbers.append(old.number)
-        if self._by_key.get(old.key) is not old:
+        if self._by_key.get(old.key) is not old:  # it was dissolved before
             return
         del self._by_key[old.key]
         self._stale.pop(old, None)
         self.masks_C[old.number] = None
         self._backlog.shortcuts.clear()  # the backlog's cache of which class a Pod belongs to
         if old.topology is not None:
-            for index in range(len(old.topology.selectors)):
-                self._classes_by_selector.remove((old, index))
-            for term in old.topology.existing_anti_affinity:
-                del self._classes_by_anti_affinity[term][old]
-                if not self._classes_by_anti_affinity[term]:
-                    del self._classes_by_anti_affinity[term]
-        self._backlog.depends_on_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
+            self._remove_from_indexes(old, old.topology)
+        self._update_depends_on_pods()
 
     def pod_changed(self, pod: PodInfo) -> None:
         """Mark as stale the masks that depend on a Pod which was added to a node, removed from it or updated."""
@@ -126,13 +147,7 @@ class PodClasses:
         version = (self._table.node_log.end, self._table.row_count)
         if version != self._nodes_version:
             self._nodes_version = version
-            if not self._backlog.depends_on_pods:
-                self._nodes = []
-            only_stricter = self._backlog.depends_on_pods and self._nodes_only_got_stricter()
-            for each in self._by_key.values():
-                can_keep_mask = only_stricter and _ignores_taints(each)
-                if not can_keep_mask:
-                    self._stale[each] = None
+            self._mark_stale_after_node_change()
         has_opened = False
         filter_cache: dict[Hashable, Bools] = {}
         while self._stale:
@@ -142,12 +157,23 @@ class PodClasses:
                 pod_class.computed_at = self._changes.clock
         return has_opened
 
-    def _nodes_only_got_stricter(self) -> bool:
-        """Return whether no node was added, removed or relabelled, or lost a taint or cordon, since the last call.
+    def _mark_stale_after_node_change(self) -> None:
+        """Mark all masks as stale, except for costly topology masks that the change cannot have widened.
 
-        The costly topology masks are then kept, since a mask that is too wide only causes a needless attempt. This matters when a zone
-        fails, because its nodes are tainted one by one.
+        The exception matters when a zone fails, because its nodes are tainted one by one.
         """
+        if self._backlog.depends_on_pods:
+            only_stricter = self._nodes_only_got_stricter()
+        else:  # there is no topology mask worth keeping
+            self._nodes = []
+            only_stricter = False
+        for pod_class in self._by_key.values():
+            can_keep_mask = only_stricter and _has_topology_that_ignores_taints(pod_class)
+            if not can_keep_mask:
+                self._stale[pod_class] = None
+
+    def _nodes_only_got_stricter(self) -> bool:
+        """Return whether, since the last call, the nodes have kept their labels, taints and cordons, and none was added or removed."""
         before, self._nodes = self._nodes, list(self._table.nodes)
         if len(before) != len(self._nodes):
             return False
@@ -170,22 +196,29 @@ class PodClasses:
             self.dissolve(pod_class)
             return True
         self.masks_C[pod_class.number] = open_N.tobytes()
-        opened = () if before is None else np.flatnonzero(open_N & ~grown(np.frombuffer(before, bool), len(open_N)))
-        if len(opened):
-            self._changes.mark(opened)
-        return len(opened) > 0
+        if before is None:
+            return False
+        was_open_N = grown(np.frombuffer(before, bool), len(open_N))  # padded with False for new rows
+        opened_rows = np.flatnonzero(open_N & ~was_open_N)
+        if len(opened_rows):
+            self._changes.mark(opened_rows)  # so that the waiting Pods are checked against these rows again
+        return len(opened_rows) > 0
 
     def narrowed(self, pod_class: PodClass, mask: bytes, rows: Ints, priority: int) -> bytes:
-        """Return the mask without the ``rows`` that a ``local`` filter rejects, unless evicting Pods below ``priority`` may help there."""
-        table, open_N = self._table, np.frombuffer(mask, bool).copy()
+        """Run the class's per-node plugins on ``rows``, and return ``mask`` with the rejected rows closed.
+
+        A rejected row stays open if evicting its Pods of less than ``priority`` might change the result.
+        """
+        table = self._table
+        open_N = np.frombuffer(mask, bool).copy()
         may_evict = pod_class.preempts and table.has_pods_below(priority)
-        for plugin in pod_class.local:
-            rows = rows[open_N[rows]]
-            closed = rows[~passes((plugin,), pod_class.pod, rows)]
-            if may_evict and plugin.filter_scope is Scope.ROW:
-                # This filter depends on the node's own Pods, so a node stays open if it has a Pod that could be evicted.
-                closed = closed[[all(pod.facts.priority >= priority for pod in table.pods[row].values()) for row in closed.tolist()]]
-            open_N[closed] = False
+        for plugin in pod_class.per_node_plugins:
+            rows = rows[open_N[rows]]  # skip the rows that are already closed
+            rejected = rows[~passes((plugin,), pod_class.pod, rows)]
+            if may_evict and plugin.filter_scope is Scope.ROW:  # the filter reads the Pods on the node
+                has_no_victim = [all(pod.facts.priority >= priority for pod in table.pods[row].values()) for row in rejected.tolist()]
+                rejected = rejected[has_no_victim]
+            open_N[rejected] = False
         return open_N.tobytes()
 
 
@@ -198,7 +231,7 @@ def _is_at_least_as_strict(old: Object | None, new: Object | None) -> bool:
     return keeps_taints and bool(after.get("unschedulable") or not before.get("unschedulable"))
 
 
-def _ignores_taints(pod_class: PodClass) -> bool:
-    """Whether a class has topology constraints, and a tainted node still counts in them."""
+def _has_topology_that_ignores_taints(pod_class: PodClass) -> bool:
+    """Whether a class has a topology mask, and tainting a node does not remove the node from its spread calculations."""
     constraints = pod_class.pod.facts.spec.get("topologySpreadConstraints") or ()
     return pod_class.topology is not None and all(each.get("nodeTaintsPolicy") != "Honor" for each in constraints)

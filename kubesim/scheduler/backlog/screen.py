@@ -1,12 +1,15 @@
 """Decide which unschedulable Pods are worth another scheduling attempt, so that the scheduling queue can skip retries that must fail.
 
-This check is called the *screen*, and the Pods that it tracks are the *backlog*. A failed Pod enters the backlog only if no node can take
-it, with or without preemption. From then on, it is checked only against nodes that change. The screen may let a Pod be retried in vain, but
-it never holds back one that could be placed or could preempt.
+Example: 1,000 Pods wait for 8 CPUs each, and a Pod that frees 1 CPU on a full node is deleted. kube-scheduler would retry them all. Here
+their requests are compared with that one node, and none is retried. This check, the *screen*, may allow a useless retry, but never prevents
+a useful one.
 
-Each Pod of the backlog has a *slot*, the index of its record in the compiled ``Backlog``. Pods that differ only in their resource requests
-form a *class* (classes.py) and share a *mask*, which has one flag per node and marks the nodes that could take them if enough resources
-were free. A *row* is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec.
+1. ``admit`` stores a failed Pod in the compiled ``Backlog``, if no node can take it even with preemption. Its index there is its *slot*.
+2. Pods that differ only in their requests form a *class* (classes.py). The class's *mask* marks the nodes that could take these Pods if
+   enough resources were free.
+3. After a cluster event, ``wakes`` says whether the backlog must check its Pods against the nodes that changed.
+
+A *row* is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec.
 """
 
 from collections.abc import Hashable
@@ -27,6 +30,7 @@ from kubesim.types import Object
 
 # While at most this many Pods wait, all are retried after a node changes. This keeps their "0/N nodes are available" messages correct.
 REPORTED_PODS_MAX = 100
+NOT_NOMINATED = -1  # in place of a row
 
 
 class BacklogScreen:
@@ -47,48 +51,58 @@ class BacklogScreen:
     def admit(self, pod: PodInfo, rejected_by: tuple[str, ...], copies: int, key: Hashable | None) -> int:
         """Add a Pod that has just failed to the backlog and return its slot. Return ``NO_SLOT`` if it must be retried in the normal way.
 
-        ``rejected_by`` names the plugins that rejected the Pod. For a gang, ``copies`` is how many copies of the Pod must fit.
+        ``Backlog.admit`` calls this when it has no class cached for the Pod.
 
-        ``Backlog.admit`` calls this when it has no class cached for the Pod. If the class depends only on the Pod's tolerations and node
-        selectors, it is cached under ``key``.
+        Args:
+            pod: The Pod that failed.
+            rejected_by: The names of the plugins that rejected it.
+            copies: How many copies of the Pod must fit. It exceeds 1 only for a gang, whose Pods start together.
+            key: The key under which to cache the class, if the class depends only on the Pod's tolerations and node selectors.
         """
         backlog = self.backlog
         filters = self._filters[pod.facts.scheduler_name]
-        # The rejecting plugins that a mask does not cover, which must be called for each node. None if that would not be enough.
-        per_node_plugins = filters.unmodelled_plugins(pod, rejected_by)
+
+        # Leave out the Pods whose next attempt cannot be predicted.
+        per_node_plugins = filters.unmodelled_plugins(pod, rejected_by)  # the rejecting plugins that a mask does not cover
         nominated_row = self._nominated_row(pod)
         if per_node_plugins is None or nominated_row is None or filters.has_custom_post_filter or pod.facts.features & DEVICES:
             return NO_SLOT
-        preempts = filters.preempts and pod.facts.preemption_policy != "Never" and nominated_row < 0
-        base_class = PodClass(pod.copy(), filters, preempts, per_node_plugins)
+
+        # Store the Pod's requests in a slot.
         checked_requests = filters.checked_requests(pod)  # the requests that NodeResourcesFit does not ignore
         gpu_milli = 0 if filters.gpu_devices is None else backlog.gpu_need(pod, rejected_by)
         slot = backlog.new_slot(checked_requests, copies, gpu_milli)
-        class_index = self._classes.join(replace(base_class)).number  # joins with a copy, because ``base_class`` may be changed below
-        if self._fits_nowhere_in_class(slot, class_index, pod):
-            if key is not None and not per_node_plugins and checked_requests is pod.facts.demand:
-                backlog.shortcuts[key] = class_index
+
+        # Find a class whose mask confirms that the Pod fits nowhere: first a cheap one, then one with topology constraints.
+        preempts = filters.preempts and pod.facts.preemption_policy != "Never" and nominated_row == NOT_NOMINATED
+        base_class = PodClass(pod.copy(), filters, preempts, per_node_plugins)
+        class_number = self._classes.join(replace(base_class)).number  # joins with a copy, because ``base_class`` may be changed below
+        if self._fits_nowhere_in_class(slot, class_number, pod):
+            ignores_no_request = checked_requests is pod.facts.demand
+            if key is not None and not per_node_plugins and ignores_no_request:
+                backlog.shortcuts[key] = class_number
         elif copies > 1 or not self._fits_nowhere_with_topology(slot, base_class, pod):
             backlog.release(slot)
             return NO_SLOT
+
         backlog.nominate(slot, nominated_row)
         for plugin in per_node_plugins:
             backlog.events.update(plugin.events())  # the cluster events after which the backlog is checked again
         return slot
 
     def _nominated_row(self, pod: PodInfo) -> int | None:
-        """Return the row where the Pod waits for its victims to terminate, -1 if it is not nominated, or None in any other state."""
+        """Return the row where the Pod waits for its preemption victims to terminate, NOT_NOMINATED, or None in any other state."""
         name = pod.nominated_node
         if name != self._nominator.node_of(pod.uid):
             return None
         if not name:
-            return -1
+            return NOT_NOMINATED
         row = self._table.find(name)
         return row if row >= 0 and awaits_victims(pod, self._table.pods[row].values()) else None
 
-    def _fits_nowhere_in_class(self, slot: int, class_index: int, pod: PodInfo) -> bool:
+    def _fits_nowhere_in_class(self, slot: int, class_number: int, pod: PodInfo) -> bool:
         """Move a slot to a class; return whether its Pod then fits on no node."""
-        self.backlog.assign(slot, class_index)
+        self.backlog.assign(slot, class_number)
         _, slot_worth_retrying, _ = self.backlog.cut(slot, pod.facts.priority, 0)  # searches a sequence of slots, here only this one
         return slot_worth_retrying == NO_SLOT
 
@@ -98,7 +112,8 @@ class BacklogScreen:
         Such masks are expensive to keep current, so this is tried only for Pods that seem to fit without them.
         """
         # There is nothing to gain unless this Pod has such constraints, or a Pod on some node has affinity terms.
-        if not (pod.facts.features & (SPREAD | POD_TERMS) or self._table.index_of_pods.counts_by_term):
+        has_constraints = pod.facts.features & (SPREAD | POD_TERMS)
+        if not has_constraints and not self._table.index_of_pods.counts_by_term:
             return False
         if self._on_nomination not in self._nominator.listeners:
             self._nominator.listeners.append(self._on_nomination)
@@ -132,14 +147,16 @@ class BacklogScreen:
                 for pod_class in list(classes.by_number.values()):
                     classes.dissolve(pod_class)
             return True
-        if backlog.depends_on_pods and event.resource == "namespaces" and event.action == "Update":
+        if backlog.depends_on_pods and event.resource == "namespaces" and event.action == "Update":  # terms select namespaces by label
             for pod_class in list(classes.by_number.values()):
                 if pod_class.topology is not None:
                     classes.dissolve(pod_class)
         if backlog.depends_on_pods and event.resource == "AssignedPod":
             for obj in filter(None, (old, new)):
                 classes.pod_changed(self._memo.info(obj))
-            return event in backlog.events or classes.refresh()
+            if event in backlog.events:
+                return True
+            return classes.refresh()  # whether a mask gained a node or was discarded
         return event in backlog.events
 
     def pod_changed(self, pod: PodInfo) -> None:

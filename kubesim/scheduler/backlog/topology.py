@@ -1,10 +1,13 @@
-"""Find the nodes that hard topology spread constraints and required Pod (anti-)affinity allow for a class of unschedulable Pods.
+"""Find the nodes that hard topology spread constraints and required Pod (anti-)affinity allow for an unschedulable Pod.
 
-A *class* is a group of waiting Pods with equal constraints; one of its Pods stands for all. screen.py uses the result to skip retries that
-are certain to fail.
+screen.py uses the result to skip retries that are certain to fail. One Pod stands for its *class*: all waiting Pods with equal constraints.
+A node is *open* if the Pod may fit there, and otherwise *closed*. ``TopologyFilter.open_rows`` takes three steps:
 
-A row is a node's index in the scheduler's node table, and ``_N`` arrays have one entry per row. A row is *open* if the Pods may fit there,
-and otherwise *closed*. A *blocker* is a Pod whose eviction might open a row. ``pod.facts`` is a Pod's parsed spec.
+1. Run the filters PodTopologySpread and InterPodAffinity on all nodes.
+2. If the Pod may preempt, reopen the nodes that have a *blocker*: a conflicting Pod of lower priority, which could be evicted.
+3. Close the nodes where the Pod's anti-affinity conflicts with a nominated Pod.
+
+A row is a node's index in the scheduler's node table, and ``_N`` arrays have one entry per row. ``pod.facts`` is a Pod's parsed spec.
 """
 
 from collections.abc import Hashable
@@ -20,7 +23,11 @@ from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, required_incom
 from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm
-from kubesim.scheduler.state.spread_constraints import HARD, compile_constraints
+from kubesim.scheduler.state.spread_constraints import HARD, Constraint, compile_constraints
+
+
+def _hard_spread_constraints(pod: PodInfo) -> tuple[Constraint, ...]:
+    return compile_constraints(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
 
 
 class TopologyFilter:
@@ -33,42 +40,48 @@ class TopologyFilter:
     """
 
     def __init__(self, pod: PodInfo, filters: ProfileFilters, handle: Handle, preempts: bool) -> None:
-        self._pod, self._handle, self._preempts = pod, handle, preempts
-        self._has_affinity = POD_AFFINITY in filters.topology
-        spread = (
-            compile_constraints(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
-            if SPREAD in filters.topology
-            else ()
-        )
+        self._pod = pod
+        self._handle = handle
+        self._preempts = preempts
+
+        # Collect the constraints. ``filters.topology`` has those of the two plugins that the profile enables, by name.
+        self._is_affinity_enabled = POD_AFFINITY in filters.topology
+        spread = _hard_spread_constraints(pod) if SPREAD in filters.topology else ()
         self._plugins: list[Plugin] = [plugin for name, plugin in filters.topology.items() if spread or name != SPREAD]
         self._affinity, self._anti_affinity = self._required_terms()
         self.existing_anti_affinity = self._find_existing_anti_affinity()
-        self._blocking_selectors = [Selector(each.requirements) for each in spread]
+
+        # Evicting a Pod can resolve a spread or anti-affinity conflict, but cannot satisfy an affinity term.
+        self._blocking_selectors = [Selector(constraint.requirements) for constraint in spread]
         self._blocking_selectors += [Selector(term.selector.requirements) for term in self._anti_affinity]
         self.selectors = self._blocking_selectors + [Selector(term.selector.requirements) for term in self._affinity]
+
+        # The filters give equal results for equal ``_constraints_key``. Preemption also depends on the priority.
         matches_itself = all(term.selector.matches(pod.namespace, pod.labels) for term in self._affinity)
         spread_key = filters.topology[SPREAD].signature(pod) if spread else None
         existing_terms = frozenset(self.existing_anti_affinity)
         self._constraints_key: Hashable = (filters, spread_key, self._affinity, matches_itself, self._anti_affinity, existing_terms)
         self.key: Hashable = (self._constraints_key, pod.facts.priority)
+
         self._has_blocker_N = np.zeros(0, bool)  # the cached results of ``_has_evictable_blocker``
-        self._checked_at_N = np.zeros(0, np.int64)  # the value of ``RowChanges.clock`` when each of them was computed
+        self._checked_at_N = np.zeros(0, np.int64)  # the value of the change counter ``RowChanges.clock`` when each was computed
 
     def _required_terms(self) -> list[Any]:
         """Return the Pod's own [required affinity terms, required anti-affinity terms]."""
-        spec = self._pod.facts.spec if self._has_affinity else {}
+        spec = self._pod.facts.spec if self._is_affinity_enabled else {}
         return [
             required_incoming_terms(spec, self._pod.namespace, kind, self._handle.objects) for kind in ("podAffinity", "podAntiAffinity")
         ]
 
     def _find_existing_anti_affinity(self) -> dict[AffinityTerm, None]:
-        if not self._has_affinity:
+        if not self._is_affinity_enabled:
             return {}
         pod = self._pod
-        labels = self._handle.objects.namespace_labels(pod.namespace)
-        terms = [entry.term for entry in self._handle.table.index_of_pods.terms_selecting(pod.namespace, pod.labels, labels)]
+        namespace_labels = self._handle.objects.namespace_labels(pod.namespace)
+        pod_index = self._handle.table.index_of_pods
+        terms = [entry.term for entry in pod_index.terms_selecting(pod.namespace, pod.labels, namespace_labels)]
         # Include the Pod's own terms: they apply to it as soon as another Pod of its class is placed.
-        terms += [term for term in pod.facts.terms(pod.namespace) if term.matches(pod.namespace, pod.labels, labels)]
+        terms += [term for term in pod.facts.terms(pod.namespace) if term.matches(pod.namespace, pod.labels, namespace_labels)]
         return {term: None for term in terms if term.kind == REQUIRED_ANTI}
 
     def is_current(self) -> bool:
@@ -97,13 +110,16 @@ class TopologyFilter:
         """Return whether each row has a lower-priority Pod that conflicts with this Pod. Results are cached until the row changes."""
         table, priority = self._handle.table, self._pod.facts.priority
         if len(self._has_blocker_N) < table.capacity:
-            self._has_blocker_N, self._checked_at_N = grown(self._has_blocker_N, table.capacity), grown(self._checked_at_N, table.capacity)
-        for row in rows[self._checked_at_N[rows] < changes.changed_at_N[rows]].tolist():
+            self._has_blocker_N = grown(self._has_blocker_N, table.capacity)
+            self._checked_at_N = grown(self._checked_at_N, table.capacity)
+        changed_rows = rows[self._checked_at_N[rows] < changes.changed_at_N[rows]]
+        for row in changed_rows.tolist():
             self._checked_at_N[row] = changes.clock
             self._has_blocker_N[row] = any(other.facts.priority < priority and self._blocks(other) for other in table.pods[row].values())
         return self._has_blocker_N[rows]
 
     def _blocks(self, other: PodInfo) -> bool:
+        """Return whether ``other`` has anti-affinity against this Pod, or matches its spread or anti-affinity selectors."""
         has_anti_affinity = any(term in self.existing_anti_affinity for term in other.facts.terms(other.namespace))
         return has_anti_affinity or any(selector.matches(other.labels) for selector in self._blocking_selectors)
 
@@ -114,9 +130,10 @@ class TopologyFilter:
         for name in nominator.nodes():
             row = table.find(name)
             if row >= 0 and open_N[row]:
-                open_N[row] = not any(
-                    term.topology_key in table.labels[row] and term.selector.matches(other.namespace, other.labels)
-                    for other in nominator.on(name)
-                    if other.facts.priority >= self._pod.facts.priority
+                has_conflict = any(
+                    term.topology_key in table.labels[row] and term.selector.matches(nominee.namespace, nominee.labels)
+                    for nominee in nominator.on(name)
+                    if nominee.facts.priority >= self._pod.facts.priority
                     for term in self._anti_affinity
                 )
+                open_N[row] = not has_conflict

@@ -1,8 +1,14 @@
-"""The bridge from a scheduler profile (a configured set of plugins) to the compiled scheduling cycle, ``_core/scheduler/cycle.pyx``.
+"""Supply the scheduler's Cython fast path (the *compiled cycle*, ``_core/scheduler/cycle.pyx``) with results from the Python plugins.
 
-That cycle is a fast path in Cython which calls no plugin per Pod. It asks ``CycleSource`` for what the plugins would decide, and caches the
-result. It handles only Pods that can be kept off a node by nothing but node rules, resource requests, shared GPUs and nominated Pods. A
-Pod's *node rules* are its tolerations, ``nodeSelector`` and node affinity. ``pod.facts`` is the parsed Pod spec.
+Most Pods are constrained only by their requests and their *node rules*: tolerations, ``nodeSelector`` and node affinity. The compiled cycle
+schedules these without calling a plugin for each Pod. For the first Pod with a given set of node rules, it calls ``CycleSource`` and caches
+what that returns:
+
+- ``mask``: which nodes the rules allow.
+- ``fixed_plan``: the compiled filter and score steps to run.
+- ``failure_messages``: how to word the FailedScheduling message if no node fits.
+
+``pod.facts`` is the parsed Pod spec.
 """
 
 from collections.abc import Callable
@@ -32,7 +38,7 @@ REASONS = (NO_FREE_GPU.reasons[0], NO_VICTIMS.reasons[0], NOT_HELPFUL.reasons[0]
 
 
 class CycleSource:
-    """The compiled cycle's view of one profile. The cycle caches most results per set of node rules, until a node changes.
+    """The callbacks of the compiled cycle for one scheduler profile (a configured set of plugins).
 
     Attributes:
         fixed_plan: A function that returns a Pod's filter and score steps if all Pods with the same node rules share them, else None.
@@ -47,21 +53,22 @@ class CycleSource:
     def _resources_fit_plugin(self) -> NodeResourcesFit | None:
         """The NodeResourcesFit plugin if the compiled cycle supports this profile, else None.
 
-        Only the filters of node rules may precede NodeResourcesFit, and only GpuDevices may follow it.
+        The filters must be, in this order: those of node rules, NodeResourcesFit, and optionally GpuDevices.
         """
         framework = self._framework
-        active = framework.plugins_with(0)  # the plugins that run for a Pod with no special features
-        other_filters = [plugin for plugin in active.filter if type(plugin) not in NODE_RULE_PLUGINS]
-        if not other_filters:
+        active = framework.plugins_with(0)  # the plugins that run for a Pod without ports, volumes, affinity terms and so on
+        resource_filters = [plugin for plugin in active.filter if type(plugin) not in NODE_RULE_PLUGINS]
+        if not resource_filters:
             return None
-        fit = other_filters[0]
-        if type(fit) is not NodeResourcesFit or active.filter[-len(other_filters) :] != other_filters:
+        fit, *after_fit = resource_filters
+        if type(fit) is not NodeResourcesFit:
             return None
-        if any(plugin is not framework.gpu_devices for plugin in other_filters[1:]) or not set(active.pre_filter) <= set(active.filter):
-            return None
-        if any(plugin.arguments for plugin in framework.plugins if plugin.name in CONSTRAINT_ADDING_PLUGINS):
-            return None
-        return fit if self._has_only_known_post_filters() else None
+        node_rules_come_first = active.filter[-len(resource_filters) :] == resource_filters
+        only_gpus_follow = all(plugin is framework.gpu_devices for plugin in after_fit)
+        every_pre_filter_has_filter = set(active.pre_filter) <= set(active.filter)
+        adds_constraints = any(plugin.arguments for plugin in framework.plugins if plugin.name in CONSTRAINT_ADDING_PLUGINS)
+        has_supported_filters = node_rules_come_first and only_gpus_follow and every_pre_filter_has_filter and not adds_constraints
+        return fit if has_supported_filters and self._has_only_known_post_filters() else None
 
     def _has_only_known_post_filters(self) -> bool:
         framework = self._framework
@@ -98,7 +105,9 @@ class CycleSource:
         preemption = next((plugin for plugin in plugins if isinstance(plugin, DefaultPreemption)), None)
         before_count = len(plugins) if preemption is None else plugins.index(preemption)
         after_count = len(plugins[before_count + 1 :])
-        return PostFilter((NOTHING_TO_DEALLOCATE,) * before_count, (NOTHING_TO_DEALLOCATE,) * after_count, preemption, self._stream)
+        messages_before_preemption = (NOTHING_TO_DEALLOCATE,) * before_count
+        messages_after_preemption = (NOTHING_TO_DEALLOCATE,) * after_count
+        return PostFilter(messages_before_preemption, messages_after_preemption, preemption, self._stream)
 
 
 def as_decision(pod: PodInfo, failure: Failure, framework: Framework) -> ScheduleResult:
@@ -108,6 +117,7 @@ def as_decision(pod: PodInfo, failure: Failure, framework: Framework) -> Schedul
     """
     decision = ScheduleResult(pod, UNSCHEDULABLE, message=failure.message)
     decision.unschedulable_plugins = failure.plugins
+    # ``failure.nominated`` is the node that preemption chose. An empty name means that the Pod's nomination is to be cleared.
     if failure.nominated:
         chosen = Candidate(framework.table.find(failure.nominated), failure.nominated, failure.victims, failure.violation_count)
         decision.post_filter = PostFilterResult("", chosen.node_name, "Success", preemption=Preemption([chosen], [chosen], chosen))

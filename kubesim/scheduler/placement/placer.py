@@ -1,13 +1,15 @@
-"""Choose a node for a Pod: run the filters, account for nominated Pods, sample the feasible nodes, and score them.
+"""Choose a node for a Pod, as ``schedulePod`` does in upstream's pkg/scheduler/schedule_one.go.
 
-A *row* is a node's index in the scheduler's node table. A Pod's ``Plan`` (plan.py) lists its filters and scores as compiled steps. A
-``Scan`` applies these steps to an array with one total score per row, in which -inf marks an infeasible row. Every plugin also has a slower
-numpy implementation, which serves as the fallback and as the reference for ``check``.
+Simple Pods take a fast path that is entirely in Cython (``Placer.compiled``). For all others, ``Placer.choose`` works on a ``Scan``, which
+holds one total score for each *row* (a node's index in the scheduler's node table):
 
-``pod.facts`` is the Pod's parsed spec, and a ``Demand`` holds its resource requests. A trailing ``_N`` marks an array with one element per
-row, and ``_F`` one with an element per feasible row.
+1. Filter: set the total of each infeasible row to -inf, for example [0, -inf, 0].
+2. Do the same where nominated Pods leave too little space, and for rows that ``percentageOfNodesToScore`` leaves out.
+3. Score: add each plugin's weighted scores, for example [120, -inf, 180].
+4. Select the row with the highest total.
 
-Upstream: pkg/scheduler/schedule_one.go (schedulePod).
+The filters and scores are compiled steps, listed in the Pod's ``Plan`` (plan.py). Every plugin also has a slower numpy implementation,
+which is the fallback. ``pod.facts`` is the parsed spec. ``_N`` arrays have an item per row, and ``_F`` arrays one per feasible row.
 """
 
 from collections.abc import Callable
@@ -71,7 +73,7 @@ class Placer:
         self.compiled = CompiledCycle(source, availability, framework.objects, framework.gpu_devices is not None)
 
     def _new_scan(self) -> None:
-        self._layout = self._table.layout
+        self._layout = self._table.layout  # the version of the table's array layout for which the scan is built
         self.scan = Scan(self._planner.resource_scores(self.is_portable), self._stream)
 
     def choose(self, pod: PodInfo) -> int:
@@ -96,6 +98,7 @@ class Placer:
         return self.scan.select()
 
     def _filter_by_nominated_pods(self, pod: PodInfo) -> None:
+        """Mark the rows where the Pod does not fit beside the Pods that are nominated to them. Use a compiled step if there is one."""
         step = self.compiled.filter_step(pod)
         if step is None:
             self._nominations.mark_infeasible(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod))
@@ -134,15 +137,18 @@ class Placer:
         if plan is None or plan.python_scores:
             return 0
         demand, checked_demand = self._demands(pods[0])
-        return self.scan.place(demand, checked_demand, plan.filters + self._sampling_steps(plan), plan.scores, pods, assume)
+        filter_steps = plan.filters + self._sampling_steps(plan)
+        return self.scan.place(demand, checked_demand, filter_steps, plan.scores, pods, assume)
 
     def _fixed_plan(self, pod: PodInfo) -> FixedPlan | None:
         """Return the steps that the fast path can reuse for all Pods with this Pod's tolerations and node selectors, or None."""
         self._demands(pod)  # called for its side effect: it replaces an outdated scan
-        fit, plan = self._planner.fit, self._planner.fixed_plan(pod)
+        fit = self._planner.fit  # the NodeResourcesFit plugin, if it is enabled
+        plan = self._planner.fixed_plan(pod)
         if fit is None or fit.ignores_resources or plan is None:
             return None
-        return FixedPlan(self.scan, plan.filters, self._sampling_steps(plan) + plan.scores, self._percentage != ALL)
+        samples_nodes = self._percentage != ALL
+        return FixedPlan(self.scan, plan.filters, self._sampling_steps(plan) + plan.scores, samples_nodes)
 
     def _demands(self, pod: PodInfo) -> tuple[Demand, Demand | None]:
         """Return the Pod's requests, and the part of them that NodeResourcesFit checks. Also replace the scan if the table has grown."""
@@ -150,7 +156,8 @@ class Placer:
             self._new_scan()
         demand = pod.facts.demand or self._table.demand(pod.facts)
         fit = self._planner.fit  # the NodeResourcesFit plugin, if it is enabled
-        return demand, None if fit is None else fit.without_ignored(demand)
+        checked_demand = None if fit is None else fit.without_ignored(demand)
+        return demand, checked_demand
 
     def _filter(self, pod: PodInfo) -> Plan:
         """Start the scan, mark the infeasible rows, and return the plan.
@@ -162,11 +169,15 @@ class Placer:
         if plan is not None and self.scan.start(demand, checked_demand):
             self.scan.apply(plan.filters)
             return plan
+        return self._filter_with_numpy(pod)
+
+    def _filter_with_numpy(self, pod: PodInfo) -> Plan:
+        """Start the scan with the results of the numpy filters. Return a plan that also leaves all scoring to the numpy plugins."""
         state = self._states.of(self._framework, pod)
         if failure := state.failure():
             raise failure
         self.scan.start_with(state.diagnosis().feasible_rows())
-        plan = Plan((), (), state.node_names)
+        plan = Plan(filters=(), scores=(), node_names=state.node_names)
         plan.python_scores = tuple(self._framework.score)
         return plan
 
@@ -177,12 +188,17 @@ class Placer:
         return (self._sampler.step(plan.node_names, self._percentage, bool(self._framework.score)),)
 
     def _score(self, pod: PodInfo, plan: Plan) -> None:
+        """Add the scores to the scan's totals: first the compiled steps, then the plugins that must run in Python."""
         self.scan.apply(plan.scores)
-        if plan.python_scores and len(feasible := self._feasible_rows()) > 1:
-            for plugin in plan.python_scores:
-                scores_F = scores_of(plugin, pod, feasible, self._framework.row_results)
-                if scores_F is not None:
-                    self.scan.totals_N[feasible] += scores_F * self._framework.weights[plugin.name]
+        if not plan.python_scores:
+            return
+        feasible = self._feasible_rows()
+        if len(feasible) <= 1:  # there is nothing to rank
+            return
+        for plugin in plan.python_scores:
+            scores_F = scores_of(plugin, pod, feasible, self._framework.row_results)
+            if scores_F is not None:
+                self.scan.totals_N[feasible] += scores_F * self._framework.weights[plugin.name]
 
     def _feasible_rows(self) -> Ints:
         return np.flatnonzero(self.scan.totals_N > -np.inf)
@@ -193,5 +209,6 @@ class Placer:
         reference = SignatureState(self._framework, pod, bypasses_caches=True)
         feasible = reference.diagnosis().feasible_rows()
         assert self._feasible_rows().tolist() == feasible.tolist(), f"{pod}: feasible {self._feasible_rows()}, expected {feasible}"
-        offsets_F = self.scan.totals_N[feasible] - sum(scores_N[feasible] for scores_N in reference.scores().values())
+        expected_totals_F = sum(scores_N[feasible] for scores_N in reference.scores().values())
+        offsets_F = self.scan.totals_N[feasible] - expected_totals_F  # an offset that is equal on all rows does not affect the choice
         assert len(np.unique(offsets_F)) <= 1, f"{pod}: the totals of rows {feasible} differ by {offsets_F}, expected a constant"

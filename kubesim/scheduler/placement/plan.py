@@ -1,16 +1,17 @@
-"""Translate a Pod into a plan: the filter and score steps that the compiled cycle (``_core/scheduler``) runs over all nodes.
+"""Translate a Pod into a *plan*: the list of compiled filter and score steps that placer.py runs over all nodes.
 
-The scheduling cycle has two implementations: the fast *compiled cycle*, and the general *numpy cycle*, which calls each plugin's numpy
-methods. A *step* is one operation of the compiled cycle, such as rejecting the nodes in a mask or adding an array of scores. Arrays with
-the suffix ``_N`` have one entry per node, and ``pod.facts`` is a Pod's parsed spec, which all Pods of a template share.
+A *step* is one Cython loop over the nodes. For a Pod with a ``nodeSelector`` and a soft spread constraint, the plan might be one filter
+step, "reject the nodes in this mask", and one score step, "prefer the emptier zones".
 
-Steps are cached, so a Pod that resembles an earlier one needs no O(nodes) work here. A plugin takes part in one of four ways:
+Building a step can cost O(nodes), so a plan is built in three stages, and the first two are cached:
 
-1. NodeResourcesFit and NodeResourcesBalancedAllocation are fused into one loop over the nodes, the resource pass.
-2. The plugins that read only node rules (tolerations, ``nodeSelector``, node affinity) give steps that are cached per set of rules.
-3. A plugin with the method ``group_filters`` or ``group_scores`` builds its own steps. The steps of topology spread, Pod affinity and
-   image locality are cached per Pod template.
-4. Any other plugin is called through its numpy methods, and its cached results become a mask of rejected nodes or an array of scores.
+1. Steps that depend only on the Pod's *node rules* (tolerations, ``nodeSelector``, node affinity), cached per set of rules.
+2. Steps of topology spread, Pod affinity and image locality, cached per Pod template.
+3. Steps of all other plugins, built for each Pod.
+
+NodeResourcesFit and NodeResourcesBalancedAllocation are in no plan. They are fused into one loop, the *resource pass*.
+
+``pod.facts`` is the parsed spec, which all Pods of a template share. Arrays with the suffix ``_N`` have one entry per node.
 """
 
 from typing import NamedTuple, TypeVar
@@ -59,10 +60,21 @@ class Plan:
 
 
 class Stage(NamedTuple):
-    """The plugins whose steps are cached in the same way. Each entry is (plugin, whether it builds its own compiled steps)."""
+    """The plugins of one stage. Each entry is (plugin, whether it builds its own steps in ``group_filters`` or ``group_scores``).
+
+    For a plugin that does not, the planner calls its numpy methods and wraps the resulting array in a step.
+    """
 
     filters: list[tuple[Plugin, bool]]
     scores: list[tuple[Plugin, bool]]
+
+
+class Stages(NamedTuple):
+    """A Pod's plugins, divided into the three stages. A stage without plugins is None."""
+
+    by_rules: Stage | None
+    by_template: Stage | None
+    by_pod: Stage | None
 
 
 class Planner:
@@ -73,14 +85,16 @@ class Planner:
         self._table = framework.table
         self._domains = DomainCache(framework.table)  # caches topology domains and plans until a node changes
         # The results of ``_find_stages``, keyed by a bit mask of the scheduling features that apply to a Pod.
-        self._stages: dict[int, list[Stage | None]] = {}
+        self._stages: dict[int, Stages] = {}
         self._empty_plan = Plan((), (), None)
         self.fit = _find(framework.filter, NodeResourcesFit)
 
     def resource_scores(self, is_portable: bool) -> ResourceScores:
         """Build the resource pass for the node table's current capacity. ``is_portable`` selects code that runs on any processor."""
-        framework, column = self._framework, self._table.column
-        fit, balance = _find(framework.score, NodeResourcesFit), _find(framework.score, NodeResourcesBalancedAllocation)
+        framework = self._framework
+        column = self._table.column  # maps a resource name to its index in the table
+        fit = _find(framework.score, NodeResourcesFit)
+        balance = _find(framework.score, NodeResourcesBalancedAllocation)
         return ResourceScores(
             self._table.rows,
             allocated=[(column(name), weight) for name, weight in fit.resources] if fit else [],
@@ -93,10 +107,10 @@ class Planner:
         )
 
     def plan(self, pod: PodInfo) -> Plan | None:
-        """Return the Pod's plan, or None if PreFilter rejects it or a filter may fail. Only the numpy cycle can report those cases."""
+        """Return the Pod's plan, or None if PreFilter rejects it or a filter may fail. Only the numpy plugins can report those cases."""
         self._domains.refresh()
         features = self._framework.features(pod)
-        by_rules, by_template, by_pod = self._stages.get(features) or self._stages.setdefault(features, self._find_stages(pod))
+        by_rules, by_template, by_pod = self._stages.get(features) or self._find_stages(pod, features)
         plan = self._rules_plan(pod, by_rules) if by_template is None else self._template_plan(pod, by_rules, by_template)
         return plan if by_pod is None else self._extended(plan, pod, by_pod)
 
@@ -107,39 +121,46 @@ class Planner:
         """
         self._domains.refresh()
         features = self._framework.features(pod)
-        by_rules, by_template, by_pod = self._stages.get(features) or self._stages.setdefault(features, self._find_stages(pod))
-        others = [] if by_pod is None else [plugin for plugin, _ in by_pod.filters + by_pod.scores]
-        if (
-            by_template is not None
-            or pod.facts.node_rules.selects_by_name
-            or any(each is not self._framework.gpu_devices for each in others)
-        ):
+        by_rules, by_template, by_pod = self._stages.get(features) or self._find_stages(pod, features)
+        if by_template is not None or pod.facts.node_rules.selects_by_name:
+            return None
+        if by_pod is not None and any(plugin is not self._framework.gpu_devices for plugin, _ in by_pod.filters + by_pod.scores):
             return None
         return self._rules_plan(pod, by_rules)
 
-    def _find_stages(self, pod: PodInfo) -> list[Stage | None]:
-        """Return the Pod's plugins in three stages: cached per node rules, cached per template, and run per Pod. An empty one is None."""
+    def _find_stages(self, pod: PodInfo, features: int) -> Stages:
+        """Divide the Pod's plugins into stages, and cache the result for all Pods with these ``features``."""
         active = self._framework.plugins_for(pod)
-        stages = [Stage([], []) for _ in range(3)]
-        by_rules, by_template, by_pod = stages
-        stage_of: dict[type[Plugin], Stage] = dict.fromkeys(FUSED_PLUGINS, Stage([], []))  # discarded: the resource pass covers these
-        stage_of.update(dict.fromkeys(NODE_RULE_PLUGINS, by_rules) | dict.fromkeys(TEMPLATE_CACHED_PLUGINS, by_template))
+        by_rules, by_template, by_pod, discarded = (Stage(filters=[], scores=[]) for _ in range(4))
+        stage_of: dict[type[Plugin], Stage] = {}  # any other plugin belongs to ``by_pod``
+        stage_of.update(dict.fromkeys(FUSED_PLUGINS, discarded))  # the resource pass covers these
+        stage_of.update(dict.fromkeys(NODE_RULE_PLUGINS, by_rules))
+        stage_of.update(dict.fromkeys(TEMPLATE_CACHED_PLUGINS, by_template))
+        # ``vars`` ignores inherited methods: inherited steps would not reflect what a subclass overrides.
         for plugin in dict.fromkeys(active.pre_filter + active.filter):
             has_steps = plugin in active.filter and "group_filters" in vars(type(plugin))
             stage_of.get(type(plugin), by_pod).filters.append((plugin, has_steps))
         for plugin in active.score:
-            stage_of.get(type(plugin), by_pod).scores.append((plugin, "group_scores" in vars(type(plugin))))
-        return [stage if any(stage) else None for stage in stages]
+            has_steps = "group_scores" in vars(type(plugin))
+            stage_of.get(type(plugin), by_pod).scores.append((plugin, has_steps))
+        stages = Stages(*(stage if stage.filters or stage.scores else None for stage in (by_rules, by_template, by_pod)))
+        self._stages[features] = stages
+        return stages
 
     def _rules_plan(self, pod: PodInfo, stage: Stage | None) -> Plan | None:
-        return self._empty_plan if stage is None else self._domains.cached(pod.facts.node_rules, self._build_rules_plan, pod, stage)
+        """Return the cached plan of stage 1."""
+        if stage is None:
+            return self._empty_plan
+        return self._domains.cached(pod.facts.node_rules, self._build_rules_plan, pod, stage)
 
     def _build_rules_plan(self, pod: PodInfo, stage: Stage) -> Plan | None:
         if pod.facts.node_rules.selects_by_name:  # PreFilter narrows the nodes, or rejects the Pod
             return self._extended(self._empty_plan, pod, stage)
-        return Plan(*self._framework.verdicts.of(pod).steps(), None)
+        filter_steps, score_steps = self._framework.verdicts.of(pod).steps()  # the node rule plugins' cached results
+        return Plan(filter_steps, score_steps, node_names=None)
 
     def _template_plan(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
+        """Return the cached plan of stages 1 and 2, rebuilding it if it is outdated."""
         plans = self._domains.plans
         self._table.index_of_pods.sweep()  # drops unused entries of the Pod index, which may change the version below
         plan: Plan | None = plans.get(pod.facts)
@@ -182,13 +203,16 @@ class Planner:
         """Add a numpy filter to the plan as a mask. Return False if the Pod cannot have a plan."""
         framework, table = self._framework, self._table
         outcome = plugin.pre_filter(pod) if plugin in framework.pre_filter else Prepared(None)
+        if isinstance(outcome, Skip):
+            return True
         if not isinstance(outcome, Prepared) or plugin.may_fail:
-            return isinstance(outcome, Skip)
-        if outcome.node_names is not None:
+            return False
+        if outcome.node_names is not None:  # PreFilter allows only these nodes
             plan.node_names = outcome.node_names if plan.node_names is None else plan.node_names & outcome.node_names
-            plan.filters += (Reject(grown(~table.named_N(outcome.node_names), table.capacity)),)
+            not_named_N = grown(~table.named_N(outcome.node_names), table.capacity)
+            plan.filters += (Reject(not_named_N),)
         if plugin in framework.filter:
-            rejected_N = framework.row_results.codes(plugin, pod, outcome.state).values_N != 0
+            rejected_N = framework.row_results.codes(plugin, pod, outcome.state).values_N != 0  # the code 0 means that a node passes
             # Checking for an empty mask pays off only for the node rules, whose plan is cached.
             if type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(rejected_N):
                 plan.filters += (Reject(rejected_N),)
@@ -196,18 +220,21 @@ class Planner:
 
     def _add_score(self, plan: Plan, plugin: Plugin, pod: PodInfo) -> None:
         """Add a numpy score to the plan: as a step over its cached raw scores if possible, else to ``plan.python_scores``."""
-        kind = plugin.normalization
-        if plugin.score_scope is Scope.CLUSTER or kind is Normalization.CUSTOM:
+        normalization = plugin.normalization
+        if plugin.score_scope is Scope.CLUSTER or normalization is Normalization.CUSTOM:  # no step can express these
             plan.python_scores += (plugin,)
             return
         state = plugin.pre_score(pod, self._table.index(None)) if "preScore" in plugin.extends else None
         if isinstance(state, Skip):
             return
-        raw_N, weight = self._framework.row_results.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
+        raw_N = self._framework.row_results.scores(plugin, pod, state).values_N
+        weight = self._framework.weights[plugin.name]
         if plugin.checks is not None and plugin.checks.saw_out_of_range:  # allowed only on infeasible nodes, so check after filtering
             plan.python_scores += (plugin,)
         elif type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(raw_N):
-            plan.scores += (Score(raw_N, -weight if kind is Normalization.REVERSED else weight, kind is not Normalization.NONE),)
+            signed_weight = -weight if normalization is Normalization.REVERSED else weight
+            is_normalized = normalization is not Normalization.NONE
+            plan.scores += (Score(raw_N, signed_weight, is_normalized),)
 
 
 def _find(plugins: list[Plugin], kind: type[P]) -> P | None:

@@ -1,18 +1,15 @@
 """The InterPodAffinity plugin: place a Pod in or away from the topology domains (such as zones) of other Pods.
 
-Both the terms of the Pod being scheduled (the *incoming* Pod) and the terms of *existing* Pods apply. The scheduler's node table keeps two
-kinds of count per *row* (a node's index in the table). A ``Counter`` counts the Pods that a term selects. A ``TermCounts`` counts the Pods
-that have a term in their spec. ``pod.facts`` is a Pod's parsed spec.
+Every term is evaluated in the same way. The scheduler's node table counts the relevant Pods on each *row* (a node's index). The plugin sums
+these counts per domain, and looks up each row's domain. Example: three nodes in the zones [a, a, b] have [1, 0, 0] matching Pods. The sums
+are a=1 and b=0, so an anti-affinity term rejects the first two nodes.
 
-There are three implementations with equal results:
+For a term of the Pod being scheduled (the *incoming* Pod), a ``Counter`` counts the Pods that the term selects. For a term of *existing*
+Pods that selects the incoming Pod, a ``TermCounts`` counts the Pods that have the term.
 
-- ``filter`` and ``score`` evaluate many rows at once with numpy.
-- ``group_filters`` and ``group_scores`` return compiled steps for the scheduler's fast path.
-- The ``*_row`` and ``_reference_*`` methods are the reference implementation, which uses only the API objects.
-
-An array with the suffix _V has one item per value of a topology key, where index 0 means that the label is absent.
-
-Upstream: plugins/interpodaffinity/{filtering,scoring,plugin}.go.
+The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``group_filters`` and ``group_scores`` return compiled
+steps for the fast path; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference. ``pod.facts`` is a Pod's parsed
+spec. Upstream: plugins/interpodaffinity/{filtering,scoring,plugin}.go.
 """
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
@@ -60,11 +57,11 @@ from kubesim.scheduler.state.pod_facts import NO_LABELS, POD_TERMS, PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm, PodQuery
 from kubesim.types import ReadOnlyObject
 
-AFFINITY, ANTI, EXISTING = 1, 2, 3  # the filter's reason codes
+AFFINITY_UNMET, ANTI_AFFINITY_VIOLATED, EXISTING_ANTI_AFFINITY_VIOLATED = 1, 2, 3  # the filter's reason codes
 REJECTIONS = {
-    AFFINITY: Rejection(UNRESOLVABLE, ("node(s) didn't match pod affinity rules",)),
-    ANTI: Rejection(UNSCHEDULABLE, ("node(s) didn't match pod anti-affinity rules",)),
-    EXISTING: Rejection(UNSCHEDULABLE, ("node(s) didn't satisfy existing pods anti-affinity rules",)),
+    AFFINITY_UNMET: Rejection(UNRESOLVABLE, ("node(s) didn't match pod affinity rules",)),
+    ANTI_AFFINITY_VIOLATED: Rejection(UNSCHEDULABLE, ("node(s) didn't match pod anti-affinity rules",)),
+    EXISTING_ANTI_AFFINITY_VIOLATED: Rejection(UNSCHEDULABLE, ("node(s) didn't satisfy existing pods anti-affinity rules",)),
 }
 HARD_WEIGHT_DEFAULT = 1
 CACHE_ENTRIES_MAX = 2048
@@ -137,6 +134,7 @@ class InterPodAffinity(Plugin):
         return existing_terms, incoming, self._matches_itself(incoming.affinity, pod)
 
     def _incoming_terms(self, pod: PodInfo) -> IncomingTerms:
+        """Return the Pod's own terms with their counters. Pods with the same ``spec.affinity`` object share the result."""
         if not pod.facts.has_pod_terms:
             return NO_INCOMING_TERMS
         affinity = pod.facts.spec["affinity"]
@@ -148,6 +146,7 @@ class InterPodAffinity(Plugin):
         return found[0]
 
     def _compile(self, pod: PodInfo) -> IncomingTerms:
+        """Sort the Pod's terms by kind, and get a counter for each from the node table's Pod index."""
         counter = self.table.index_of_pods.counter
         affinity, anti, preferred = [], [], []
         for own_term in pod.facts.terms(pod.namespace):
@@ -186,26 +185,31 @@ class InterPodAffinity(Plugin):
     def skip_version(self, pod: PodInfo) -> Hashable:
         """Return a value that changes whenever PreFilter may stop skipping this Pod."""
         existing_anti = self._existing_anti_affinity(pod)
-        return (self.table.label_epoch, *[existing.version for existing in existing_anti]) if existing_anti else None
+        if not existing_anti:
+            return None
+        return (self.table.label_epoch, *[existing.version for existing in existing_anti])
 
     def _domain_ids(self, key: str, rows: RowsOrAll = None) -> Ids:
-        """Return each row's domain, as an index into the values of the label ``key``."""
+        """Return each row's domain id: an index into the values of the label ``key``, or 0 if the node lacks that label."""
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
     def _domain_counts(self, key: str, counts: Counter | TermCounts) -> Ints:
-        """Sum ``counts`` per value of the label ``key``. Pods on nodes without that label do not count."""
-        size = len(self.table.label_column(key).values)
-        count_V = np.bincount(self._domain_ids(key), counts.dense(self.table.row_count), size).astype(np.int64)
-        count_V[0] = 0
-        return count_V
+        """Return the sum of ``counts`` in each domain of the label ``key``, indexed by domain id."""
+        id_count = len(self.table.label_column(key).values)
+        domain_counts = np.bincount(self._domain_ids(key), weights=counts.dense(self.table.row_count), minlength=id_count).astype(np.int64)
+        domain_counts[0] = 0  # Pods on nodes without the label do not count
+        return domain_counts
 
     # ---- filter --------------------------------------------------------------------------------------------------------------
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
         existing_anti = self._existing_anti_affinity(pod)
-        if not affinity and not anti and not any(self._domain_counts(each.term.topology_key, each).any() for each in existing_anti):
-            return SKIP
+        if not affinity and not anti:
+            # The Pod has no required terms, so only the anti-affinity of a Pod that is in some domain can reject a node.
+            is_repelled = any(self._domain_counts(existing.term.topology_key, existing).any() for existing in existing_anti)
+            if not is_repelled:
+                return SKIP
         epoch = self.table.index_of_pods.term_epoch
         return Prepared(FilterState(pod, affinity, affinity_counter, self._matches_itself(affinity, pod), anti, existing_anti, epoch))
 
@@ -230,13 +234,14 @@ class InterPodAffinity(Plugin):
         return all(term.selector.matches(pod.namespace, pod.labels) for term in terms)
 
     def filter(self, state: FilterState, rows: RowsOrAll) -> Ints:
+        """Return a reason code for each row, or 0 if it passes. Where several checks fail, the last one below gives the reason."""
         codes = np.zeros(len(self.table.index(rows)), np.int64)
         for existing in state.existing_anti_affinity:
-            codes[self._domain_has_match(existing.term.topology_key, existing, rows)] = EXISTING
+            codes[self._domain_has_match(existing.term.topology_key, existing, rows)] = EXISTING_ANTI_AFFINITY_VIOLATED
         for term, counter in state.anti:
-            codes[self._domain_has_match(term.topology_key, counter, rows)] = ANTI
+            codes[self._domain_has_match(term.topology_key, counter, rows)] = ANTI_AFFINITY_VIOLATED
         if state.affinity:
-            codes[~self._satisfies_affinity(state, rows)] = AFFINITY
+            codes[~self._satisfies_affinity(state, rows)] = AFFINITY_UNMET
         return codes
 
     def filter_changed(self, state: FilterState, row: int, before: Any) -> int:
@@ -247,30 +252,36 @@ class InterPodAffinity(Plugin):
         return super().filter_changed(state, row, before)
 
     def _domain_has_match(self, key: str, counts: Counter | TermCounts, rows: RowsOrAll) -> Bools:
-        return (self._domain_counts(key, counts) > 0)[self._domain_ids(key, rows)]
+        """Return, for each row, whether its domain contains any of the counted Pods."""
+        has_match_by_domain = self._domain_counts(key, counts) > 0
+        return has_match_by_domain[self._domain_ids(key, rows)]
 
     def _satisfies_affinity(self, state: FilterState, rows: RowsOrAll) -> Bools:
+        """Return, for each row, whether it satisfies all required affinity terms."""
         assert state.affinity_counter is not None
-        labelled = np.ones(len(self.table.index(rows)), bool)
-        found = labelled.copy()
+        has_all_keys = np.ones(len(self.table.index(rows)), bool)
+        has_match = has_all_keys.copy()
         no_pod_matches = True
         for term in state.affinity:
-            count_V = self._domain_counts(term.topology_key, state.affinity_counter)
-            no_pod_matches &= not count_V.any()
-            ids = self._domain_ids(term.topology_key, rows)
-            labelled &= ids != 0
-            found &= count_V[ids] > 0
+            domain_counts = self._domain_counts(term.topology_key, state.affinity_counter)
+            no_pod_matches &= not domain_counts.any()
+            domain_ids = self._domain_ids(term.topology_key, rows)
+            has_all_keys &= domain_ids != 0
+            has_match &= domain_counts[domain_ids] > 0
         # If no Pod in the cluster matches, a Pod that matches its own terms may go anywhere, so that the first of a group can be placed.
-        return labelled & (found | (no_pod_matches and state.matches_itself))
+        is_first_of_group = no_pod_matches and state.matches_itself
+        return has_all_keys & (has_match | is_first_of_group)
 
     def filter_row(self, state: FilterState, row: int) -> int:
         labels = self.table.labels[row]
         if state.affinity and not self._satisfies_affinity_row(state, labels):
-            return AFFINITY
+            return AFFINITY_UNMET
         for term, _ in state.anti:
             if self._reference_match_count((term,), term.topology_key, labels.get(term.topology_key)):
-                return ANTI
-        return EXISTING if any(existing.kind == REQUIRED_ANTI for existing in self._reference_existing_terms(state.pod, labels)) else 0
+                return ANTI_AFFINITY_VIOLATED
+        if any(existing.kind == REQUIRED_ANTI for existing in self._reference_existing_terms(state.pod, labels)):
+            return EXISTING_ANTI_AFFINITY_VIOLATED
+        return 0
 
     def _satisfies_affinity_row(self, state: FilterState, labels: Mapping[str, str]) -> bool:
         if any(term.topology_key not in labels for term in state.affinity):
@@ -278,8 +289,8 @@ class InterPodAffinity(Plugin):
         if all(self._reference_match_count(state.affinity, t.topology_key, labels[t.topology_key]) for t in state.affinity):
             return True
         rows = list(self.table.node_rows())
-        values = {(term.topology_key, self.table.labels[row].get(term.topology_key)) for term in state.affinity for row in rows}
-        no_pod_matches = not any(value is not None and self._reference_match_count(state.affinity, key, value) for key, value in values)
+        all_domains = {(term.topology_key, self.table.labels[row].get(term.topology_key)) for term in state.affinity for row in rows}
+        no_pod_matches = not any(self._reference_match_count(state.affinity, key, value) for key, value in all_domains)
         return no_pod_matches and state.matches_itself
 
     def _reference_match_count(self, terms: tuple[IncomingTerm, ...], key: str, value: str | None) -> int:
@@ -350,32 +361,44 @@ class InterPodAffinity(Plugin):
         for term, _ in self._incoming_terms(pod).preferred:
             total += term.weight * self._reference_match_count((term,), term.topology_key, labels.get(term.topology_key))
         for existing in self._reference_existing_terms(pod, labels):
-            total += existing.weight if existing.kind == WEIGHTED else self._hard_affinity_weight * (existing.kind == REQUIRED_AFFINITY)
+            if existing.kind == WEIGHTED:
+                total += existing.weight
+            elif existing.kind == REQUIRED_AFFINITY:
+                total += self._hard_affinity_weight
         return total
 
     def normalize(self, state: ScoreState, scores: Ints) -> Ints:
+        """Scale the scores linearly, so that the lowest becomes 0 and the highest SCORE_MAX."""
         lowest, highest = int(scores.min()), int(scores.max())
         if highest == lowest:
             return np.zeros_like(scores)
-        return (float(SCORE_MAX) * ((scores - lowest).astype(np.float64) / float(highest - lowest))).astype(np.int64)
+        fractions = (scores - lowest).astype(np.float64) / float(highest - lowest)
+        return (float(SCORE_MAX) * fractions).astype(np.int64)
 
     # ---- events --------------------------------------------------------------------------------------------------------------
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
-        pods = (ASSIGNED_POD_ADD, ASSIGNED_POD_LABEL, ASSIGNED_POD_DELETE)
-        return {**dict.fromkeys(pods, self._hint_for_pod), **dict.fromkeys((NODE_ADD, NODE_LABEL), self._hint_for_node), POD_LABEL: always}
+        return {
+            **dict.fromkeys((ASSIGNED_POD_ADD, ASSIGNED_POD_LABEL, ASSIGNED_POD_DELETE), self._hint_for_pod),
+            **dict.fromkeys((NODE_ADD, NODE_LABEL), self._hint_for_node),
+            POD_LABEL: always,
+        }
 
     def _hint_for_pod(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject | None) -> bool:
-        """Queueing hint: a Pod that satisfies this one's affinity appeared, or one that conflicts with it is gone."""
+        """Queueing hint: return whether to retry ``pod`` after another Pod was added (no ``old``), relabelled or deleted (no ``new``)."""
         affinity_terms, anti_terms = _required_terms(pod)
-        matches_now, matched_before = (
-            bool(affinity_terms) and obj is not None and all(_selects(term, obj) for term in affinity_terms) for obj in (new, old)
-        )
-        if old is None or (matches_now and not matched_before):
-            return matches_now
-        if any(_selects(term, old) for term in anti_terms) and not (new is not None and any(_selects(term, new) for term in anti_terms)):
+        # The other Pod has begun to satisfy the affinity of ``pod``.
+        if affinity_terms and _selected_by_all(affinity_terms, new) and not _selected_by_all(affinity_terms, old):
             return True
-        deleted_pod_terms = affinity_terms_of(old["spec"], old["metadata"].get("namespace") or "default") if new is None else ()
+        if old is None:
+            return False
+        # It no longer violates the anti-affinity of ``pod``.
+        if _selected_by_any(anti_terms, old) and not _selected_by_any(anti_terms, new):
+            return True
+        if new is not None:
+            return False
+        # It was deleted, and had anti-affinity against ``pod``.
+        deleted_pod_terms = affinity_terms_of(old["spec"], old["metadata"].get("namespace") or "default")
         return any(term.kind == REQUIRED_ANTI and _selects(term, pod.obj) for term in deleted_pod_terms)
 
     def _hint_for_node(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject) -> bool:
@@ -398,6 +421,14 @@ def _required_terms(pod: PodInfo) -> tuple[list[AffinityTerm], list[AffinityTerm
     """Return a waiting Pod's required affinity terms and its required anti-affinity terms."""
     terms = pod.facts.terms(pod.namespace)
     return [term for term in terms if term.kind == REQUIRED_AFFINITY], [term for term in terms if term.kind == REQUIRED_ANTI]
+
+
+def _selected_by_all(terms: list[AffinityTerm], obj: ReadOnlyObject | None) -> bool:
+    return obj is not None and all(_selects(term, obj) for term in terms)
+
+
+def _selected_by_any(terms: list[AffinityTerm], obj: ReadOnlyObject | None) -> bool:
+    return obj is not None and any(_selects(term, obj) for term in terms)
 
 
 def _selects(term: AffinityTerm, obj: ReadOnlyObject) -> bool:

@@ -1,18 +1,15 @@
-"""The PodTopologySpread plugin. Hard constraints (``DoNotSchedule``) limit the skew between topology domains, such as zones, and soft ones
-(``ScheduleAnyway``) prefer the emptier domains.
+"""The PodTopologySpread plugin: spread Pods evenly over topology domains, such as zones.
 
-The scheduler's node table counts the matching Pods per *row* (a node's index in the table). PreFilter and PreScore sum those counts per
-domain, over the nodes that the constraint's node inclusion policies allow. ``pod.facts`` is a Pod's parsed spec.
+Hard constraints (``DoNotSchedule``) limit the skew, and soft ones (``ScheduleAnyway``) prefer the emptier domains. The scheduler's node
+table counts the matching Pods on each *row* (a node's index), and this plugin sums the counts per domain. Example: three nodes in the zones
+[a, a, b] have [1, 1, 1] matching Pods, so a=2 and b=1. One more Pod in zone a would make the skew 3 - 1 = 2, so ``maxSkew: 1`` allows only
+the third node.
 
-There are three implementations with equal results:
+The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``group_filters`` and ``group_scores`` return compiled
+steps for the fast path; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference.
 
-- ``filter`` and ``score`` evaluate many rows at once with numpy.
-- ``group_filters`` and ``group_scores`` return compiled steps for the scheduler's fast path.
-- The ``*_row`` and ``_reference_*`` methods are the reference implementation, which uses only the API objects.
-
-Array suffixes give the dimensions: N rows, C constraints, V values of a topology key, where index 0 means that the label is absent.
-
-Upstream: plugins/podtopologyspread/{filtering,scoring,common}.go.
+Array suffixes name the index: N rows, C constraints, V domain ids (the values of a topology key; 0 means that the label is absent).
+``pod.facts`` is a Pod's parsed spec. Upstream: plugins/podtopologyspread/{filtering,scoring,common}.go.
 """
 
 import math
@@ -82,7 +79,7 @@ class HardDomains(NamedTuple):
     constraint: Constraint
     counter: Counts  # the matching Pods per row
     count_V: Ints  # the matching Pods per domain
-    counted_V: Bools  # whether the domain has an eligible node
+    has_eligible_node_V: Bools  # whether the domain has an eligible node
     minimum: int  # the lowest count of those domains; 0 if there are fewer than minDomains
     eligible_N: Bools  # the nodes that have all keys and pass the constraint's inclusion policies
 
@@ -132,11 +129,18 @@ class PodTopologySpread(Plugin):
 
     def _constraints_of(self, pod: PodInfo) -> tuple[CountedConstraints, CountedConstraints, object]:
         """Return the Pod's cached hard and soft constraints. The third item keeps alive the object whose id is in the cache key."""
-        specified, version = pod.facts.spec.get("topologySpreadConstraints"), self.objects.signature_version
-        # Default constraints apply only to a Pod that a Service selects, or whose controller has one of the kinds in OWNERS.
-        if not specified and not self.objects.selectors["services"].selectors and (pod.owner() or ("",))[0] not in OWNERS:
-            return NO_CONSTRAINTS, NO_CONSTRAINTS, None
-        key = (pod.group_key(), self.table.index_of_pods.generation, id(specified) if specified else (pod.owner(), version))
+        specified = pod.facts.spec.get("topologySpreadConstraints")
+        source: Hashable  # identifies what the constraints are derived from
+        if specified:
+            source = id(specified)
+        else:
+            # Default constraints apply only to a Pod that a Service selects, or whose controller has one of the kinds in OWNERS.
+            owner = pod.owner()
+            owner_kind, _ = owner or ("", "")
+            if not self.objects.selectors["services"].selectors and owner_kind not in OWNERS:
+                return NO_CONSTRAINTS, NO_CONSTRAINTS, None
+            source = (owner, self.objects.signature_version)
+        key = (pod.group_key(), self.table.index_of_pods.generation, source)
         found = self._constraints_cache.get(key)
         if found is None:
             make_room(self._constraints_cache, CACHE_ENTRIES_MAX)
@@ -155,7 +159,8 @@ class PodTopologySpread(Plugin):
             return NO_CONSTRAINTS
         queries = [constraint.pod_query(pod.namespace) for constraint in constraints]
         counters = [Counts() if query is None else self.table.index_of_pods.counter(query) for query in queries]
-        keys = [constraint.key for constraint in constraints] if specified or not self._is_system_default else []
+        requires_all_keys = specified or not self._is_system_default  # the system defaults also count nodes that lack a topology label
+        keys = [constraint.key for constraint in constraints] if requires_all_keys else []
         return CountedConstraints(constraints, tuple(counters), tuple(keys))
 
     def _hard_constraints(self, pod: PodInfo) -> tuple[Constraint, ...]:
@@ -180,29 +185,38 @@ class PodTopologySpread(Plugin):
         hard, _, _ = self._constraints_of(pod)
         if not hard.constraints:
             return SKIP
-        pairs = zip(hard.constraints, hard.counters)
-        domains = [self._hard_domains(each, counter, eligible_N(self.table, each, hard.keys, pod)) for each, counter in pairs]
+        domains = []
+        for constraint, counter in zip(hard.constraints, hard.counters):
+            is_eligible_N = eligible_N(self.table, constraint, hard.keys, pod)
+            domains.append(self._hard_domains(constraint, counter, is_eligible_N))
         return Prepared(HardState(pod, tuple(domains)))
 
-    def _hard_domains(self, constraint: Constraint, counter: Counts, counted_N: Bools) -> HardDomains:
-        size = len(self.table.label_column(constraint.key).values)
-        ids = self._domain_ids(constraint.key)[counted_N]
-        counted_V = np.zeros(size, bool)
-        counted_V[ids] = True
-        count_V = np.bincount(ids, counter.dense(self.table.row_count)[counted_N], size).astype(np.int64)  # exact: far below 2**53
-        has_min_domains = int(counted_V.sum()) >= constraint.domain_count_min
-        minimum = int(count_V[counted_V].min()) if has_min_domains else 0
-        return HardDomains(constraint, counter, count_V, counted_V, minimum, counted_N)
+    def _hard_domains(self, constraint: Constraint, counter: Counts, is_eligible_N: Bools) -> HardDomains:
+        """Sum the matching Pods of the eligible nodes per domain, and find the lowest sum."""
+        id_count = len(self.table.label_column(constraint.key).values)
+        domain_ids = self._domain_ids(constraint.key)[is_eligible_N]
+        pod_counts = counter.dense(self.table.row_count)[is_eligible_N]
+        count_V = np.bincount(domain_ids, weights=pod_counts, minlength=id_count).astype(np.int64)  # the float sums are exact below 2**53
+        has_eligible_node_V = np.zeros(id_count, bool)
+        has_eligible_node_V[domain_ids] = True
+        has_min_domains = int(has_eligible_node_V.sum()) >= constraint.domain_count_min
+        minimum = int(count_V[has_eligible_node_V].min()) if has_min_domains else 0
+        return HardDomains(constraint, counter, count_V, has_eligible_node_V, minimum, is_eligible_N)
 
     def filter(self, state: HardState, rows: RowsOrAll) -> Ints:
+        """Return a reason code for each row, or 0 if it passes."""
         codes = np.zeros(len(self.table.index(rows)), np.int64)
-        for constraint, _, count_V, _, minimum, _ in state.domains:
-            ids = self._domain_ids(constraint.key, rows)
-            skewed_V = count_V + int(constraint.is_self_matched) - minimum > constraint.max_skew
+        for domains in state.domains:
+            constraint = domains.constraint
+            domain_ids = self._domain_ids(constraint.key, rows)
+            skew_V = domains.count_V + int(constraint.is_self_matched) - domains.minimum  # the skew if the Pod joins the domain
+            is_skewed_V = skew_V > constraint.max_skew
             # Label values that appeared after PreFilter count as not skewed.
-            skewed_V = np.append(skewed_V, np.zeros(max(0, int(ids.max(initial=0)) + 1 - len(skewed_V)), bool))
-            found = np.where(ids == 0, UNLABELLED, np.where(skewed_V[ids], SKEWED, 0))
-            codes = np.where(codes == 0, found, codes)  # the first violated constraint gives the reason
+            new_id_count = max(0, int(domain_ids.max(initial=0)) + 1 - len(is_skewed_V))
+            is_skewed_V = np.append(is_skewed_V, np.zeros(new_id_count, bool))
+            constraint_codes = np.where(is_skewed_V[domain_ids], SKEWED, 0)
+            constraint_codes = np.where(domain_ids == 0, UNLABELLED, constraint_codes)
+            codes = np.where(codes == 0, constraint_codes, codes)  # the first violated constraint gives the reason
         return codes
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
@@ -259,16 +273,16 @@ class PodTopologySpread(Plugin):
         """Filter a row again after its Pods were changed. ``before`` is the earlier result of ``row_counts``."""
         for domains, count_before in zip(state.domains, before):
             constraint = domains.constraint
-            value = int(self._domain_ids(constraint.key)[row])
-            if value == 0:
+            domain_id = int(self._domain_ids(constraint.key)[row])
+            if domain_id == 0:
                 return UNLABELLED
             count_V = domains.count_V
             if domains.eligible_N[row]:
                 count_V = count_V.copy()
-                count_V[value] += self._count_for_pod_changes(constraint, state.pod.namespace, row) - count_before
-            has_min_domains = int(domains.counted_V.sum()) >= constraint.domain_count_min
-            minimum = int(count_V[domains.counted_V].min()) if has_min_domains else 0
-            if int(count_V[value]) + constraint.is_self_matched - minimum > constraint.max_skew:
+                count_V[domain_id] += self._count_for_pod_changes(constraint, state.pod.namespace, row) - count_before
+            has_min_domains = int(domains.has_eligible_node_V.sum()) >= constraint.domain_count_min
+            minimum = int(count_V[domains.has_eligible_node_V].min()) if has_min_domains else 0
+            if int(count_V[domain_id]) + constraint.is_self_matched - minimum > constraint.max_skew:
                 return SKEWED
         return 0
 
@@ -283,10 +297,12 @@ class PodTopologySpread(Plugin):
         if not constraints:
             return SKIP
         scored_rows = feasible_rows[with_keys_N(self.table, keys)[feasible_rows]]
-        found = [self._soft_domains(c, counter, pod, keys, scored_rows) for c, counter in zip(constraints, counters)]
-        weights = tuple(math.log(size + 2) for size, _ in found)
-        counts = tuple(count_V for _, count_V in found)
-        return SoftState(pod, constraints, counters, counts, weights, bool(keys), feasible_rows)
+        count_CV, weights = [], []
+        for constraint, counter in zip(constraints, counters):
+            domain_count, count_V = self._soft_domains(constraint, counter, pod, keys, scored_rows)
+            count_CV.append(count_V)
+            weights.append(math.log(domain_count + 2))  # upstream's topologyNormalizingWeight
+        return SoftState(pod, constraints, counters, tuple(count_CV), tuple(weights), bool(keys), feasible_rows)
 
     def _soft_domains(
         self, constraint: Constraint, counter: Counts, pod: PodInfo, keys: tuple[str, ...], scored_rows: Ints
@@ -296,24 +312,29 @@ class PodTopologySpread(Plugin):
             return len(scored_rows), None
         column = self.table.label_column(constraint.key)
         ids_N = self._domain_ids(constraint.key)
-        empty = column.values.find("")
-        if empty > 0:
-            ids_N = np.where(ids_N == empty, 0, ids_N)  # a node without the label is in the domain ""
-        size = int((np.bincount(ids_N[scored_rows], minlength=1) > 0).sum())
-        counted_N = eligible_N(self.table, constraint, keys, pod)
-        count_V = np.bincount(ids_N[counted_N], counter.dense(self.table.row_count)[counted_N], len(column.values)).astype(np.int64)
-        if empty > 0:
-            count_V[empty] = count_V[0]
-        return size, count_V
+        # Nodes whose label is "" and nodes without the label form one domain, so count both under the id 0.
+        empty_value_id = column.values.find("")
+        if empty_value_id > 0:
+            ids_N = np.where(ids_N == empty_value_id, 0, ids_N)
+        scored_nodes_V = np.bincount(ids_N[scored_rows], minlength=1)
+        domain_count = int((scored_nodes_V > 0).sum())
+        is_eligible_N = eligible_N(self.table, constraint, keys, pod)
+        pod_counts = counter.dense(self.table.row_count)[is_eligible_N]
+        count_V = np.bincount(ids_N[is_eligible_N], weights=pod_counts, minlength=len(column.values)).astype(np.int64)
+        if empty_value_id > 0:
+            count_V[empty_value_id] = count_V[0]
+        return domain_count, count_V
 
     def score(self, state: SoftState, rows: RowsOrAll) -> Ints:
+        """Return each row's raw score, which grows with the matching Pods in its domains. ``normalize`` reverses the order."""
         index = self.table.index(rows)
         total = np.zeros(len(index), np.float64)
         lacks_key = np.zeros(len(index), bool)
         for constraint, counter, count_V, weight in zip(state.constraints, state.counters, state.count_CV, state.weights):
             ids = self._domain_ids(constraint.key, rows)
             counts = counter.dense(self.table.row_count)[index] if count_V is None else count_V[ids]
-            total = np.where(ids != 0, total + (counts * weight + float(constraint.max_skew - 1)), total)
+            constraint_scores = counts * weight + float(constraint.max_skew - 1)  # upstream's scoreForCount
+            total = np.where(ids != 0, total + constraint_scores, total)
             lacks_key |= ids == 0
         whole = np.floor(total)
         scores = (whole + (total - whole >= 0.5)).astype(np.int64)  # round halves up, as Go's math.Round does
@@ -326,31 +347,32 @@ class PodTopologySpread(Plugin):
         total = 0.0
         for constraint in state.constraints:
             if constraint.key in labels:
-                size, count = self._reference_soft_domain(state, constraint, row)
-                total += count * math.log(size + 2) + float(constraint.max_skew - 1)
-        return math.floor(total) + (total - math.floor(total) >= 0.5)
+                domain_count, count = self._reference_soft_domain(state, constraint, row)
+                total += count * math.log(domain_count + 2) + float(constraint.max_skew - 1)
+        return math.floor(total) + (total - math.floor(total) >= 0.5)  # round halves up
 
     def _reference_soft_domain(self, state: SoftState, constraint: Constraint, row: int) -> tuple[int, int]:
         """Return the number of domains among the feasible nodes, and the number of matching Pods in this row's domain."""
-        keys = [other.key for other in state.constraints] if state.requires_all_keys else []
+        keys = [each.key for each in state.constraints] if state.requires_all_keys else []
         labels_of, namespace = self.table.labels, state.pod.namespace
-        scored = [other for other in state.feasible_rows.tolist() if all(key in labels_of[other] for key in keys)]
+        scored = [other_row for other_row in state.feasible_rows.tolist() if all(key in labels_of[other_row] for key in keys)]
         if constraint.key == HOSTNAME:
             return len(scored), self._reference_row_count(constraint, namespace, row)
-        values = dict.fromkeys(labels_of[other].get(constraint.key, "") for other in scored)
+        scored_domains = dict.fromkeys(labels_of[other_row].get(constraint.key, "") for other_row in scored)
         value = labels_of[row][constraint.key]
         count = 0
-        for other in self.table.node_rows():
-            is_in_domain = labels_of[other].get(constraint.key, "") == value and all(key in labels_of[other] for key in keys)
-            if is_in_domain and self._passes_inclusion_policies(constraint, state.pod, other):
-                count += self._reference_row_count(constraint, namespace, other)
-        return len(values), count
+        for other_row in self.table.node_rows():
+            is_in_domain = labels_of[other_row].get(constraint.key, "") == value and all(key in labels_of[other_row] for key in keys)
+            if is_in_domain and self._passes_inclusion_policies(constraint, state.pod, other_row):
+                count += self._reference_row_count(constraint, namespace, other_row)
+        return len(scored_domains), count
 
     def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
         _, soft, _ = self._constraints_of(pod)
         return (score_step(soft, pod, domains, weight),) if soft.constraints else ()
 
     def normalize(self, state: SoftState, scores: Ints) -> Ints:
+        """Scale the scores to at most SCORE_MAX and reverse them, so that the emptiest domain gets the highest score."""
         valid_scores = scores[scores != IGNORED]
         if not len(valid_scores):
             return np.zeros_like(scores)
@@ -378,6 +400,7 @@ class PodTopologySpread(Plugin):
         return self._selected_by_constraint(pod, old) != self._selected_by_constraint(pod, new)
 
     def _selected_by_constraint(self, pod: PodInfo, other: Any) -> list[bool]:
+        """Return, for each hard constraint of ``pod``, whether it selects the Pod object ``other``."""
         metadata = other["metadata"]
         is_same_namespace = (metadata.get("namespace") or "default") == pod.namespace
         labels = metadata.get("labels") or {}
@@ -389,9 +412,9 @@ class PodTopologySpread(Plugin):
         before, after = _label_values(old, keys), _label_values(new, keys)
         had_keys = old is not None and None not in before
         has_keys = new is not None and None not in after
-        if had_keys != has_keys or not has_keys:
-            return had_keys != has_keys
-        return before != after or taints_of(old) != taints_of(new)
+        if had_keys and has_keys:
+            return before != after or taints_of(old) != taints_of(new)
+        return had_keys != has_keys
 
 
 def _label_values(node: Any, keys: Sequence[str]) -> tuple[str | None, ...]:

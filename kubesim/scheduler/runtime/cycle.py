@@ -1,17 +1,15 @@
-"""The Filter and Score phases of a scheduling cycle, run with the NumPy plugins, which report each node's rejection and each plugin's
-scores.
+"""Run PreFilter, Filter and Score with the plugins' NumPy code, which reports why each node is rejected and how each plugin scores it.
 
-Pods that fit are placed by the faster compiled cycle (``placer.py``). This cycle diagnoses unschedulable Pods, serves preemption and
-explanations, and is the reference that the compiled cycle is tested against.
+Pods that fit are placed by faster compiled code (placer.py). This module diagnoses unschedulable Pods, serves preemption and explanations,
+and is the reference that the compiled code is tested against. Upstream: pkg/scheduler/schedule_one.go.
 
-- A Pod's *signature* is the parts of it that the plugins read. Pods with equal signatures share one ``SignatureState``.
-- A *row* is a node's index in the node table. Arrays that end in ``_N`` have an item per row, and ``_F`` per feasible row.
-- The table records which rows have changed in two logs: ``node_log`` for Node objects and ``pod_log`` for the Pods on a node. The ``end``
-  of a log serves as a version number.
-- A filter returns a *code* per row: 0 if the node passes, and otherwise a number that identifies the reason.
-- A filter's ``Scope`` says what it reads. NODE is only the Node object, and CLUSTER includes other nodes and their Pods.
+Results are reused. A Pod's *signature* is the parts of it that the plugins read, and Pods with equal signatures share one
+``SignatureState``. For example, the first of 100 unschedulable replicas is diagnosed on all nodes, and the other 99 get the same
+``Diagnosis``. To detect changes, the node table has two logs of changed *rows* (node indexes): ``node_log`` for Node objects, and
+``pod_log`` for the Pods on a node. The ``end`` of a log serves as a version number.
 
-Upstream: pkg/scheduler/schedule_one.go.
+A filter returns a *code* per row: 0 if the node passes, else a number for the reason. ``_N`` arrays have an item per row, and ``_F`` arrays
+one per feasible row.
 """
 
 from collections.abc import Hashable
@@ -52,20 +50,34 @@ class SignatureState:
         self._build()
 
     def _build(self) -> None:
+        """Drop all cached results, run PreFilter, and group the filters by what they read."""
         self.memo: dict[Any, Any] = {}
-        self._diagnosis: tuple[tuple[int, int], Diagnosis] | None = None  # ((end of node_log, end of pod_log), diagnosis at that time)
-        self._node_filter_results: tuple[int, Any] = (-1, None)  # (end of node_log, whether each row passes the NODE-scoped filters)
+        self._diagnosis: Diagnosis | None = None
+        self._diagnosed_at = (-1, -1)  # (end of node_log, end of pod_log) when ``_diagnosis`` was made
+        self._passes_node_filters_N: Any = None  # whether each row passes the filters that read only the Node object
+        self._node_filters_checked_at = -1  # the end of node_log when that array was computed
+
         states = self._pre_filter()
-        plugins = self.framework.plugins_for(self.pod).filter if self.pre_filter is None else ()
-        pairs = [(plugin, states.get(plugin.name)) for plugin in plugins]
-        self._cluster_scoped = [(plugin, state) for plugin, state in pairs if plugin.filter_scope is Scope.CLUSTER]
-        self.filters: list[tuple[Plugin, Any]] = [(plugin, state) for plugin, state in pairs if not isinstance(state, Skip)]
-        pod_readers = [  # the filters that read more than the Node object, as (plugin, state, kernel or None)
-            (plugin, state, plugin.filter_kernel(state)) for plugin, state in self.filters if plugin.filter_scope is not Scope.NODE
-        ]
-        self.filter_kernels: list[tuple[Plugin, Any, FitKernel]] = [(p, state, kernel) for p, state, kernel in pod_readers if kernel]
-        self.reads_only_resource_totals = len(self.filter_kernels) == len(pod_readers)
-        self._reads_cluster = self.pre_filter is not None or any(plugin.filter_scope is Scope.CLUSTER for plugin, _, _ in pod_readers)
+        is_rejected = self.pre_filter is not None
+        plugins = () if is_rejected else self.framework.plugins_for(self.pod).filter
+        all_filters = [(plugin, states.get(plugin.name)) for plugin in plugins]
+        self.filters: list[tuple[Plugin, Any]] = [(plugin, state) for plugin, state in all_filters if not isinstance(state, Skip)]
+
+        # A filter's scope says what it reads: the Node object (NODE), also the node's Pods (ROW), or also other nodes (CLUSTER).
+        self._cluster_scoped = [(plugin, state) for plugin, state in all_filters if plugin.filter_scope is Scope.CLUSTER]
+        self._reads_cluster = is_rejected
+        self.filter_kernels: list[tuple[Plugin, Any, FitKernel]] = []
+        self.reads_only_resource_totals = True
+        for plugin, state in self.filters:
+            if plugin.filter_scope is Scope.NODE:
+                continue
+            if plugin.filter_scope is Scope.CLUSTER:
+                self._reads_cluster = True
+            kernel = plugin.filter_kernel(state)
+            if kernel:
+                self.filter_kernels.append((plugin, state, kernel))
+            else:
+                self.reads_only_resource_totals = False
         self._version = self._current_version()
 
     def _pre_filter(self) -> dict[str, Any]:
@@ -75,12 +87,13 @@ class SignatureState:
         """
         self.pre_filter: tuple[str, Rejection] | None = None
         self.node_names: frozenset[str] | None = None
-        self.restricting_plugins: tuple[str, ...] = ()
+        self.restricting_plugins: tuple[str, ...] = ()  # the plugins that limited ``node_names``
         states: dict[str, Any] = {}
         for plugin in self.framework.plugins_for(self.pod).pre_filter:
-            outcome = states[plugin.name] = plugin.pre_filter(self.pod)
+            outcome = plugin.pre_filter(self.pod)
+            states[plugin.name] = outcome.state if isinstance(outcome, Prepared) else outcome
             if isinstance(outcome, Prepared):
-                states[plugin.name], names = outcome
+                names = outcome.node_names
                 if names is not None:
                     self.node_names = names if self.node_names is None else self.node_names & names
                     self.restricting_plugins = (*self.restricting_plugins, plugin.name)
@@ -94,9 +107,11 @@ class SignatureState:
     def has_run_pre_filter(self, plugin: Plugin) -> bool:
         """Whether PreFilter got as far as this plugin."""
         plugins = self.framework.pre_filter
-        if self.pre_filter is not None and self.pre_filter[1].code == UNRESOLVABLE:
-            rejecting_position = [each.name for each in plugins].index(self.pre_filter[0])
-            plugins = plugins[: rejecting_position + 1]
+        if self.pre_filter is not None:
+            rejecting_plugin, rejection = self.pre_filter
+            if rejection.code == UNRESOLVABLE:  # the plugins after it did not run
+                position = [each.name for each in plugins].index(rejecting_plugin)
+                plugins = plugins[: position + 1]
         return plugin in plugins
 
     def _current_version(self) -> object:
@@ -120,13 +135,20 @@ class SignatureState:
         """Whether the row passes all filters on the Node object, so that only resource fit can reject it."""
         if not self.reads_only_resource_totals:
             return False
-        if self._node_filter_results[0] != self.table.node_log.end or row >= len(self._node_filter_results[1]):
-            passes_N = self.table.named_N(self.node_names) & (self.pre_filter is None)
-            for plugin, state in self.filters:
-                if plugin.filter_scope is Scope.NODE:
-                    passes_N &= self.framework.row_results.codes(plugin, self.pod, state).values_N[: len(passes_N)] == 0
-            self._node_filter_results = (self.table.node_log.end, passes_N)
-        return bool(self._node_filter_results[1][row])
+        if self._node_filters_checked_at != self.table.node_log.end or row >= len(self._passes_node_filters_N):
+            self._run_node_filters()
+        return bool(self._passes_node_filters_N[row])
+
+    def _run_node_filters(self) -> None:
+        """Cache which rows pass PreFilter and all filters that read only the Node object."""
+        passed_pre_filter = self.pre_filter is None
+        passes_N = self.table.named_N(self.node_names) & passed_pre_filter
+        for plugin, state in self.filters:
+            if plugin.filter_scope is Scope.NODE:
+                codes_N = self.framework.row_results.codes(plugin, self.pod, state).values_N
+                passes_N &= codes_N[: len(passes_N)] == 0
+        self._passes_node_filters_N = passes_N
+        self._node_filters_checked_at = self.table.node_log.end
 
     def verdict(self, row: int) -> tuple[int, int]:
         """Return the index and the code of the first filter that rejects a row, or ``(FITS, 0)``.
@@ -135,7 +157,8 @@ class SignatureState:
         """
         for index, (plugin, _) in enumerate(self.filters):
             for kernel_plugin, _, kernel in self.filter_kernels:
-                if kernel_plugin is plugin and (code := kernel.at(row)):
+                code = kernel.at(row) if kernel_plugin is plugin else 0
+                if code:
                     return index, code
         return FITS, 0
 
@@ -146,9 +169,10 @@ class SignatureState:
     def diagnosis(self) -> Diagnosis:
         """Why each node does or does not fit; cached until a row changes."""
         position = (self.table.node_log.end, self.table.pod_log.end)
-        if self._diagnosis is None or self._diagnosis[0] != position:
-            self._diagnosis = (position, self._changed_diagnosis() or self.diagnose())
-        return self._diagnosis[1]
+        if self._diagnosis is None or self._diagnosed_at != position:
+            self._diagnosis = self._updated_diagnosis() or self.diagnose()
+            self._diagnosed_at = position
+        return self._diagnosis
 
     def diagnose(self, nominated: Rows | None = None) -> Diagnosis:
         """Return a new diagnosis, in which the requests of ``nominated`` Pods count as used on their nodes. O(N)."""
@@ -159,26 +183,31 @@ class SignatureState:
             if kernel is not None:
                 precomputed_codes[index] = kernel.codes(table.index(None), nominated)
             elif not self.bypasses_caches and plugin.filter_scope is not Scope.CLUSTER and plugin.signature(self.pod) is not UNSIGNABLE:
+                # The filter reads one node at a time and the Pod has a signature, so the codes can come from the per-row cache.
                 cached = self.framework.row_results.codes(plugin, self.pod, state)
-                precomputed_codes[index], filters[index] = cached.values_N, (plugin, cached.state)
+                precomputed_codes[index] = cached.values_N
+                filters[index] = (plugin, cached.state)
         return Diagnosis(table, filters, self.node_names, self.restricting_plugins, self.pre_filter, precomputed_codes)
 
-    def _changed_diagnosis(self) -> Diagnosis | None:
+    def _updated_diagnosis(self) -> Diagnosis | None:
         """Return the last diagnosis updated for the few rows whose Pods changed, or None if a full diagnosis is needed."""
         if self._diagnosis is None:
             return None
-        (node_position, pod_position), previous = self._diagnosis
+        node_position, pod_position = self._diagnosed_at
         if node_position != self.table.node_log.end:
             return None
         rows = self.table.pod_log.since(pod_position)
-        if rows is None or len(rows) * CHANGED_ROWS_SHARE > self.table.row_count or not all(map(self.is_decided_by_kernels, rows)):
+        if rows is None or len(rows) * CHANGED_ROWS_SHARE > self.table.row_count:  # too many changes
             return None
-        return previous.changed({row: self.verdict(row) for row in rows})
+        if not all(map(self.is_decided_by_kernels, rows)):
+            return None
+        return self._diagnosis.changed({row: self.verdict(row) for row in rows})
 
     def with_diagnosis(self, diagnosis: Diagnosis) -> "SignatureState":
         """A copy that reports this diagnosis until a row changes."""
         other = copy(self)
-        other._diagnosis = ((self.table.node_log.end, self.table.pod_log.end), diagnosis)
+        other._diagnosis = diagnosis
+        other._diagnosed_at = (self.table.node_log.end, self.table.pod_log.end)
         return other
 
     # ---- scores --------------------------------------------------------------------------------------------------------------
@@ -189,10 +218,12 @@ class SignatureState:
         scores_by_plugin: dict[str, Any] = {}
         for plugin in self.framework.score:
             scores_F = scores_of(plugin, self.pod, feasible)
-            if scores_F is not None or plugin not in self.framework.pre_score:  # only PreScore can skip
-                scores_by_plugin[plugin.name] = np.zeros(self.table.row_count, np.int64)
+            if scores_F is None and plugin in self.framework.pre_score:  # skipped at PreScore
+                continue
+            scores_N = np.zeros(self.table.row_count, np.int64)
             if scores_F is not None:
-                scores_by_plugin[plugin.name][feasible] = scores_F * self.framework.weights[plugin.name]
+                scores_N[feasible] = scores_F * self.framework.weights[plugin.name]
+            scores_by_plugin[plugin.name] = scores_N
         return scores_by_plugin
 
 
@@ -205,7 +236,7 @@ class SignatureStateCache(dict[Hashable, SignatureState]):
         if signature is None:
             return SignatureState(framework, pod)
         key = (pod.facts.scheduler_name, signature)
-        state = self.pop(key, None)
+        state = self.pop(key, None)  # reinserted below, so that the dict is ordered from least to most recently used
         if state is None:
             state = SignatureState(framework, pod)
         else:

@@ -1,10 +1,12 @@
 """The plugin instances of one scheduler profile, ordered by extension point, and the methods that run them.
 
-A row is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec. A Pod's *features* are bit flags (host
-ports, storage and so on). A built-in plugin declares the ``feature`` that it needs, and is not called for Pods without it. Pods with an
-equal *signature* look the same to all plugins, so they share cached filter and score results.
+Two optimizations are not in upstream's pkg/scheduler/framework/runtime/framework.go:
 
-Upstream: pkg/scheduler/framework/runtime/framework.go.
+- Plugins that cannot affect a Pod are not called. A Pod's *features* are bit flags for what it uses, and each built-in plugin declares the
+    ``feature`` that it needs. For example, NodePorts runs only for Pods with host ports.
+- A Pod's *signature* is the parts of it that the plugins read. Pods with equal signatures share cached filter and score results.
+
+A row is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec.
 """
 
 from collections import defaultdict
@@ -63,29 +65,16 @@ class Framework:
         self, profile: Profile, handle: Handle, plugins: Mapping[str, type[Plugin]] | None = None, extenders: Sequence[ExtenderPlugin] = ()
     ) -> None:
         built_in = registry()
-        known = {**built_in, **(plugins or {})}
         self.table = handle.table
         self.objects = handle.objects
         self.profile = profile
         self.plugins: list[Plugin] = []
-        self.weights: dict[str, int] = {}
-        for config in profile.plugins:
-            if config.name not in known:
-                raise ValueError(f"profile {profile.scheduler_name!r}: there is no plugin {config.name!r}")
-            if config.name in self.weights:
-                raise ValueError(f"profile {profile.scheduler_name!r}: plugin {config.name!r} is enabled twice")
-            if not 0 <= config.weight <= SCORE_WEIGHT_MAX:
-                raise ValueError(f"profile {profile.scheduler_name!r}: weight {config.weight} of plugin {config.name!r} is out of range")
-            self.weights[config.name] = config.weight or 1
-            self.plugins.append(known[config.name](config.arguments, handle))
-        for plugin in self.plugins:
-            if not type(plugin).__module__.startswith("kubesim."):
-                plugin.checks = PluginChecks(plugin)  # validates what the methods of a user's plugin return
+        self.weights: dict[str, int] = {}  # the score weights, by plugin name
         self._by_extension_point: defaultdict[str, list[Plugin]] = defaultdict(list)
-        for plugin in self.plugins:
-            for point in plugin.extends:
-                self._by_extension_point[point].append(plugin)
-        self.row_results = RowResultCache(handle.table)  # caches the plugins' results for each node
+        self._create_plugins({**built_in, **(plugins or {})}, handle)
+
+        # The plugins of each extension point.
+        self.queue_sort = next(iter(self._plugins_at("queueSort")), None)
         self.pre_enqueue = self._plugins_at("preEnqueue")
         self.pre_filter = self._plugins_at("preFilter")
         # As upstream, some plugins fail at Filter or Score if the profile has disabled their PreFilter or PreScore.
@@ -94,24 +83,50 @@ class Framework:
         self.post_filter = self._plugins_at("postFilter")
         self.pre_score = self._plugins_at("preScore")
         self.score = with_missing_state_errors(self._plugins_at("score"), self.pre_score, SCORE_ERRORS)
-        # Caches the results of the filters and scores that depend only on the Node object.
-        self.verdicts = NodeVerdictCache(handle.table, self.filter, {plugin: self.weights[plugin.name] for plugin in self.score})
-        self.queue_sort = next(iter(self._plugins_at("queueSort")), None)
         self.reserve = self._plugins_at("reserve")
         self.permit = self._plugins_at("permit")
         self.pre_bind = self._plugins_at("preBind")
         self.bind = self._plugins_at("bind")
         self.post_bind = self._plugins_at("postBind")
-        for extender in extenders:  # extenders run after all plugins
+
+        # Caches. ``verdicts`` is for the filters and scores that read only the Node object, and ``row_results`` for any plugin.
+        self.row_results = RowResultCache(handle.table)
+        self.verdicts = NodeVerdictCache(handle.table, self.filter, {plugin: self.weights[plugin.name] for plugin in self.score})
+        self._active_by_features: dict[int, ActivePlugins] = {}
+
+        self.extenders = list(extenders)
+        self._append_extenders(handle)
+        self.custom = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]  # a subclass is custom
+        self.gpu_devices = next((plugin for plugin in self.filter if type(plugin) is GpuDevices), None)
+
+    def _create_plugins(self, classes_by_name: Mapping[str, type[Plugin]], handle: Handle) -> None:
+        """Instantiate the plugins that the profile enables, and index them by extension point. Raises ValueError for a bad profile."""
+        profile = self.profile
+        for config in profile.plugins:
+            if config.name not in classes_by_name:
+                raise ValueError(f"profile {profile.scheduler_name!r}: there is no plugin {config.name!r}")
+            if config.name in self.weights:
+                raise ValueError(f"profile {profile.scheduler_name!r}: plugin {config.name!r} is enabled twice")
+            if not 0 <= config.weight <= SCORE_WEIGHT_MAX:
+                raise ValueError(f"profile {profile.scheduler_name!r}: weight {config.weight} of plugin {config.name!r} is out of range")
+            self.weights[config.name] = config.weight or 1
+            self.plugins.append(classes_by_name[config.name](config.arguments, handle))
+        for plugin in self.plugins:
+            if not type(plugin).__module__.startswith("kubesim."):
+                plugin.checks = PluginChecks(plugin)  # validates what the methods of a user's plugin return
+        for plugin in self.plugins:
+            for point in plugin.extends:
+                self._by_extension_point[point].append(plugin)
+
+    def _append_extenders(self, handle: Handle) -> None:
+        """Make each scheduler extender filter and score like a plugin, after all real plugins."""
+        for extender in self.extenders:
             self.plugins.append(extender)
             self.weights[extender.name] = extender.extender.weight
             for plugins_of_point in (self.pre_filter, self.filter, self.pre_score, self.score):
                 plugins_of_point.append(extender)
-        self.extenders = list(extenders)
-        handle.extenders.extend(found for found in extenders if found not in handle.extenders)
-        self.custom = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]
-        self.gpu_devices = next((plugin for plugin in self.filter if type(plugin) is GpuDevices), None)  # a subclass is custom
-        self._active_by_features: dict[int, ActivePlugins] = {}
+            if extender not in handle.extenders:  # all profiles share the handle
+                handle.extenders.append(extender)
 
     def features(self, pod: PodInfo) -> int:
         """Return the feature bits of the Pod's spec, plus the bits of plugins that the state of the cluster makes relevant to every Pod."""
@@ -122,7 +137,9 @@ class Framework:
             features |= POD_TERMS
         if self.objects.signature_version:  # a Service or an owner may exist, which would give the Pod default spread constraints
             features |= SPREAD
-        return features | IMAGES if self.table.has_images else features
+        if self.table.has_images:  # some node reports images, which ImageLocality scores
+            features |= IMAGES
+        return features
 
     def plugins_for(self, pod: PodInfo) -> ActivePlugins:
         """Return the plugins for a Pod, skipping built-in ones whose ``feature`` the Pod does not use."""
@@ -133,12 +150,26 @@ class Framework:
         return self._active_by_features.get(features) or self._find_active(features)
 
     def _find_active(self, features: int) -> ActivePlugins:
+        """Select the plugins for the Pods with these features, and cache the result."""
+
+        def applicable(plugins: list[Plugin]) -> list[Plugin]:
+            """Keep the custom plugins, and the built-in ones that need no feature bit that the Pods lack."""
+            missing_features = ~features
+            return [plugin for plugin in plugins if not plugin.feature & missing_features or plugin in self.custom]
+
         with_signature = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature]
         after_selection = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
-        points = (self.pre_filter, self.filter, self.score, with_signature, after_selection, self.reserve, self.pre_bind)
-        # Keep a plugin if the Pod has all the feature bits that it needs. Custom plugins are always kept.
-        kept = [[each for each in point if not each.feature & ~features or each in self.custom] for point in points]
-        return self._active_by_features.setdefault(features, ActivePlugins(*kept))
+        active = ActivePlugins(
+            pre_filter=applicable(self.pre_filter),
+            filter=applicable(self.filter),
+            score=applicable(self.score),
+            with_signature=applicable(with_signature),
+            after_selection=applicable(after_selection),
+            reserve=applicable(self.reserve),
+            pre_bind=applicable(self.pre_bind),
+        )
+        self._active_by_features[features] = active
+        return active
 
     def _plugins_at(self, point: str) -> list[Plugin]:
         """The plugins of an extension point, in the profile's order for it."""
@@ -181,9 +212,12 @@ class Framework:
         return False
 
     def only_row(self, pod: PodInfo) -> int:
-        """Return the row of the only node that PreFilter allows, if all filters pass there. Otherwise return -1. O(plugins)."""
-        states: dict[str, Any] = {}
-        names: frozenset[str] | None = None
+        """Return the row of the only node that PreFilter allows, if all filters pass there. Otherwise return -1.
+
+        This is a shortcut for Pods that name their node, as those of a DaemonSet do. It costs O(plugins) instead of O(nodes).
+        """
+        states: dict[str, Any] = {}  # the results of PreFilter, by plugin name
+        names: frozenset[str] | None = None  # the nodes that all plugins so far allow; None means all nodes
         active = self.plugins_for(pod)
         for plugin in active.pre_filter:
             outcome = plugin.pre_filter(pod)
@@ -195,7 +229,10 @@ class Framework:
                     names = outcome.node_names if names is None else names & outcome.node_names
             else:
                 states[plugin.name] = outcome
-        row = self.table.find(next(iter(names))) if names is not None and len(names) == 1 else -1
+        if names is None or len(names) != 1:
+            return -1
+        (node_name,) = names
+        row = self.table.find(node_name)
         if row < 0 or self.extenders:
             return -1
         for plugin in active.filter:
@@ -227,10 +264,11 @@ class Framework:
         The compiled code does the work of ``DefaultBinder`` and of ``GpuDevices``, the plugin that assigns individual GPUs.
         """
         reserves_gpus = any(type(plugin) is GpuDevices for plugin in self.reserve)
-        has_plugins = any(type(plugin) is not GpuDevices for plugin in self.plugins_with(0).after_selection)
+        has_other_plugins_after_selection = any(type(plugin) is not GpuDevices for plugin in self.plugins_with(0).after_selection)
         binders = {type(plugin) for plugin in self.bind} - {GpuDevices}
         has_custom_binding = bool(self.post_bind or self.extenders) or binders != {DefaultBinder}
-        return BindingHooks(self, self.table.gpus if reserves_gpus else None, has_plugins, has_custom_binding)
+        gpus = self.table.gpus if reserves_gpus else None
+        return BindingHooks(self, gpus, has_other_plugins_after_selection, has_custom_binding)
 
     def run_reserve(self, pod: PodInfo, row: int) -> tuple[str, Rejection] | None:
         """Run Reserve. If a plugin rejects the Pod, run Unreserve and return (plugin, rejection)."""
@@ -264,8 +302,11 @@ class Framework:
 
     def run_pre_bind(self, pod: PodInfo, row: int) -> Generator[Any, Any, tuple[str, Rejection] | None] | None:
         """Return a generator that runs the PreBind work of all plugins in sequence, or None if no plugin has any."""
-        plugins = self._plugins_for_binding(pod).pre_bind
-        work = [(plugin.name, steps) for plugin in plugins if (steps := plugin.pre_bind(pod, row)) is not None]
+        work: list[tuple[str, Steps]] = []
+        for plugin in self._plugins_for_binding(pod).pre_bind:
+            steps = plugin.pre_bind(pod, row)  # a generator, or None if the plugin has nothing to do
+            if steps is not None:
+                work.append((plugin.name, steps))
         return _chain_pre_binds(work) if work else None
 
     def run_bind(self, pod: PodInfo, row: int) -> tuple[str, Request]:

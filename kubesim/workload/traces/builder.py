@@ -1,11 +1,13 @@
 """Validate a table of jobs and convert it to a ``Trace``. This is the last step of reading a trace in any file format.
 
-The input is a ``Frame``: a table whose columns are named by the standard fields of ``rows.POD_FIELDS``, such as "arrival" and "cpu".
-Each row is a job. Its number of Pods is in one of two fields. With "instances", the requests are per Pod. With "nodes", they are the job's
-totals, which are split over its Pods. ``frame.headers[field]`` is (the column's title in the file, its unit).
+The input is a ``Frame``: a table with one row per job, whose columns have standard field names such as "arrival" and "cpu". ``build``
+parses each column into an array, applies the user's ``Selection`` (such as a time window), and expands the jobs into Pods.
 
-The suffix of an array names its axes: J jobs, P Pods, R resources. The jobs are in file order until the ``Selection`` (the user's choice of
-jobs, such as a time window) is applied, and in order of arrival afterwards. MISSING marks an empty time, and NEVER an unlimited one.
+A job's number of Pods is in one of two fields. With instances=2 and cpu=5, each of two Pods requests 5 cores. With nodes=2 and cpu=5, the 5
+cores are the job's total, and are split into 3 and 2.
+
+The suffix of an array names its axes: J jobs, P Pods, R resources. Times are in nanoseconds; MISSING marks an empty cell, and NEVER an
+unlimited time.
 """
 
 from collections.abc import Collection
@@ -37,6 +39,7 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
     A *share* is a fraction of one GPU, in thousandths; ``WHOLE`` is a whole GPU. If any job has a share and ``with_share_resource`` is
     set, every GPU request is also made in thousandths, as the extended resource ``SHARE_RESOURCE``.
     """
+    # Parse and validate the columns. The arrays are in file order.
     _resolve_units(frame, context)
     raw_arrival_J = values.times_ns(frame, "arrival")
     arrival_J, origin_ns = _arrivals(frame, raw_arrival_J)
@@ -45,28 +48,31 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
     _warn_of_gaps(frame, duration_J, context.warn)
     amounts, share_J = _amounts(frame, size_J, with_share_resource)
     template_J, templates = _templates(frame, share_J, duration_J == NEVER)
-    # ``factorized`` is (each row's index into a list of texts, that list).
-    owner_J, owners = frame.cells["owner"].factorized if "owner" in frame else (np.zeros(len(frame), np.int64), [""])
-    distinct_owners = {owner: number for number, owner in enumerate(dict.fromkeys(owners))}
+    owner_J, owners = _owners(frame)
     columns = {
         "size_J": size_J,
         "gang_J": gang_J,
         "template_J": template_J,
-        "owner_J": np.array([distinct_owners[owner] for owner in owners])[owner_J],
+        "owner_J": owner_J,
         "line_J": frame.lines,  # its line in the file
         "row_J": np.arange(len(frame)) if frame.origins is None else frame.origins,  # its row in ``frame.others``, the extra columns
         "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
     }
     wait_J = _recorded_waits(frame, raw_arrival_J, selection.warm_start)
     times = Times(arrival_J, wait_J, duration_J, _time_limits(frame), np.zeros(len(frame), np.int64))
-    work = _work(frame, amounts["cpu"], amounts.get(GPU, 0) * WHOLE + share_J, size_J, duration_J)
+    gpu_milli_J = amounts.get(GPU, 0) * WHOLE + share_J
+    work = _work(frame, amounts["cpu"], gpu_milli_J, size_J, duration_J)
+
+    # Select the jobs. ``selected.jobs`` has their row numbers, in order of arrival.
     selected = select(selection, times, size_J, work, origin_ns, frame.source)
     pod_count = int(size_J[selected.jobs].sum())
     if pod_count > PODS_MAX:
         raise ValueError(f"{frame.source}: there are {pod_count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
     # If all jobs are selected in file order, index with a slice, which avoids copying the arrays.
     jobs = slice(None) if np.array_equal(selected.jobs, np.arange(len(frame))) else selected.jobs
-    requests_RP = [_per_pod(name, each[jobs], size_J[jobs], "nodes" in frame) for name, each in amounts.items()]
+
+    # Expand the selected jobs into Pods.
+    requests_RP = [_per_pod(resource, amount_J[jobs], size_J[jobs], is_total="nodes" in frame) for resource, amount_J in amounts.items()]
     skipped = [_skipped_totals(each, context) for each in frame.skipped]
     return Trace.from_columns(
         **{name: column[jobs] for name, column in columns.items()},
@@ -74,7 +80,7 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         nodes=[],
         source=frame.source,
         templates=templates,
-        owners=list(distinct_owners),
+        owners=owners,
         resources=tuple(amounts),
         requests_PR=np.stack(requests_RP, axis=1),
         others=frame.others,
@@ -83,46 +89,73 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
     )
 
 
+def _owners(frame: Frame) -> tuple[Any, list[str]]:
+    """Return each job's index in the list of distinct owners, and that list."""
+    if "owner" not in frame:
+        return np.zeros(len(frame), np.int64), [""]
+    text_index_J, texts = frame.cells["owner"].factorized  # job j has the owner texts[text_index_J[j]]
+    index_by_owner = {owner: index for index, owner in enumerate(dict.fromkeys(texts))}
+    return np.array([index_by_owner[text] for text in texts])[text_index_J], list(index_by_owner)
+
+
+def _unit_of(frame: Frame, field: str) -> str:
+    """Return the unit of the bare numbers in a column, or "" if none was specified."""
+    _, unit = frame.headers[field]
+    return unit
+
+
+def _title_of(frame: Frame, field: str) -> str:
+    """Return a column's header as it is written in the file."""
+    title, _ = frame.headers[field]
+    return title
+
+
 def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] = ("cpu", "memory", "gpu")) -> None:
     """Convert amounts that are fractions of a machine to absolute amounts. Give "start" and "end" the arrival's unit by default."""
-    for field, unit in (("cpu", "m"), ("memory", "b"), ("gpu", "")):
-        if field in fields and field in frame and frame.headers[field][1] == MACHINE:
+    for field, unit in (("cpu", "m"), ("memory", "b"), ("gpu", "")):  # millicores, bytes and GPUs
+        if field in fields and field in frame and _unit_of(frame, field) == MACHINE:
             fractions = frame.numbers(field)
-            frame.require(field, ~(fractions < 0), "0 or more")
-            what = f"{frame.headers[field][0]} is a fraction of a machine"
-            size = context.size(field, frame.source, what) if (fractions > 0).any() else 0
-            scaled = fractions * size  # rounded down, so that fractions that add up to 1 fit one machine
+            frame.require(field, ~(fractions < 0), "0 or more")  # unlike >= 0, this accepts NaN, which is an empty cell
+            reason = f"{_title_of(frame, field)} is a fraction of a machine"
+            machine_size = context.size(field, frame.source, reason) if (fractions > 0).any() else 0
+            scaled = fractions * machine_size
+            # Round cpu and memory down, so that fractions that add up to 1 fit one machine. The 1e-12 absorbs floating-point error.
             frame.set(field, scaled.round(3) if field == "gpu" else np.floor(scaled * (1 + 1e-12)), unit)
     for field in ("start", "end"):  # they are on the same clock as the arrival
-        if field in frame and not frame.headers[field][1]:
-            frame.headers[field] = (frame.headers[field][0], frame.headers["arrival"][1])
+        if field in frame and not _unit_of(frame, field):
+            frame.headers[field] = (_title_of(frame, field), _unit_of(frame, "arrival"))
 
 
 def _arrivals(frame: Frame, times_J: Any) -> tuple[Any, int]:
     """Return the arrivals relative to the trace's time 0, and the time in the file that corresponds to time 0."""
     frame.require("arrival", times_J != MISSING, "the time at which the Pod arrives (remove this row if it holds totals)")
     first_ns = int(times_J.min())
-    origin_ns = 0 if 0 <= first_ns <= SPAN_NS_MAX else first_ns
+    are_relative = 0 <= first_ns <= SPAN_NS_MAX  # otherwise they are timestamps, and the first arrival becomes time 0
+    origin_ns = 0 if are_relative else first_ns
     if origin_ns >= TIME_NS_MAX:
         raise frame.row(0).error("arrival", "seconds; for milliseconds, name the column arrival_ms or map it with a unit")
     frame.require("arrival", times_J <= origin_ns + SPAN_NS_MAX, "a time within 10 years of the start")
     # Reject times that look like a spreadsheet's dates, which are fractional numbers of days.
-    are_days = DAY_NUMBERS[0] <= first_ns // SECOND and times_J.max() // SECOND < DAY_NUMBERS[1] and (times_J % MILLISECOND).any()
-    if are_days and not frame.headers["arrival"][1] and frame.row(0).number("arrival") is not None:
+    first_day, last_day = DAY_NUMBERS
+    are_in_day_range = first_day <= first_ns // SECOND and times_J.max() // SECOND < last_day
+    look_like_days = are_in_day_range and (times_J % MILLISECOND).any()  # some have more than three decimals
+    if look_like_days and not _unit_of(frame, "arrival") and frame.row(0).number("arrival") is not None:
         raise frame.row(0).error("arrival", "a timestamp in place of a spreadsheet's day number; for seconds, name the column arrival_s")
     return times_J - origin_ns, origin_ns
 
 
 def _durations(frame: Frame, arrival_J: Any) -> Any:
     """Return each job's duration, or NEVER. A missing one is the end minus the start, or minus the arrival if there is no start."""
-    duration_J, expected = values.times_ns(frame, "duration"), "a run time from 0 to 10 years"
+    expected = "a run time from 0 to 10 years"
+    duration_J = values.times_ns(frame, "duration")
     frame.require("duration", (duration_J == MISSING) | ((duration_J >= 0) & (duration_J <= SPAN_NS_MAX)), expected)
     if "end" in frame and (duration_J == MISSING).any():
         start_J, end_J = values.times_ns(frame, "start"), values.times_ns(frame, "end")
-        span_J = end_J - np.where((start_J == MISSING) | (start_J == 0), arrival_J, start_J)
-        is_used_J = (duration_J == MISSING) & (end_J != MISSING)
-        frame.require("end", ~is_used_J | ((span_J >= 0) & (span_J <= SPAN_NS_MAX)), expected)
-        duration_J = np.where(is_used_J, span_J, duration_J)
+        lacks_start_J = (start_J == MISSING) | (start_J == 0)
+        span_J = end_J - np.where(lacks_start_J, arrival_J, start_J)
+        uses_span_J = (duration_J == MISSING) & (end_J != MISSING)
+        frame.require("end", ~uses_span_J | ((span_J >= 0) & (span_J <= SPAN_NS_MAX)), expected)
+        duration_J = np.where(uses_span_J, span_J, duration_J)
     return np.where(duration_J == MISSING, NEVER, duration_J)
 
 
@@ -136,7 +169,7 @@ def _time_limits(frame: Frame) -> Any:
 def _sizes(frame: Frame) -> tuple[Any, Any]:
     """Return the number of Pods of each job, and whether they are a gang, which must start together."""
     if "nodes" in frame and "instances" in frame:
-        titles = " and ".join(repr(frame.headers[field][0]) for field in ("instances", "nodes"))
+        titles = " and ".join(repr(_title_of(frame, field)) for field in ("instances", "nodes"))
         raise ValueError(f"{frame.source}: columns {titles} both give the number of Pods; expected one")
     size_J = values.integers(frame, "nodes" if "nodes" in frame else "instances", 1, PODS_MAX, default=1)
     is_gang = frame.convert(["gang"], lambda row: trace_cells.flag(row, "gang", "nodes" in frame), bool)
@@ -157,6 +190,7 @@ def _amounts(frame: Frame, size_J: Any, with_share_resource: bool) -> tuple[dict
     share_J = milli_J % WHOLE
     if "nodes" in frame:
         frame.require("gpu", (share_J == 0) | (size_J == 1), "whole GPUs, since they are split over several nodes")
+    # A column whose name has a slash, such as example.com/fpga, is an extended resource.
     extended = {field: values.integers(frame, field, 0, trace_cells.AMOUNT_MAX) for field in sorted(frame.cells) if "/" in field}
     uses_share_resource = bool(with_share_resource and share_J.any())
     extended |= {GPU: milli_J // WHOLE, SHARE_RESOURCE: milli_J * uses_share_resource}  # a resource that is 0 for all jobs is dropped below
@@ -167,9 +201,10 @@ def _amounts(frame: Frame, size_J: Any, with_share_resource: bool) -> tuple[dict
 def _templates(frame: Frame, share_J: Any, is_endless_J: Any) -> tuple[Any, list[Template]]:
     """Return each job's index in the list of distinct Pod templates, and that list."""
     base_J, bases = frame.distinct(trace_rows.TEMPLATE_FIELDS, trace_rows.pod_template)
+    # Jobs share a template if they have the same base (namespace, labels and spec), GPU share and restart policy.
     template_J, first_rows = combinations([base_J, share_J, is_endless_J], len(frame))
     templates = []
-    for row in first_rows:
+    for row in first_rows:  # the first job of each template
         namespace, labels, spec = bases[base_J[row]]
         labels = {**labels, SHARE_LABEL: str(share_J[row])} if share_J[row] else labels
         templates.append(Template(namespace, labels, {**spec, "restartPolicy": "Always" if is_endless_J[row] else "Never"}))
@@ -181,21 +216,34 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
     if "name" not in frame:
         return np.arange(1, len(frame) + 1)
     names = values.names(frame, "name")
-    # The Pods of a job "a" are named "a.0", "a.1" and so on, which may collide with the name of another job.
-    has_suffixes = size_J.max() > 1 and "." in "".join(names)
-    if has_suffixes or len(set(names)) < len(names):
+    may_equal_pod_name = size_J.max() > 1 and "." in "".join(names)
+    has_duplicates = len(set(names)) < len(names)
+    if may_equal_pod_name or has_duplicates:
         _disambiguate_names(frame, names)
-        rows: dict[tuple[str, str], int] = {}
         keys = [(namespaces[template], name) for template, name in zip(template_J.tolist(), names)]
-        for row, key in enumerate(keys):
-            if rows.setdefault(key, row) != row:
-                raise frame.row(row).error("name", f"a name that differs from the one at {frame.location(rows[key])}")
-        for row, (namespace, name) in enumerate(keys if has_suffixes else ()):
-            job, _, index = name.rpartition(".")
-            other = rows.get((namespace, job)) if index.isdecimal() else None  # the row of the job that may have a Pod of this name
-            if other is not None and size_J[other] > max(int(index), 1):
-                raise frame.row(row).error("name", f"a name that differs from those of the Pods of {frame.location(other)}")
+        row_by_key = _index_unique_names(frame, keys)
+        if may_equal_pod_name:
+            _reject_names_of_pods(frame, row_by_key, size_J)
     return np.array(names, bytes)
+
+
+def _index_unique_names(frame: Frame, keys: list[tuple[str, str]]) -> dict[tuple[str, str], int]:
+    """Return the row of each (namespace, name). Raises ValueError for a duplicate."""
+    row_by_key: dict[tuple[str, str], int] = {}
+    for row, key in enumerate(keys):
+        if key in row_by_key:
+            raise frame.row(row).error("name", f"a name that differs from the one at {frame.location(row_by_key[key])}")
+        row_by_key[key] = row
+    return row_by_key
+
+
+def _reject_names_of_pods(frame: Frame, row_by_key: dict[tuple[str, str], int], size_J: Any) -> None:
+    """Raise ValueError if a job is named like a Pod of another job. If job "a" has several Pods, they are "a.0", "a.1" and so on."""
+    for (namespace, name), row in row_by_key.items():
+        other_job, _, pod_index = name.rpartition(".")
+        other_row = row_by_key.get((namespace, other_job)) if pod_index.isdecimal() else None
+        if other_row is not None and size_J[other_row] > max(int(pod_index), 1):
+            raise frame.row(row).error("name", f"a name that differs from those of the Pods of {frame.location(other_row)}")
 
 
 def _disambiguate_names(frame: Frame, names: list[str]) -> None:
@@ -212,7 +260,8 @@ def _recorded_waits(frame: Frame, arrival_J: Any, is_needed: bool) -> Any:
     try:
         if "recorded_wait" in frame or "start" not in frame:
             return np.clip(values.times_ns(frame, "recorded_wait"), 0, SPAN_NS_MAX)
-        return np.minimum(np.maximum(values.times_ns(frame, "start"), arrival_J) - arrival_J, SPAN_NS_MAX)
+        start_J = np.maximum(values.times_ns(frame, "start"), arrival_J)  # a missing or too early start counts as no wait
+        return np.minimum(start_J - arrival_J, SPAN_NS_MAX)
     except ValueError:
         if is_needed:
             raise
@@ -237,7 +286,8 @@ def _skipped_totals(skipped: SkippedRows, context: ReadContext) -> WorkTotals:
             seconds = values.seconds(frame, "end") - values.seconds(frame, "start" if "start" in frame else "arrival")
         size_J = np.nan_to_num(np.maximum(frame.numbers("instances"), 0)) if "instances" in frame else np.ones(len(frame))
         gpu_milli_J = np.nan_to_num(frame.numbers("gpu")) * WHOLE
-        return _work(frame, values.amounts(frame, "cpu"), gpu_milli_J, size_J, np.nan_to_num(seconds) * SECOND).totals(skipped.reason)
+        duration_J = np.nan_to_num(seconds) * SECOND
+        return _work(frame, values.amounts(frame, "cpu"), gpu_milli_J, size_J, duration_J).totals(skipped.reason)
     except ValueError:
         return WorkTotals(skipped.reason, skipped.rows, None, None)
 
@@ -247,8 +297,13 @@ def _per_pod(resource: str, amount_J: Any, size_J: Any, is_total: bool) -> Any:
     if not is_total:
         return amount_J if size_J.max() == 1 else np.repeat(amount_J, size_J)
     unit = WHOLE if resource == SHARE_RESOURCE else SPLIT_UNITS.get(resource, 1)
-    is_whole_J = (amount_J % unit == 0) & ((amount_J >= unit * size_J) | (resource == SHARE_RESOURCE))
-    unit_J = np.where(is_whole_J, unit, 1)
+    # Split in whole units, such as cores, unless that would leave a Pod with nothing. Whole GPUs are never divided.
+    has_enough_units_J = (amount_J >= unit * size_J) | (resource == SHARE_RESOURCE)
+    unit_J = np.where((amount_J % unit == 0) & has_enough_units_J, unit, 1)
     units_per_pod_J, remainder_J = np.divmod(amount_J // unit_J, size_J)
-    index_P = np.arange(size_J.sum()) - np.repeat(size_J.cumsum() - size_J, size_J)  # each Pod's index within its job
-    return (np.repeat(units_per_pod_J, size_J) + (index_P < np.repeat(remainder_J, size_J))) * np.repeat(unit_J, size_J)
+    # np.repeat(x_J, size_J) gives each Pod the value of its job.
+    first_pod_J = size_J.cumsum() - size_J
+    index_in_job_P = np.arange(size_J.sum()) - np.repeat(first_pod_J, size_J)
+    gets_extra_unit_P = index_in_job_P < np.repeat(remainder_J, size_J)
+    units_P = np.repeat(units_per_pod_J, size_J) + gets_extra_unit_P
+    return units_P * np.repeat(unit_J, size_J)

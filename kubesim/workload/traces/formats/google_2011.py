@@ -1,9 +1,10 @@
 """Read the task events of Google's 2011 cluster trace. Each task becomes a job with one Pod.
 
-``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
-have kubesim's standard field names, such as "arrival" and "cpu".
+The file has one row per event, so ``read`` sorts the events by task and time, and reduces each task's events to one row. For example, a
+task with SUBMIT at 0 s, SCHEDULE at 5 s, EVICT at 8 s, SCHEDULE at 10 s and FINISH at 30 s arrives at 0 s and has a duration of 20 s. The
+result is a ``Frame``: a table of jobs whose columns have kubesim's standard field names, such as "arrival" and "cpu".
 
-An array with the suffix ``_E`` has one entry per event, sorted by task and then by time. One with ``_J`` has one entry per task (job).
+The suffix of an array says what it has an entry for: ``_E`` each sorted event, ``_R`` each run of a task, and ``_J`` each task (job).
 """
 
 from typing import Any
@@ -32,8 +33,10 @@ AFTER_END_US = 9e18  # events after the end of the trace have the timestamp 2^63
 def matches(content: Content) -> bool:
     """Whether the first row is a task event."""
     _, cells = content.first_row()
-    # The cells 0, 2, 3 and 5 are the time, job, task and event type.
-    return len(cells) == len(HEADER) and all(cells[index].isdecimal() for index in (0, 2, 3, 5)) and int(cells[5]) <= UPDATE_RUNNING
+    if len(cells) != len(HEADER):
+        return False
+    row = dict(zip(HEADER, cells))
+    return all(row[field].isdecimal() for field in ("time", "job", "task", "event")) and int(row["event"]) <= UPDATE_RUNNING
 
 
 def read(content: Content, context: ReadContext) -> ParsedJobs:
@@ -47,35 +50,55 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     job, task = frame.numbers("job"), frame.numbers("task")
     for field, numbers in (("time", time_us), ("job", job), ("task", task), ("event", event)):
         frame.require(field, numbers >= 0, "a whole number")
-    order = np.lexsort((time_us, task, job))
-    is_first_E = (np.diff(job[order], prepend=-1) != 0) | (np.diff(task[order], prepend=-1) != 0)  # whether it is its task's first event
-    first_J = np.flatnonzero(is_first_E)  # the position of each task's first event
+
+    # Sort the events by job, task and time, and find where each task's events begin.
+    row_E = np.lexsort((time_us, task, job))  # each sorted event's row in the frame
+    is_first_E = (np.diff(job[row_E], prepend=-1) != 0) | (np.diff(task[row_E], prepend=-1) != 0)  # the job or task id changes here
+    first_event_J = np.flatnonzero(is_first_E)
     task_E = is_first_E.cumsum() - 1  # the tasks, numbered from 0
-    seconds_E = np.maximum(time_us[order] - START_US, 0) / 1e6
-    duration_J = _durations(task_E, event[order], np.where(time_us[order] > AFTER_END_US, np.inf, seconds_E))
-    has_requests_E = ~np.isnan(frame.numbers("cpu"))[order]
+
+    seconds_E = np.maximum(time_us[row_E] - START_US, 0) / 1e6
+    is_after_end_E = time_us[row_E] > AFTER_END_US
+    duration_J = _durations(task_E, event[row_E], np.where(is_after_end_E, np.inf, seconds_E))
+
     # Keep one row per task: its last event that has requests, or else its first event.
-    last_with_requests_J = np.maximum.reduceat(np.arange(len(order)) * has_requests_E, first_J)
-    frame.keep(order[np.maximum(last_with_requests_J, first_J)])
-    frame.skipped.append(SkippedRows("further events of tasks", len(order) - len(first_J), None))
-    frame.set("arrival", seconds_E[first_J])
-    frame.set("duration", np.where(np.isinf(duration_J), np.nan, duration_J))
-    frame.skip(np.isnan(duration_J) | (time_us[order][first_J] > AFTER_END_US), "tasks that were never scheduled", context.warn)
+    has_requests_E = ~np.isnan(frame.numbers("cpu"))[row_E]
+    position_or_zero_E = np.where(has_requests_E, np.arange(len(row_E)), 0)
+    last_with_requests_J = np.maximum.reduceat(position_or_zero_E, first_event_J)  # the maximum over each task's events
+    frame.keep(row_E[np.maximum(last_with_requests_J, first_event_J)])
+    frame.skipped.append(SkippedRows("further events of tasks", len(row_E) - len(first_event_J), None))
+
+    frame.set("arrival", seconds_E[first_event_J])
+    frame.set("duration", np.where(np.isinf(duration_J), np.nan, duration_J))  # a task that never ended gets an empty cell
+    frame.skip(np.isnan(duration_J) | is_after_end_E[first_event_J], "tasks that were never scheduled", context.warn)
     return ParsedJobs(_with_names_and_labels(frame, context))
 
 
 def _durations(task_E: Any, event_E: Any, seconds_E: Any) -> Any:
-    """Each task's run time: NaN if it never ran, and infinite if it never ended."""
+    """Return each task's run time in seconds: NaN if it never ran, and infinite if it never ended."""
     task_count = task_E[-1] + 1
-    changes = np.flatnonzero((event_E >= SCHEDULE) & (event_E <= LOST) & np.isfinite(seconds_E))  # the events that start or end a run
-    task_E, event_E, seconds_E = task_E[changes], event_E[changes], seconds_E[changes]
-    run_starts = np.flatnonzero(event_E == SCHEDULE)
-    has_end = (np.diff(task_E, append=-1) == 0)[run_starts]  # the next event belongs to the same task
-    run_seconds = np.where(has_end, np.roll(seconds_E, -1)[run_starts], np.inf) - seconds_E[run_starts]
-    # A run is wasted if it ends in an eviction and the task runs again.
-    is_wasted = has_end & (np.roll(event_E, -1)[run_starts] == EVICT) & (np.diff(task_E[run_starts], append=-1) == 0)
-    totals = np.bincount(task_E[run_starts], np.where(is_wasted, 0, run_seconds), task_count)
-    return np.where(np.bincount(task_E[run_starts], minlength=task_count) > 0, totals, np.nan)
+    # Keep only the events that start or end a run. A run then lasts from a SCHEDULE event to the task's next event.
+    starts_or_ends_run_E = (event_E >= SCHEDULE) & (event_E <= LOST) & np.isfinite(seconds_E)
+    task_E, event_E, seconds_E = task_E[starts_or_ends_run_E], event_E[starts_or_ends_run_E], seconds_E[starts_or_ends_run_E]
+
+    start_event_R = np.flatnonzero(event_E == SCHEDULE)
+    task_R = task_E[start_event_R]
+    has_end_R = _equals_next(task_E)[start_event_R]  # the next event belongs to the same task
+    next_seconds_R = np.roll(seconds_E, -1)[start_event_R]  # np.roll(x, -1)[i] is x[i + 1], wrapping around at the end
+    next_event_R = np.roll(event_E, -1)[start_event_R]
+    length_R = np.where(has_end_R, next_seconds_R, np.inf) - seconds_E[start_event_R]
+
+    is_evicted_R = has_end_R & (next_event_R == EVICT)
+    is_restarted_R = _equals_next(task_R)
+    counted_length_R = np.where(is_evicted_R & is_restarted_R, 0, length_R)
+    total_J = np.bincount(task_R, weights=counted_length_R, minlength=task_count)  # the sum per task
+    run_count_J = np.bincount(task_R, minlength=task_count)
+    return np.where(run_count_J > 0, total_J, np.nan)
+
+
+def _equals_next(tasks: Any) -> Any:
+    """Return whether each task number equals the next one in the array. The last result is False."""
+    return np.diff(tasks, append=-1) == 0
 
 
 def _with_names_and_labels(frame: Frame, context: ReadContext) -> Frame:

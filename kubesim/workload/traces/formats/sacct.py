@@ -1,14 +1,19 @@
-"""Read Slurm's accounting records, as ``sacct --parsable2`` prints them. Each job becomes a gang (Pods that start together) of one
-Pod per node.
+"""Read Slurm's accounting records, as ``sacct --parsable2`` prints them:
 
-``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
-have kubesim's standard field names, such as "arrival" and "cpu". A field whose name starts with "asked_" has what the job requested, as
-opposed to what it was allocated. TRES and GRES are Slurm's lists of trackable and generic resources.
+    JobID|Submit|Elapsed|AllocTRES
+    42|2024-03-01T08:00:00|01:30:00|cpu=16,mem=64G,node=2,gres/gpu=4
+
+This job becomes a gang of two Pods (one per node, starting together) that have 16 cores, 64 GiB and 4 GPUs between them. TRES and GRES are
+Slurm's lists of trackable and generic resources.
+
+``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns have
+kubesim's standard field names, such as "arrival" and "cpu". Fields named "asked_*" have requested rather than allocated amounts.
 """
 
 import re
 from collections.abc import Iterator, Sequence
 from itertools import combinations_with_replacement, islice, pairwise
+from typing import Any
 
 import numpy as np
 
@@ -95,8 +100,11 @@ def _rows(content: Content, skipped_lines: int) -> Iterator[tuple[int, list[str]
     header: list[str] = []
     for number, line in islice(enumerate(text_lines(content.text), 1), skipped_lines, None):
         cells = line.rstrip("\n").split("|")
-        header = header or list(map(header_key, cells))
-        yield number, _rejoin_free_text(cells, header, f"{content.name}:{number}") if len(cells) > len(header) else cells
+        if not header:
+            header = list(map(header_key, cells))
+        if len(cells) > len(header):
+            cells = _rejoin_free_text(cells, header, f"{content.name}:{number}")
+        yield number, cells
 
 
 def _rejoin_free_text(cells: list[str], header: Sequence[str], where: str) -> list[str]:
@@ -107,12 +115,15 @@ def _rejoin_free_text(cells: list[str], header: Sequence[str], where: str) -> li
     """
     free_text_columns = [index for index, title in enumerate(header) if title in FREE_TEXT]
     fields = {index: _FIELDS[title] for index, title in enumerate(header) if title in _FIELDS}
-    choices = list(islice(combinations_with_replacement(free_text_columns, len(cells) - len(header)), SPLITS_MAX))
-    plausible_rows = {}
+    patterns = {index: _CELL_PATTERNS[field] for index, field in fields.items() if field in _CELL_PATTERNS}
+    surplus_bar_count = len(cells) - len(header)
+    choices = list(islice(combinations_with_replacement(free_text_columns, surplus_bar_count), SPLITS_MAX))
+    plausible_rows = {}  # keyed by the cells that kubesim reads, so that rows which differ only in other cells count as one
     for extra_bars in choices:  # for each surplus bar, the index of the column that contains it
-        rest = iter(cells)
-        row = ["|".join(islice(rest, 1 + extra_bars.count(index))) for index in range(len(header))]
-        if len(choices) == 1 or all(_CELL_PATTERNS[name].fullmatch(row[index]) for index, name in fields.items() if name in _CELL_PATTERNS):
+        # Each column takes the next cell, and one more for each bar that it contains.
+        remaining_cells = iter(cells)
+        row = ["|".join(islice(remaining_cells, 1 + extra_bars.count(index))) for index in range(len(header))]
+        if len(choices) == 1 or all(pattern.fullmatch(row[index]) for index, pattern in patterns.items()):
             plausible_rows[tuple(row[index] for index in fields)] = row
     if len(plausible_rows) > 1 or len(choices) == SPLITS_MAX:
         advice = "export with --delimiter=';', or with one such column"
@@ -124,7 +135,7 @@ def _grid(content: Content) -> Grid:
     if _is_fixed_width(content):
         raise ValueError(f"{content.name}:1: this is sacct's fixed-width output, which cuts values off; expected that of {COMMAND}")
     skipped_lines, separator = content.find_header(FALLBACKS)
-    if separator != "|" or content.head[skipped_lines].startswith('"'):
+    if separator != "|" or content.head[skipped_lines].startswith('"'):  # ordinary CSV, which needs no repair
         return content.grid(FALLBACKS)
     return from_chunks(chunked(_rows(content, skipped_lines)), content.name, separator)
 
@@ -132,29 +143,49 @@ def _grid(content: Content) -> Grid:
 def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the jobs that started. Job steps are left out, since they are parts of jobs."""
     frame = to_frame(_grid(content), LAYOUT, context.warn, context.mapping)
-    if "name" in frame:
-        is_step = np.array(["." in name for name in frame.cells["name"].texts()])
-        if is_step.any():
-            frame.skip(is_step, "steps, whose JobID has a point", lambda _: None, are_parts=True)
-    has_start = "start" in frame
-    for field in [each for each in ("start", "end", "duration", "time_limit") if each in frame]:
-        frame.set(field, [_time_text(text) for text in frame.cells[field].texts()], frame.headers[field][1])
-    is_waiting = frame.convert(["state"], lambda row: row.cells.get("state", "").startswith(("PENDING", "PD")), bool)
-    is_waiting |= frame.texts("node_list") == "None assigned"  # cancelled while queued; some Slurm versions still record a start
-    frame.drop("node_list")
-    frame.skip(is_waiting | (has_start & (frame.texts("start") == "")), "jobs that never started", context.warn)
+    _skip_job_steps(frame)
+    _normalise_times(frame)
+    _skip_jobs_that_never_started(frame, context)
     if "end" in frame and "duration" in frame:
         frame.warn_about_rows(frame.texts("end") == "", "the job was still running, and ends after its elapsed time", context.warn)
     _warn_of_other_resources(frame, context)
     _set_amounts(frame)
     frame.skip(~(frame.numbers("cpu") > 0), "jobs that were given no CPU", context.warn)
     if "time_limit" in frame:
-        span = values.seconds(frame, "end") - values.seconds(frame, "start" if has_start else "arrival")
-        run = values.seconds(frame, "duration") if "duration" in frame else span
-        set_time_limits(frame, run, values.seconds(frame, "time_limit"), context.warn)
+        set_time_limits(frame, _run_seconds(frame), values.seconds(frame, "time_limit"), context.warn)
     set_labels(frame, ("partition", "qos"))
     deduplicate_names(frame)
     return ParsedJobs(frame)
+
+
+def _skip_job_steps(frame: Frame) -> None:
+    """Drop the rows with a JobID such as 42.batch or 42.0, without a warning."""
+    if "name" in frame:
+        is_step = np.array(["." in name for name in frame.cells["name"].texts()])
+        if is_step.any():
+            frame.skip(is_step, "steps, whose JobID has a point", lambda _: None, are_parts=True)
+
+
+def _skip_jobs_that_never_started(frame: Frame, context: ReadContext) -> None:
+    never_started = frame.convert(["state"], lambda row: row.cells.get("state", "").startswith(("PENDING", "PD")), bool)
+    never_started |= frame.texts("node_list") == "None assigned"  # cancelled while queued; some Slurm versions still record a start
+    frame.drop("node_list")
+    if "start" in frame:
+        never_started |= frame.texts("start") == ""
+    frame.skip(never_started, "jobs that never started", context.warn)
+
+
+def _run_seconds(frame: Frame) -> Any:
+    """Return how long each job ran: its elapsed time, or without that column the time from its start (or submission) to its end."""
+    start_to_end = values.seconds(frame, "end") - values.seconds(frame, "start" if "start" in frame else "arrival")
+    return values.seconds(frame, "duration") if "duration" in frame else start_to_end
+
+
+def _normalise_times(frame: Frame) -> None:
+    for field in ("start", "end", "duration", "time_limit"):
+        if field in frame:
+            _, unit = frame.headers[field]
+            frame.set(field, [_time_text(text) for text in frame.cells[field].texts()], unit)
 
 
 def _time_text(text: str) -> str:
@@ -169,15 +200,18 @@ def _warn_of_other_resources(frame: Frame, context: ReadContext) -> None:
         names = (part.partition("=")[0] for part in row.cells.get("allocated", row.cells.get("requested", "")).split(","))
         return {name.partition(":")[0] for name in names if name and not name.startswith(UNREPORTED_TRES)}
 
-    codes, found = frame.distinct(("allocated", "requested"), unmodelled_resources)
-    for name in sorted(set().union(*found)):
-        frame.warn_about_rows(np.array([name in each for each in found])[codes], f"requests of {name} are not modelled", context.warn)
+    # Equal cells are parsed once. Row i has the resources name_sets[set_index[i]].
+    set_index, name_sets = frame.distinct(("allocated", "requested"), unmodelled_resources)
+    for name in sorted(set().union(*name_sets)):
+        row_has_resource = np.array([name in names for names in name_sets])[set_index]
+        frame.warn_about_rows(row_has_resource, f"requests of {name} are not modelled", context.warn)
 
 
 def _set_amounts(frame: Frame) -> None:
     """Set the fields "nodes", "cpu", "gpu" and "memory" to each job's totals."""
     fields = ("cpu", "nodes", "slurm_memory", "allocated", "requested", "gres", "asked_cpu", "asked_nodes", "asked_gres")
-    for field, totals in zip(("nodes", "cpu", "gpu", "memory"), frame.convert(fields, _totals).T):
+    columns = frame.convert(fields, _totals).T  # transposed, to get one array for each of the four results of ``_totals``
+    for field, totals in zip(("nodes", "cpu", "gpu", "memory"), columns):
         if field in fields or field not in frame:  # keep a "gpu" or "memory" column that the user has mapped
             frame.set(field, totals, "b" if field == "memory" else "")
 
@@ -187,17 +221,30 @@ def _totals(row: Row) -> tuple[float, float, float, float]:
     allocated, requested = _resources(row, "allocated"), _resources(row, "requested")
     nodes = max(_count(row, "nodes") or allocated.get("node") or _count(row, "asked_nodes") or requested.get("node", 1), 1)
     cores = _count(row, "cpu") or allocated.get("cpu") or _count(row, "asked_cpu") or requested.get("cpu", 0)
-    gpus = _gpus(allocated) or _gres_gpus(row, "gres") or (0 if allocated else _gpus(requested)) or nodes * _gres_gpus(row, "asked_gres")
-    memory, per = _amount(row, "slurm_memory", row.cells.get("slurm_memory", "0"), "M")
-    memory_bytes = (allocated or requested).get("mem") or memory * {"c": cores, "n": nodes}.get(per, 1)
-    return nodes, cores, gpus, min(memory_bytes, trace_cells.AMOUNT_MAX + 1)
+
+    gpus = _gpus(allocated) or _gres_gpus(row, "gres")
+    if not gpus and not allocated:
+        gpus = _gpus(requested)
+    if not gpus:
+        gpus = nodes * _gres_gpus(row, "asked_gres")
+
+    # ReqMem, which is used if the TRES list has no memory, may be per core (4Gc) or per node (4Gn).
+    req_mem_bytes, per = _amount(row, "slurm_memory", row.cells.get("slurm_memory", "0"), "M")
+    multiplier = {"c": cores, "n": nodes}.get(per, 1)
+    tres = allocated or requested
+    memory_bytes = tres.get("mem") or req_mem_bytes * multiplier
+    return nodes, cores, gpus, min(memory_bytes, trace_cells.AMOUNT_MAX + 1)  # capped just above the valid range
 
 
 def _resources(row: Row, field: str) -> dict[str, float]:
     """Parse a TRES list such as cpu=8,mem=160G, and return the resources that kubesim models."""
-    pairs = (part.partition("=")[::2] for part in row.cells.get(field, "").split(","))
-    modelled = ((name, text) for name, text in pairs if name in ("cpu", "node", "mem", "gres/gpu") or name.startswith("gres/gpu:"))
-    return {name: _amount(row, field, text, "M" if name == "mem" else "")[0] for name, text in modelled}
+    amounts: dict[str, float] = {}
+    for item in row.cells.get(field, "").split(","):
+        name, _, text = item.partition("=")
+        if name in ("cpu", "node", "mem", "gres/gpu") or name.startswith("gres/gpu:"):
+            default_unit = "M" if name == "mem" else ""
+            amounts[name], _ = _amount(row, field, text, default_unit)
+    return amounts
 
 
 def _count(row: Row, field: str) -> float:
@@ -207,6 +254,7 @@ def _count(row: Row, field: str) -> float:
 
 
 def _gpus(amounts: dict[str, float]) -> float:
+    """Return the GPUs in a parsed TRES list: the total gres/gpu, or else the sum over models such as gres/gpu:a100."""
     return amounts.get("gres/gpu", sum(amount for name, amount in amounts.items() if name.startswith("gres/gpu:")))
 
 
@@ -220,5 +268,5 @@ def _amount(row: Row, field: str, text: str, unit: str = "") -> tuple[float, str
     if (parts := _AMOUNT.fullmatch(text)) is None:
         raise row.error(field, "an amount as sacct writes it, such as 4, 8G or cpu=8,mem=160G")
     number, suffix, per = parts.groups()
-    exponent = " KMGTP".index(suffix or unit or " ")
+    exponent = " KMGTP".index(suffix or unit or " ")  # no suffix is 0, K is 1, M is 2, ...
     return float(number) * 1024**exponent, per

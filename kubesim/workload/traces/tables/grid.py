@@ -1,7 +1,11 @@
 """Split CSV text, or a table in memory, into a ``Grid``: a header and columns of unparsed cells.
 
 The CSV reader tolerates what people and spreadsheets write: any common separator, a title above the header, blank rows, comments and
-repeated headers. It works on chunks of rows, so that a large file never exists as one string per cell.
+repeated headers. It has two steps. ``_text_chunks`` splits the text into chunks of rows, and ``from_chunks`` finds the header, drops the
+rows that are not data, and collects the columns.
+
+To save memory, a large file never exists as one string per cell. Each column of a chunk is a single string, with its cells joined by NUL
+(``JOINER``). For example, the rows "a,1" and "b,2" are stored as the columns "a<NUL>b" and "1<NUL>2".
 """
 
 import csv
@@ -19,8 +23,8 @@ from kubesim.workload.traces.csv_rows import ROWS_MAX
 from kubesim.workload.traces.tables.cells import CHUNK_ROWS, JOINER, Cells
 
 BLOCK_CHARACTERS = 1 << 14
-_TOTALS = r"(?i:(grand |sub-?)?totals?|sum|summe|gesamt|average)"
-_TOTAL = re.compile(rf"{_TOTALS}(:.*| .*)?")
+_TOTALS_WORD = r"(?i:(grand |sub-?)?totals?|sum|summe|gesamt|average)"
+_TOTALS_CELL = re.compile(rf"{_TOTALS_WORD}(:.*| .*)?")  # the first cell of a spreadsheet's totals row, such as "Total: 12 jobs"
 
 
 class _Columns(NamedTuple):
@@ -50,7 +54,8 @@ def text_lines(text: str, first: int = 0) -> Iterator[str]:
     def blocks() -> Iterator[Iterable[str]]:
         start = first
         while start < len(text):
-            end = text.find("\n", start + BLOCK_CHARACTERS) + 1 or len(text)
+            newline = text.find("\n", start + BLOCK_CHARACTERS)  # a block ends with a whole line
+            end = len(text) if newline < 0 else newline + 1
             yield io.StringIO(text[start:end])
             start = end
 
@@ -67,45 +72,57 @@ def _text_chunks(text: str, source: str, separator: str, lines_before: int) -> I
 
     Regular lines are split by fast Cython code. From the first chunk with a quote on, ``csv`` is used, since a row may then span lines.
     """
-    read = partial(csv.reader, delimiter=separator, skipinitialspace=True, strict=True)
+    csv_reader = partial(csv.reader, delimiter=separator, skipinitialspace=True, strict=True)
     start, _ = skip_lines(text, 0, lines_before)
     while start < len(text):
-        end, count = skip_lines(text, start, CHUNK_ROWS)
+        end, line_count = skip_lines(text, start, CHUNK_ROWS)
         lines = text[start:end]
         if '"' in lines:
-            yield from _csv_chunks(read(text_lines(text, start)), source, lines_before)
+            yield from _csv_chunks(csv_reader(text_lines(text, start)), source, lines_before)
             return
-        if len(lines) <= csv.field_size_limit() and (joined := split_columns(lines, separator)):
-            yield lines_before + 1 + np.arange(count), _Columns(joined)
+        may_have_oversized_cell = len(lines) > csv.field_size_limit()  # ``csv`` reports such a cell
+        joined = None if may_have_oversized_cell else split_columns(lines, separator)  # None for irregular lines
+        if joined:
+            line_numbers = lines_before + 1 + np.arange(line_count)
+            yield line_numbers, _Columns(joined)
         else:
-            yield from _csv_chunks(read(text_lines(lines)), source, lines_before)
-        start, lines_before = end, lines_before + count
+            yield from _csv_chunks(csv_reader(text_lines(lines)), source, lines_before)
+        start = end
+        lines_before += line_count
 
 
 def _as_rows(rows: Rows | _Columns) -> Rows:
-    return list(map(list, zip(*(column.split(JOINER) for column in rows.joined)))) if isinstance(rows, _Columns) else rows
+    """Return a chunk as a list of rows, whichever form it has."""
+    if not isinstance(rows, _Columns):
+        return rows
+    columns = [column.split(JOINER) for column in rows.joined]
+    return list(map(list, zip(*columns)))
 
 
 def _as_columns(rows: Rows | _Columns) -> tuple[list[str], int]:
     """Return the joined cells of each column that all rows have, and the length of the longest row."""
     if isinstance(rows, _Columns):
         return rows.joined, len(rows.joined)
-    return list(map(JOINER.join, zip(*rows))), max(map(len, rows), default=0)
+    columns = zip(*rows)  # stops at the end of the shortest row
+    return list(map(JOINER.join, columns)), max(map(len, rows), default=0)
 
 
 def _csv_chunks(reader: Any, source: str, lines_before: int) -> Iterator[Chunk]:
+    """Yield the rows of a ``csv.reader`` in chunks. A row spans several lines if a quoted cell contains a newline."""
     while True:
-        first = lines_before + reader.line_num + 1
+        lines_read_before = reader.line_num
+        first_line = lines_before + lines_read_before + 1
         rows: list[list[str]] = []
         try:
-            rows.extend(islice(reader, CHUNK_ROWS))
+            rows.extend(islice(reader, CHUNK_ROWS))  # after an error, ``rows`` has the rows before the bad one
         except csv.Error as error:
-            raise ValueError(f"{source}:{first + sum(map(_line_count, rows))}: {error}; expected CSV with balanced quotes") from None
+            bad_line = first_line + sum(map(_line_count, rows))
+            raise ValueError(f"{source}:{bad_line}: {error}; expected CSV with balanced quotes") from None
         if not rows:
             return
-        is_one_line_each = lines_before + reader.line_num + 1 == first + len(rows)
+        is_one_line_each = reader.line_num - lines_read_before == len(rows)
         line_offsets = np.arange(len(rows)) if is_one_line_each else np.cumsum([0, *map(_line_count, rows[:-1])])
-        yield first + line_offsets, rows
+        yield first_line + line_offsets, rows
 
 
 def _line_count(cells: list[str]) -> int:
@@ -124,15 +141,15 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     header_line = 1
     if header is None:
         header_line, header, chunks = _take_header(chunks, source)
-    width, chunks = _width(header, chunks)
-    # Finds a cell in the first column (joined by "\0") that suggests a blank row, a comment, totals or a repeated header.
-    # Only a chunk with such a cell, or with rows of the wrong width, is checked row by row.
-    suspect_first_cell = re.compile(rf"\0\s*+(?:[\0#]|(?:{_TOTALS}|{re.escape(header[0])})[\0:\s])")
+    width, chunks = _column_count(header, chunks)
+    non_data_cell = _non_data_cell_pattern(header[0])
     columns: list[list[str]] = [[] for _ in range(width)]
     lines = []
     for line_numbers, rows in chunks:
         joined, longest = _as_columns(rows)
-        if len(joined) != width or longest != width or suspect_first_cell.search(f"\0{joined[0]}\0"):
+        # Checking row by row is slow, so do it only if the row lengths or the first column suggest that it is needed.
+        has_wrong_width = len(joined) != width or longest != width
+        if has_wrong_width or non_data_cell.search(f"\0{joined[0]}\0"):
             line_numbers, rows = _data_rows(line_numbers, _as_rows(rows), source, header, width)
             joined, _ = _as_columns(rows)
         for column, chunk in zip(columns, joined):
@@ -142,21 +159,30 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     return checked(Grid(source, header[:width], header_line, list(map(Cells, columns)), all_lines, separator))
 
 
+def _non_data_cell_pattern(first_title: str) -> re.Pattern[str]:
+    """Return a pattern that searches a joined first column, enclosed in NULs, for a cell whose row may not be data."""
+    cell_start = r"\0\s*+"
+    empty_or_comment = r"[\0#]"
+    totals_or_header = rf"(?:{_TOTALS_WORD}|{re.escape(first_title)})[\0:\s]"
+    return re.compile(f"{cell_start}(?:{empty_or_comment}|{totals_or_header})")
+
+
 def _named_width(header: Sequence[str]) -> int:
     """Return the number of columns up to the last one that has a title."""
     return max(index for index, title in enumerate(header) if title) + 1
 
 
-def _width(header: Sequence[str], chunks: Iterator[Chunk]) -> tuple[int, Iterator[Chunk]]:
+def _column_count(header: Sequence[str], chunks: Iterator[Chunk]) -> tuple[int, Iterator[Chunk]]:
     """Return the number of columns, and an iterator to use in place of ``chunks``, from which this function may read.
 
     Trailing columns without a header count only if all of the first rows have them. Otherwise, a cell there is due to a stray separator.
     """
     if header[-1]:
         return len(header), chunks
-    first = list(islice(chunks, 2))
-    has_all = all(len(row) == len(header) for _, rows in first for row in _as_rows(rows) if not _is_blank(row))
-    return len(header) if has_all else _named_width(header), chain(first, chunks)
+    first_chunks = list(islice(chunks, 2))
+    rows_have_all_columns = all(len(row) == len(header) for _, rows in first_chunks for row in _as_rows(rows) if not _is_blank(row))
+    count = len(header) if rows_have_all_columns else _named_width(header)
+    return count, chain(first_chunks, chunks)
 
 
 def _is_blank(cells: list[str]) -> bool:
@@ -171,7 +197,8 @@ def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], 
         for index, row in enumerate(rows):
             cells = [cell.strip() for cell in row]
             if not _is_blank(cells):
-                return int(line_numbers[index]), cells, chain([(line_numbers[index + 1 :], rows[index + 1 :])], chunks)
+                rest_of_chunk = (line_numbers[index + 1 :], rows[index + 1 :])
+                return int(line_numbers[index]), cells, chain([rest_of_chunk], chunks)
     raise ValueError(f"{source}: there are no rows; expected a header and at least one row")
 
 
@@ -184,13 +211,14 @@ def _data_rows(line_numbers: Any, rows: Rows, source: str, header: Sequence[str]
         if _is_blank(cells) or cells == header:
             continue
         first = next(filter(None, cells))  # the first cell that is not empty
-        if _TOTAL.fullmatch(first):
+        if _TOTALS_CELL.fullmatch(first):
             raise ValueError(f"{source}:{line_numbers[index]}: {first!r} looks like a totals row; remove it, or rename it if it is data")
         if any(cells[width:]) or len(cells) < named_width:
             hint = "quote a cell that contains the separator" if len(cells) > width else "it is cut off, or lacks an empty cell's separator"
             raise ValueError(f"{source}:{line_numbers[index]}: the row has {len(cells)} cells; expected {width} ({hint})")
         kept.append(index)
-    return line_numbers[kept], [rows[index][:width] + [""] * (width - len(rows[index])) for index in kept]
+    padded_rows = [rows[index][:width] + [""] * (width - len(rows[index])) for index in kept]
+    return line_numbers[kept], padded_rows
 
 
 def checked(grid: Grid) -> Grid:
@@ -204,23 +232,31 @@ def checked(grid: Grid) -> Grid:
 
 def from_memory(table: Any, source: str = "<rows>") -> Grid:
     """Return the grid of a DataFrame, an Arrow table, a dict of columns, or an iterable of rows that are dicts."""
-    if hasattr(table, "column_names"):  # pyarrow
-        named_columns = [(name, column.to_numpy()) for name, column in zip(table.column_names, table.columns)]
-    elif hasattr(table, "iloc"):  # pandas
-        named_columns = [(name, column.to_numpy()) for name, column in table.items()]
-    elif hasattr(table, "to_dict") or (isinstance(table, Mapping) and all(np.ndim(values) == 1 for values in table.values())):
-        named_columns = [(name, np.asarray(values) if hasattr(values, "dtype") else values) for name, values in _as_dict(table).items()]
-    else:
-        rows = list(table) if isinstance(table, Iterable) else [table]
-        if not all(isinstance(row, Mapping) for row in rows):
-            raise ValueError(f"{source}: expected a path, a DataFrame, or dicts from column name to value")
-        named_columns = [(name, [row.get(name) for row in rows]) for name in dict.fromkeys(name for row in rows for name in row)]
+    named_columns = _named_columns(table, source)
     lengths = {len(values) for _, values in named_columns}
     if len(lengths) > 1:
         raise ValueError(f"{source}: the columns have from {min(lengths):,} to {max(lengths):,} values; expected equally many")
-    header, columns = [str(name) for name, _ in named_columns], [Cells.of(values) for _, values in named_columns]
-    return checked(Grid(source, header, 0, columns, np.arange(1, max(lengths, default=0) + 1)))
+    header = [str(name) for name, _ in named_columns]
+    columns = [Cells.of(values) for _, values in named_columns]
+    row_numbers = np.arange(1, max(lengths, default=0) + 1)
+    return checked(Grid(source, header, header_line=0, columns=columns, lines=row_numbers))
 
 
-def _as_dict(table: Any) -> Any:
-    return table if isinstance(table, Mapping) else table.to_dict()
+def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:
+    """Return (name, values) for each column. Libraries are recognized by their attributes, so that none has to be imported."""
+    if hasattr(table, "column_names"):  # pyarrow
+        return [(name, column.to_numpy()) for name, column in zip(table.column_names, table.columns)]
+    if hasattr(table, "iloc"):  # pandas
+        return [(name, column.to_numpy()) for name, column in table.items()]
+    if hasattr(table, "to_dict") or _is_dict_of_columns(table):
+        columns = table if isinstance(table, Mapping) else table.to_dict()
+        return [(name, np.asarray(values) if hasattr(values, "dtype") else values) for name, values in columns.items()]
+    rows = list(table) if isinstance(table, Iterable) else [table]
+    if not all(isinstance(row, Mapping) for row in rows):
+        raise ValueError(f"{source}: expected a path, a DataFrame, or dicts from column name to value")
+    names = dict.fromkeys(name for row in rows for name in row)  # in order of first appearance
+    return [(name, [row.get(name) for row in rows]) for name in names]
+
+
+def _is_dict_of_columns(table: Any) -> bool:
+    return isinstance(table, Mapping) and all(np.ndim(values) == 1 for values in table.values())
