@@ -3,7 +3,7 @@
 Two optimizations are not in upstream's pkg/scheduler/framework/runtime/framework.go:
 
 - Plugins that cannot affect a Pod are not called. A Pod's *features* are bit flags for what it uses, and each built-in plugin declares the
-    ``feature`` that it needs. For example, NodePorts runs only for Pods with host ports.
+  ``feature`` that it needs. For example, NodePorts runs only for Pods with host ports.
 - A Pod's *signature* is the parts of it that the plugins read. Pods with equal signatures share cached filter and score results.
 
 A row is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec.
