@@ -1,13 +1,11 @@
 """Build the ``jobs`` and ``owners`` tables and the job metrics after a workload trace has been replayed through the scheduler.
 
-A job has one or more Pods. An attempt is one Pod object, so a Pod that is preempted and created again has several attempts.
-
-There are two kinds of trace. If ``trace.gone_ns_P`` is None, each Pod runs until it finishes, and is created again if it is interrupted.
-Otherwise ``gone_ns_P`` has the time at which each Pod is deleted.
+A job has one or more Pods. An *attempt* is one Pod object, so a Pod that is preempted and created again has two attempts. The input has an
+entry per attempt. The last attempt of a Pod decides how that Pod ended, and a job ends when all its Pods have ended.
 
 The suffix of an array says what it has one entry for: ``_J`` the jobs that arrived before the end of the run, ``_P`` their Pods, and ``_A``
-attempts. ``NEVER`` is the time of something that did not happen. ``Coded`` is a dictionary-encoded column, and a column that is given as a
-``partial`` is computed only when it is read.
+attempts. ``NEVER`` is the time of something that did not happen. ``Coded(codes, values)`` is a dictionary-encoded column, whose
+``where(test)`` returns a mask of the rows whose value passes. A column that is given as a ``partial`` is computed only when it is read.
 """
 
 from collections.abc import Mapping
@@ -27,30 +25,35 @@ from kubesim.workload.traces.trace import NEVER, Trace
 
 SLOWDOWN_BOUND_SECONDS = 10  # shorter jobs count as this long, as in Feitelson's bounded slowdown
 STATES = ("Pending", "Running", "Completed", "TimedOut", "Failed", "Deleted")
-COMPLETED, TIMED_OUT_STATE, FAILED, DELETED = 2, 3, 4, 5  # indexes into STATES; an ended job has the highest state of its Pods
+PENDING, RUNNING, COMPLETED, TIMED_OUT_STATE, FAILED, DELETED = range(
+    6
+)  # indexes into STATES; an ended job has the highest state of its Pods
 LATEST = np.iinfo(np.int64).max  # stands for "has not happened" in a minimum or maximum of times
 
 
 class Jobs:
-    """Computes the outcome of each job of a trace. The last attempt of a Pod decides how that Pod ended."""
+    """Computes the outcome of each job of a trace."""
 
     def __init__(self, trace: Trace, pods: PodColumns, end_ns: int) -> None:
         self._trace, self._pods, self._end_ns = trace, pods, end_ns
+        # In some traces each Pod is deleted at a given time. In the others it runs until it finishes, and is recreated if interrupted.
+        self._runs_to_completion = trace.gone_ns_P is None
         self._attempts = np.flatnonzero(pods.trace_pod_A >= 0)  # the rows of ``pods`` that belong to the trace
         self._pod_A = pods.trace_pod_A[self._attempts]
         self._job_A = trace.job_P[self._pod_A]
         arrived_count = int(np.searchsorted(trace.arrival_ns_J, end_ns, "right"))
         self.count = max(arrived_count, int(self._job_A.max(initial=-1)) + 1)  # the number of jobs
         self.pod_count = int(trace.size_J[: self.count].sum())
-        self._last_attempt_P = np.full(self.pod_count, -1)
+        self._last_attempt_P = np.full(self.pod_count, -1)  # each Pod's highest row in ``pods``, or -1 if it was never created
         np.maximum.at(self._last_attempt_P, self._pod_A, self._attempts)
 
     def pod_counts(self, metrics: Mapping[str, Any]) -> dict[str, int]:
         """Return corrected metrics that count Pods instead of attempts. A Pod that has arrived but is not created yet is unscheduled."""
         non_trace_count = len(self._pods.created_ns_A) - len(self._attempts)
         awaits_creation_P = self._last_attempt_P < 0
-        if self._trace.gone_ns_P is None:
-            awaits_creation_P |= self._of_last_attempt((self._pods.ended_ns_A != NEVER) & ~self._pods.finished_A, False)
+        if self._runs_to_completion:
+            is_interrupted_A = (self._pods.ended_ns_A != NEVER) & ~self._pods.finished_A
+            awaits_creation_P |= self._of_last_attempt(is_interrupted_A, False)
         unscheduled = metrics["pods_unscheduled"] + int(awaits_creation_P.sum())
         return {"pods": self.pod_count + non_trace_count, "attempts": metrics["pods"], "pods_unscheduled": unscheduled}
 
@@ -65,44 +68,51 @@ class Jobs:
 
     def _reduce_by_job(self, operation: Any, values_P: Any) -> Any:
         """Combine the values of each job's Pods with a numpy ufunc, such as ``np.maximum``."""
-        return values_P if self.pod_count == self.count else operation.reduceat(values_P, self._trace.first_pod_J[: self.count])
+        if self.pod_count == self.count:  # every job has one Pod
+            return values_P
+        return operation.reduceat(values_P, self._trace.first_pod_J[: self.count])  # a job's Pods are consecutive
 
     def _sum_by_job(self, values_A: Any) -> Any:
-        return np.bincount(self._job_A, values_A[self._attempts], self.count).astype(float, copy=False)
+        return np.bincount(self._job_A, weights=values_A[self._attempts], minlength=self.count).astype(float, copy=False)
 
     def _started_ns(self) -> Any:
         """Return when the first Pod of each job was bound, or ``NEVER``."""
-        started_J, bound_A = np.full(self.count, LATEST), self._pods.bound_ns_A[self._attempts]
+        started_J = np.full(self.count, LATEST)
+        bound_A = self._pods.bound_ns_A[self._attempts]
         np.minimum.at(started_J, self._job_A, np.where(bound_A == NEVER, LATEST, bound_A))
         return np.where(started_J == LATEST, NEVER, started_J)
 
-    def _end_times_and_states(self) -> tuple[Any, Any]:
-        """Return when each job ended, and its index into ``STATES``."""
+    def _last_end_ns(self) -> Any:
+        """Return when the last Pod of each job ended for good, or ``LATEST`` if one of them has not."""
         pods = self._pods
-        is_final_A = pods.finished_A if self._trace.gone_ns_P is None else pods.ended_ns_A != NEVER
-        ended_J = self._reduce_by_job(np.maximum, self._of_last_attempt(np.where(is_final_A, pods.ended_ns_A, LATEST), LATEST))
-        state_A = np.select(
-            [pods.reason.where(TIMED_OUT.__eq__), pods.finished_A & pods.phase.where("Failed".__eq__), pods.finished_A],
-            [TIMED_OUT_STATE, FAILED, COMPLETED],
-            DELETED,
-        )
+        is_final_A = pods.finished_A if self._runs_to_completion else pods.ended_ns_A != NEVER
+        ended_P = self._of_last_attempt(np.where(is_final_A, pods.ended_ns_A, LATEST), LATEST)
+        return self._reduce_by_job(np.maximum, ended_P)
+
+    def _states(self, has_ended_J: Any) -> Any:
+        """Return each job's index into ``STATES``. A job that has not ended is Running if any of its Pods is on a node."""
+        pods = self._pods
+        has_timed_out_A = pods.reason.where(TIMED_OUT.__eq__)
+        has_failed_A = pods.finished_A & pods.phase.where("Failed".__eq__)
+        final_state_A = np.select([has_timed_out_A, has_failed_A, pods.finished_A], [TIMED_OUT_STATE, FAILED, COMPLETED], default=DELETED)
+        final_state_J = self._reduce_by_job(np.maximum, self._of_last_attempt(final_state_A, PENDING))
         is_running_A = (pods.bound_ns_A != NEVER) & (pods.ended_ns_A == NEVER)
         is_running_J = self._reduce_by_job(np.maximum, self._of_last_attempt(is_running_A, False))
-        final_state_J = self._reduce_by_job(np.maximum, self._of_last_attempt(state_A, 0))
-        state_J = np.where(ended_J == LATEST, is_running_J, final_state_J)  # False and True are the indexes of Pending and Running
-        return np.where(ended_J == LATEST, NEVER, ended_J), state_J.astype(np.int8)
+        return np.select([has_ended_J, is_running_J], [final_state_J, RUNNING], default=PENDING).astype(np.int8)
 
     def _lost_work_columns(self) -> dict[str, Any]:
         """Return the columns for preemptions, and for the work of attempts that were interrupted and had to start over."""
         pods = self._pods
         is_preempted_A = pods.reason.where(PREEMPTED.__eq__)
-        is_interrupted_A = ~pods.finished_A & ~pods.reason.where(SUSPENDED.__eq__) if self._trace.gone_ns_P is None else is_preempted_A
+        is_interrupted_A = is_preempted_A
+        if self._runs_to_completion:
+            is_interrupted_A = ~pods.finished_A & ~pods.reason.where(SUSPENDED.__eq__)
         is_lost_A = is_interrupted_A & (pods.bound_ns_A != NEVER) & (pods.ended_ns_A != NEVER)
-        lost_A = np.where(is_lost_A, pods.ended_ns_A - pods.bound_ns_A, 0) / 1e9
-        columns = {"preemptions": self._sum_by_job(is_preempted_A).astype(np.int64), "lost_pod_seconds": self._sum_by_job(lost_A)}
+        lost_seconds_A = np.where(is_lost_A, pods.ended_ns_A - pods.bound_ns_A, 0) / 1e9
+        columns = {"preemptions": self._sum_by_job(is_preempted_A).astype(np.int64), "lost_pod_seconds": self._sum_by_job(lost_seconds_A)}
         for name in (CPU, "gpu"):
             if name in pods.amounts:
-                columns[f"lost_{name}_seconds"] = self._sum_by_job(lost_A * in_units(name, pods.amounts[name]))
+                columns[f"lost_{name}_seconds"] = self._sum_by_job(lost_seconds_A * in_units(name, pods.amounts[name]))
         return columns
 
     def _suspensions(self) -> Any:
@@ -113,18 +123,23 @@ class Jobs:
     def table(self) -> Table:
         """Return a row per job."""
         trace, jobs = self._trace, slice(self.count)
-        ended_J, state_J = self._end_times_and_states()
-        started_J = self._started_ns()
+        started_J, ended_J = self._started_ns(), self._last_end_ns()
+        has_ended_J = ended_J != LATEST
+        ended_J = np.where(has_ended_J, ended_J, NEVER)
+        state_J = self._states(has_ended_J)
         arrival_J, template_J = trace.arrival_ns_J[jobs], trace.template_J[jobs]
         duration_J, limit_J = seconds(trace.duration_ns_J[jobs]), seconds(trace.time_limit_ns_J[jobs])
-        completion_J = np.where(np.isin(state_J, (COMPLETED, TIMED_OUT_STATE, FAILED)), seconds(ended_J, arrival_J), np.nan)
+        has_finished_J = np.isin(state_J, (COMPLETED, TIMED_OUT_STATE, FAILED))
+        completion_J = np.where(has_finished_J, seconds(ended_J, arrival_J), np.nan)  # the seconds from arrival to end
+        bounded_runtime_J = np.maximum(np.fmin(duration_J, limit_J), SLOWDOWN_BOUND_SECONDS)  # fmin ignores a missing (NaN) value
+        priorities = np.array([template.spec.get("priority", 0) for template in trace.templates], np.int64)
         labels = [" ".join(f"{key}={value}" for key, value in template.labels.items()) for template in trace.templates]
         columns = {
             "namespace": Coded(template_J, [template.namespace for template in trace.templates]),
             "name": partial(_job_names, trace, self.count),
             "owner": Coded(trace.owner_J[jobs], trace.owners),
             "labels": Coded(template_J, labels),
-            "priority": partial(np.take, np.array([each.spec.get("priority", 0) for each in trace.templates], np.int64), template_J),
+            "priority": partial(np.take, priorities, template_J),
             "pods": trace.size_J[jobs],
             "gang": trace.gang_J[jobs],
             "duration": duration_J,
@@ -135,16 +150,13 @@ class Jobs:
             "state": Coded(state_J, STATES),
             "wait": seconds(started_J, arrival_J),
             "completion": completion_J,
-            "slowdown": np.maximum(completion_J / np.maximum(np.fmin(duration_J, limit_J), SLOWDOWN_BOUND_SECONDS), 1),
+            "slowdown": np.maximum(completion_J / bounded_runtime_J, 1),
             "attempts": np.bincount(self._job_A, minlength=self.count),
             "suspensions": self._suspensions(),
         }
         amounts = trace_amounts(trace, slice(self.pod_count))
-        return Table(
-            columns
-            | self._lost_work_columns()
-            | {name: in_units(name, self._reduce_by_job(np.add, each)) for name, each in amounts.items()}
-        )
+        request_columns = {name: in_units(name, self._reduce_by_job(np.add, amount_P)) for name, amount_P in amounts.items()}
+        return Table(columns | self._lost_work_columns() | request_columns)
 
 
 def _job_names(trace: Trace, count: int) -> Coded:
@@ -152,14 +164,16 @@ def _job_names(trace: Trace, count: int) -> Coded:
 
 
 def _job_of_attempts(trace: Trace, pod_A: Any) -> Coded:
-    return Coded(np.append(trace.job_P, -1)[pod_A], trace.job_names())
+    return Coded(np.append(trace.job_P, -1)[pod_A], trace.job_names())  # a Pod outside the trace (-1) gets no job (-1)
 
 
 def _attempt_numbers(pod_A: Any) -> Any:
     """Number the attempts of each Pod: 1 for its first, 2 for its second, and so on."""
     order = np.argsort(pod_A, kind="stable")
+    sorted_pods = pod_A[order]  # such as [0, 0, 1, 2, 2]
+    first_positions = np.searchsorted(sorted_pods, sorted_pods)  # [0, 0, 2, 3, 3]
     ordinal_A = np.empty(len(order), np.int64)
-    ordinal_A[order] = np.arange(len(order)) - np.searchsorted(pod_A[order], pod_A[order]) + 1
+    ordinal_A[order] = np.arange(len(order)) - first_positions + 1  # [1, 2, 1, 1, 2]
     return np.where(pod_A < 0, 1, ordinal_A)
 
 
@@ -182,11 +196,15 @@ def job_metrics(jobs: Table, rows: Any = slice(None)) -> dict[str, Any]:
 
 def by_owner(jobs: Table) -> Table:
     """Return the metrics of each owner's jobs, the owner with the most jobs first. The table is empty if no job has an owner."""
-    if not len(jobs) or not (owner := jobs.coded("owner")).where(bool).any():
+    if not len(jobs):
+        return Table({})
+    owner = jobs.coded("owner")
+    if not owner.where(bool).any():
         return Table({})
     needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith(("lost_", "suspensions"))))
-    arrays = Table({"state": jobs.coded("state"), **{name: jobs.array(name) for name in needed}})
+    metric_inputs = Table({"state": jobs.coded("state"), **{name: jobs.array(name) for name in needed}})
     order = np.argsort(owner.codes, kind="stable")
-    groups = np.split(order, np.flatnonzero(np.diff(owner.codes[order])) + 1)  # the row numbers of each owner's jobs
-    rows = [{"owner": owner.values[owner.codes[group[0]]], **job_metrics(arrays, group)} for group in groups]
+    owner_boundaries = np.flatnonzero(np.diff(owner.codes[order])) + 1
+    groups = np.split(order, owner_boundaries)  # the row numbers of each owner's jobs
+    rows = [{"owner": owner.values[owner.codes[group[0]]], **job_metrics(metric_inputs, group)} for group in groups]
     return Table.from_rows(sorted(rows, key=lambda row: (-row["jobs"], row["owner"])))

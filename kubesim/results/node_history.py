@@ -1,21 +1,16 @@
-"""Reconstruct the state of each node over time from the records of nodes and Pods, as numpy arrays.
-
-``tabulate.py`` reduces these arrays to the time series and the per-node columns of a run's results. The method has three steps:
+"""Reconstruct the state of each node over time, as numpy arrays. ``tabulate.py`` reduces them to a run's time series and per-node columns.
 
 1. Collect every *change* of a node: a new version of its Node object, or a Pod that is bound, ends or is resized there.
 2. Sort the changes by node and time. All changes of one node at one time are merged into one *state*, which lasts until the next.
-3. Take the running sum of the changes, restarting at each node. That gives, for example, the allocated CPU in each state.
+3. Take the running sum of the changes, restarting at each node. For example, for cpu::
 
-The suffix of an array's name says what it is indexed by:
+    change          a joins   Pod bound   Pod bound   Pod ends  |  b joins   Pod bound
+    time            0         5           5           9         |  0         7
+    cpu added       0         +2          +1          -2        |  0         +4
+    cpu in state    0                     3           1         |  0         4
 
-- N: nodes
-- A: Pods (each attempt to run one is a separate Pod object)
-- V: versions of Node objects
-- X: changes, or resizes
-- E: states, sorted by node and then by time
-- R: resources
-- G: the GPUs of a node that Pods share
-- T: the distinct times of all changes, in ascending order
+The suffix of an array's name says what it is indexed by: N nodes, V versions of Node objects, A Pod objects, X changes (or resizes),
+E states, T distinct times, R resources, and G the GPUs of a node that Pods share.
 """
 
 from collections.abc import Mapping, Sequence
@@ -41,7 +36,7 @@ class NodeHistory:
     """
 
     def __init__(self, nodes: Mapping[str, Sequence[NodeState]], pods: PodColumns, begin_ns: int, end_ns: int) -> None:
-        # The extra last version stands for a node that does not exist yet.
+        # The properties of each version. The extra last version, at index -1, stands for a node that does not exist yet.
         versions = [*(state for states in nodes.values() for state in states), NodeState(0, None, False)]
         self.present_V = np.array([state.node is not None for state in versions], np.int64)
         self.ready_V = np.array([state.ready for state in versions], np.int64)
@@ -49,70 +44,96 @@ class NodeHistory:
         self.allocatable_VR = _allocatable(versions, list(pods.amounts))
         self._node_V = np.repeat(np.arange(len(nodes)), [len(states) for states in nodes.values()])
         time_ns_V = np.array([state.time_ns for state in versions[:-1]], np.int64)
-        self._sort_changes(*self._collect_changes(time_ns_V, pods, len(nodes)), begin_ns, end_ns)
+
+        node_X, times = self._collect_changes(time_ns_V, pods, len(nodes))
+        self._merge_into_states(node_X, times, begin_ns, end_ns)
+        del node_X  # free its memory
         self._seconds_E = self._durations_seconds(end_ns)
         self._present_E = self.present_V.astype(bool)[self.version_E]  # Pods outlive a removed node until garbage collection
-        extras = [None] * len(pods.amounts) if pods.resizes is None else pods.resizes.extra_XR.T
-        self.allocated_RE = [self._sum_on_nodes(amount_A, extra_X) for amount_A, extra_X in zip(pods.amounts.values(), extras)]
+        self._sum_allocations(pods)
+        del self._sorted_X, self._is_last_X, self._is_bound_A, self._has_left_A  # only needed for the sums
+
+    def _sum_allocations(self, pods: PodColumns) -> None:
+        """Compute what the Pods of a node use in each state: ``allocated_RE``, ``shared_GE`` and ``in_use_E``."""
+        extra_RX = [None] * len(pods.amounts) if pods.resizes is None else pods.resizes.extra_XR.T
+        self.allocated_RE = [self._sum_on_nodes(amount_A, extra_X) for amount_A, extra_X in zip(pods.amounts.values(), extra_RX)]
         devices = np.flatnonzero(np.bincount(pods.shared_gpu_A + 1)[1:])  # the distinct GPU indexes, without -1 (no shared GPU)
         self.shared_GE = [self._sum_on_nodes(pods.amounts["gpu"] * (pods.shared_gpu_A == device)) for device in devices]
-        # A node is in use while it has a Pod that is not a DaemonSet's. The last resource is the number of Pods.
-        self.in_use_E = (self._sum_on_nodes(~pods.daemon_A) if pods.daemon_A.any() else self.allocated_RE[-1]) > 0
-        del self._sorted_X, self._is_last_X, self._is_bound_A, self._has_left_A
+        pod_count_E = self.allocated_RE[-1]  # the last resource is the number of Pods
+        non_daemon_count_E = self._sum_on_nodes(~pods.daemon_A) if pods.daemon_A.any() else pod_count_E
+        self.in_use_E = non_daemon_count_E > 0
 
     def _collect_changes(self, time_ns_V: Any, pods: PodColumns, node_count: int) -> tuple[Any, list[Any]]:
         """Return the node of each change, and a list of arrays with the changes' times.
 
-        Changes are new versions of nodes, bindings and ends of Pods, and resizes. The list ends with the times at which only the queue of
-        pending Pods changed.
+        The changes are in this order: versions of nodes, bindings of Pods, ends of Pods, and resizes. The list has further times at its
+        end, at which only the number of pending Pods changed.
         """
         node_A = pods.node.codes
-        is_hosted_A = (pods.bound_ns_A != NEVER) & (node_A >= 0) & (node_A < node_count)  # spec.nodeName may name no node
-        self._is_bound_A, self._has_left_A = is_hosted_A, is_hosted_A & (pods.ended_ns_A != NEVER)
+        has_known_node_A = (node_A >= 0) & (node_A < node_count)  # spec.nodeName may name a node that never existed
+        self._is_bound_A = has_known_node_A & (pods.bound_ns_A != NEVER)
+        self._has_left_A = self._is_bound_A & (pods.ended_ns_A != NEVER)
         nodes = [self._node_V, node_A[self._is_bound_A], node_A[self._has_left_A]]
         times = [time_ns_V, pods.bound_ns_A[self._is_bound_A], pods.ended_ns_A[self._has_left_A]]
-        self._resized = np.zeros(0, bool) if pods.resizes is None else is_hosted_A[pods.resizes.pod_X]
+        self._is_bound_resize_X = np.zeros(0, bool) if pods.resizes is None else self._is_bound_A[pods.resizes.pod_X]
         if pods.resizes is not None:
-            resized = pods.resizes.pod_X[self._resized]
-            nodes += [node_A[resized]] * 2
-            times += [pods.bound_ns_A[resized], pods.resizes.time_ns_X[self._resized]]
-        queue_times = [pods.created_ns_A, pods.ended_ns_A[~is_hosted_A], pods.bound_ns_A[~is_hosted_A]]
-        return np.concatenate(nodes).astype(np.uint16 if node_count < 2**16 else np.int32), [*times, *queue_times]
+            # A resize is two changes: what the Pod had beyond its next size is added at its binding, and subtracted at the resize.
+            resized_pods = pods.resizes.pod_X[self._is_bound_resize_X]
+            nodes += [node_A[resized_pods]] * 2
+            times += [pods.bound_ns_A[resized_pods], pods.resizes.time_ns_X[self._is_bound_resize_X]]
+        queue_times = [pods.created_ns_A, pods.ended_ns_A[~self._is_bound_A], pods.bound_ns_A[~self._is_bound_A]]
+        node_dtype = np.uint16 if node_count < 2**16 else np.int32  # numpy sorts 16-bit integers faster
+        return np.concatenate(nodes).astype(node_dtype), [*times, *queue_times]
 
-    def _sort_changes(self, node_X: Any, times: list[Any], begin_ns: int, end_ns: int) -> None:
-        """Sort the changes by node and time. ``times`` comes from ``_collect_changes``, and is cleared to save memory."""
-        time_ns = np.concatenate([*times, [begin_ns, end_ns]])
-        times.clear()
-        order = np.argsort(np.maximum(time_ns, begin_ns, out=time_ns))
-        time_ns = time_ns[order]
-        is_new = _differs_from_previous(time_ns)
-        is_change = order < len(node_X)  # the other times belong to no node
-        self.time_ns_T = time_ns[is_new]
-        time_index_X = is_new.cumsum(dtype=np.int32)[is_change] - 1  # each change's index into ``time_ns_T``
-        order = order[is_change]
-        # A stable sort by node keeps each node's changes in order of time.
-        by_node = np.argsort(node_X[order], kind="stable")
-        self._sorted_X, time_index_X = order[by_node], time_index_X[by_node]
+    def _merge_into_states(self, node_X: Any, times: list[Any], begin_ns: int, end_ns: int) -> None:
+        """Sort the changes by node and time, and find the states. The arguments come from ``_collect_changes``."""
+        by_time, time_index_X = self._sort_by_time(times, len(node_X), begin_ns, end_ns)
+        by_node = np.argsort(node_X[by_time], kind="stable")  # stable, so each node's changes stay in order of time
+        self._sorted_X = by_time[by_node]  # the indexes that sort the changes; the arrays below are in that order
+        time_index_X = time_index_X[by_node]
         node_X = node_X[self._sorted_X]
-        # The last change of a node at each time defines a state.
+
+        # A change is the last of its state if the next change has another node or time.
         self._is_last_X = np.roll(_differs_from_previous(node_X) | _differs_from_previous(time_index_X), -1)
-        self._time_index_E, node_E = time_index_X[self._is_last_X], node_X[self._is_last_X]
+        self._time_index_E = time_index_X[self._is_last_X]
+        node_E = node_X[self._is_last_X]
         self._first_state_N = np.flatnonzero(_differs_from_previous(node_E))
-        # Node versions are the first changes in the unsorted order, so a running maximum gives the latest version in each state.
-        version_E = np.maximum.accumulate(np.where(self._sorted_X < len(self._node_V), self._sorted_X, -1))[self._is_last_X]
-        self.version_E = np.where(np.append(self._node_V, -1)[version_E] == node_E, version_E, -1)  # -1: the node did not exist yet
+        self.version_E = self._version_of_states(node_E)
+
+    def _sort_by_time(self, times: list[Any], change_count: int, begin_ns: int, end_ns: int) -> tuple[Any, Any]:
+        """Set ``time_ns_T``. Return the indexes that sort the changes by time, and each sorted change's index into ``time_ns_T``."""
+        time_ns = np.concatenate([*times, [begin_ns, end_ns]])
+        times.clear()  # free its arrays
+        np.maximum(time_ns, begin_ns, out=time_ns)
+        order = np.argsort(time_ns)
+        time_ns = time_ns[order]
+        is_new_time = _differs_from_previous(time_ns)
+        self.time_ns_T = time_ns[is_new_time]
+        is_change = order < change_count  # the other times belong to no node
+        time_index_X = is_new_time.cumsum(dtype=np.int32)[is_change] - 1
+        return order[is_change], time_index_X
+
+    def _version_of_states(self, node_E: Any) -> Any:
+        """Return the version of the Node object in each state, or -1 if the node did not exist yet."""
+        # The versions were collected first, so the index of such a change is also the index of its version.
+        is_version_X = self._sorted_X < len(self._node_V)
+        latest_version_E = np.maximum.accumulate(np.where(is_version_X, self._sorted_X, -1))[self._is_last_X]
+        # Before a node's first version, the running maximum still has the previous node's last version.
+        is_own_version_E = np.append(self._node_V, -1)[latest_version_E] == node_E
+        return np.where(is_own_version_E, latest_version_E, -1)
 
     def _durations_seconds(self, end_ns: int) -> Any:
         """Return how long each state lasts. The last state of each node lasts until ``end_ns``."""
         time_ns_E = self.time_ns_T[self._time_index_E]
-        until_ns_E = np.roll(time_ns_E, -1)
-        until_ns_E[self._first_state_N - 1] = end_ns
+        until_ns_E = np.roll(time_ns_E, -1)  # the time of the next state
+        last_states = self._first_state_N - 1  # each precedes another node's first state, or is at index -1
+        until_ns_E[last_states] = end_ns
         return (until_ns_E - time_ns_E) / 1e9
 
     def _sum_on_nodes(self, amount_A: Any, extra_X: Any = None) -> Any:
         """Return the sum of an amount over a node's Pods, in each state. ``extra_X`` is how much more a Pod had before each resize."""
         amount_A = amount_A.astype(np.int64, copy=False)
-        extra_X = np.zeros(self._resized.sum(), np.int64) if extra_X is None else extra_X[self._resized]
+        extra_X = np.zeros(self._is_bound_resize_X.sum(), np.int64) if extra_X is None else extra_X[self._is_bound_resize_X]
         # What each change adds, in the order of ``_collect_changes``.
         steps_X = np.concatenate(
             [np.zeros(len(self._node_V), np.int64), amount_A[self._is_bound_A], -amount_A[self._has_left_A], extra_X, -extra_X]
@@ -120,12 +141,14 @@ class NodeHistory:
         sums_E = steps_X[self._sorted_X].cumsum()[self._is_last_X]
         # Restart the running sum at each node, by subtracting what the earlier nodes contributed.
         before_N = np.where(self._first_state_N > 0, sums_E[self._first_state_N - 1], 0)
-        sums_E -= np.repeat(before_N, np.diff(self._first_state_N, append=len(sums_E)))
+        state_count_N = np.diff(self._first_state_N, append=len(sums_E))
+        sums_E -= np.repeat(before_N, state_count_N)
         sums_E *= self._present_E
         return sums_E
 
     def total(self, values_E: Any) -> Any:
         """Given an integer for each state, return its sum over all nodes at each time."""
+        # Find by how much each state changes its node's value, add those steps up by time, and take the running sum.
         steps_E = np.diff(values_E.astype(np.int64, copy=False), prepend=0)
         steps_E[self._first_state_N] = values_E[self._first_state_N]
         steps_T = np.zeros(len(self.time_ns_T), np.int64)
@@ -135,7 +158,9 @@ class NodeHistory:
     def total_of_nodes(self, values_V: Any) -> Any:
         """Given an integer for each version of a Node object, return its sum over all nodes at each time."""
         first_N = self._first_state_N
-        if len(self._node_V) == len(first_N) and not self._time_index_E[first_N].any() and (self.version_E[first_N] >= 0).all():
+        has_one_version_each = len(self._node_V) == len(first_N)
+        all_exist_from_start = (self._time_index_E[first_N] == 0).all() and (self.version_E[first_N] >= 0).all()
+        if has_one_version_each and all_exist_from_start:
             return np.broadcast_to(values_V.sum(), len(self.time_ns_T))  # no node ever changed
         return self.total(values_V[self.version_E])
 
@@ -159,6 +184,7 @@ def _allocatable(versions: Sequence[NodeState], resources: Sequence[str]) -> Any
     """Return a matrix of each version's allocatable amount of each resource. Each distinct ``allocatable`` is parsed only once."""
     sizes = [((state.node or {}).get("status") or {}).get("allocatable") or {} for state in versions]
     index_by_size: dict[tuple[Any, ...], int] = {}
+    # Number the distinct sizes. The memo skips dict objects that it has seen before.
     index_of = IdentityMemo(lambda size: index_by_size.setdefault(tuple(size.items()), len(index_by_size)))
     index_V = list(map(index_of, sizes))
     return matrix([amounts(amounts_of(dict(size))) for size in index_by_size], resources)[index_V]

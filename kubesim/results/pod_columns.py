@@ -66,8 +66,9 @@ def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_
     """Return the columns for the Pods that a cluster's recorder saw. They are matched to the Pods of ``trace`` by namespace and name."""
     pods = [record.outcome() for record in records]
     resources = [CPU, MEMORY, *sorted({name for pod in pods for name in pod.amounts} - {CPU, MEMORY, PODS}), PODS]
+    # Encode the run's nodes first, so that a node's code is its index in ``node_names``.
     nodes = Coded.of([*node_names, *(pod.node or None for pod in pods)])
-    trace_index_by_key = {} if trace is None else {key: pod for pod, key in enumerate(zip(_namespaces(trace).decoded(), trace.pod_names()))}
+    trace_index_by_key = {} if trace is None else _index_by_namespace_and_name(trace)
     texts = {name: Coded.of(getattr(pod, name) for pod in pods) for name in ("namespace", "owner", "phase", "reason", "wait_reason")}
     times = {f"{name}_A": _times((getattr(each, name) for each in records), start_ns) for name in TIMES}
     return PodColumns(
@@ -98,13 +99,23 @@ def _times(times_ns: Iterable[int | None], start_ns: int) -> Any:
 
 
 def _resizes(records: Sequence[PodRecord], resources: Sequence[str], start_ns: int) -> Resizes | None:
-    rows = []
+    """Return the resizes of all Pods, or None. ``record.resizes`` lists (time, the Pod before that resize)."""
+    pods, times_ns, extras = [], [], []
     for index, record in enumerate(records):
-        if record.resizes:
-            sizes = [*(pod_amounts(before) for _, before in record.resizes), record.outcome().amounts]
-            extras = -np.diff(matrix(sizes, resources), axis=0)
-            rows += [(index, max(time_ns - start_ns, 0), extra_R) for (time_ns, _), extra_R in zip(record.resizes, extras)]
-    return Resizes(*map(np.array, zip(*rows))) if rows else None
+        if not record.resizes:
+            continue
+        sizes = [*(pod_amounts(before) for _, before in record.resizes), record.outcome().amounts]
+        extra_XR = -np.diff(matrix(sizes, resources), axis=0)  # each size minus the next one
+        for (time_ns, _), extra_R in zip(record.resizes, extra_XR):
+            pods.append(index)
+            times_ns.append(max(time_ns - start_ns, 0))
+            extras.append(extra_R)
+    return Resizes(np.array(pods), np.array(times_ns), np.array(extras)) if pods else None
+
+
+def _index_by_namespace_and_name(trace: Trace) -> dict[tuple[Any, str], int]:
+    keys = zip(_namespaces(trace).decoded(), trace.pod_names())
+    return {key: index for index, key in enumerate(keys)}
 
 
 def _namespaces(trace: Trace) -> Coded:
@@ -112,7 +123,10 @@ def _namespaces(trace: Trace) -> Coded:
 
 
 def trace_amounts(trace: Trace, pods: Any) -> dict[str, Any]:
-    """Return the requests of some Pods of a trace, with whole and shared GPUs as "gpu", and without resources that none requests."""
+    """Return the requests of a trace's Pods by resource. ``pods`` is an index array or a slice that selects the Pods.
+
+    Whole and shared GPUs are combined as "gpu", in thousandths. Except for cpu and memory, a resource that no Pod requests is left out.
+    """
     amounts = {name: trace.requests_PR[pods, index] for index, name in enumerate(trace.resources) if name != SHARE_RESOURCE}
     shares = np.array([share_of(template.labels) for template in trace.templates], np.int64)
     if GPU in amounts or shares.any():
@@ -122,24 +136,27 @@ def trace_amounts(trace: Trace, pods: Any) -> dict[str, Any]:
 
 def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -> PodColumns:
     """Return the columns of a direct replay."""
-    pod_A, state_A, specs = attempts.pod_A, attempts.state_A, [template.spec for template in trace.templates]
+    pod_A, state_A = attempts.pod_A, attempts.state_A
+    specs = [template.spec for template in trace.templates]
     template_A = trace.template_P[pod_A]
+    # Three lookup tables, indexed by an attempt's ``State``: its Pod phase, its reason, and whether it ended by itself.
     phases, reasons, finished = zip(*(STATES[state] for state in State))
-    # An attempt whose state maps to the phase Running, but that never became ready, gets the phase of an unscheduled Pod instead.
-    ended_unready_A = (attempts.ready_ns_A == NEVER) & np.array([phase == "Running" for phase in phases])[state_A]
+    # An attempt that never became ready is not reported as Running. It gets the phase of an unscheduled Pod instead.
+    has_running_phase_A = np.array([phase == "Running" for phase in phases])[state_A]
+    ended_unready_A = has_running_phase_A & (attempts.ready_ns_A == NEVER)
 
     def constant(value: Any) -> Any:
         return np.broadcast_to(value, len(pod_A))
 
     return PodColumns(
-        Coded(template_A, _namespaces(trace).values),
-        lambda: Coded(pod_A, trace.pod_names()),
-        Coded(constant(0), [""]),
-        np.array([spec.get("priority", 0) for spec in specs], np.int64)[template_A],
-        attempts.created_ns_A,
-        attempts.bound_ns_A,
-        attempts.ready_ns_A,
-        attempts.ended_ns_A,
+        namespace=Coded(template_A, _namespaces(trace).values),
+        name=lambda: Coded(pod_A, trace.pod_names()),
+        owner=Coded(constant(0), [""]),
+        priority_A=np.array([spec.get("priority", 0) for spec in specs], np.int64)[template_A],
+        created_ns_A=attempts.created_ns_A,
+        bound_ns_A=attempts.bound_ns_A,
+        ready_ns_A=attempts.ready_ns_A,
+        ended_ns_A=attempts.ended_ns_A,
         node=Coded(attempts.node_A, node_names),
         phase=Coded(np.where(ended_unready_A, State.UNSCHEDULED, state_A).astype(np.int8), phases),
         reason=Coded(state_A, reasons),
@@ -162,16 +179,31 @@ def since_arrival(pods: PodColumns, trace: Trace) -> PodColumns:
     pod_A = pods.trace_pod_A
     if not (pods.created_ns_A > trace.arrival_ns_P[pod_A]).any():
         return pods
-    # Sort the attempts by Pod. An attempt is then a retry if the one before it, at np.roll(order, 1), belongs to the same Pod.
-    order = np.argsort(pod_A, kind="stable")
-    is_retry = np.diff(pod_A[order], prepend=-1) == 0
-    due_ns_A = trace.arrival_ns_P[pod_A]
-    due_ns_A[order[is_retry]] = pods.ended_ns_A[np.roll(order, 1)[is_retry]]
+    due_ns_A = _earliest_creation_ns(pods, trace)
     is_late_A = (pod_A >= 0) & (due_ns_A != NEVER) & (pods.created_ns_A > due_ns_A)
     if not is_late_A.any():
         return pods
     created_ns_A = np.where(is_late_A, due_ns_A, pods.created_ns_A)
-    # Attempts that were delayed noticeably, and have no wait reason yet, get a new reason that is appended to the column's values.
-    is_held_A = (pods.created_ns_A - created_ns_A >= HELD_NS_MIN) & pods.wait_reason.where(lambda text: not text)
-    reasons = Coded(np.where(is_held_A, len(pods.wait_reason.values), pods.wait_reason.codes), [*pods.wait_reason.values, HELD_WAIT_REASON])
-    return pods._replace(created_ns_A=created_ns_A, wait_reason=reasons if is_held_A.any() else pods.wait_reason)
+    delay_ns_A = pods.created_ns_A - created_ns_A
+    return pods._replace(created_ns_A=created_ns_A, wait_reason=_with_held_reason(pods.wait_reason, delay_ns_A))
+
+
+def _earliest_creation_ns(pods: PodColumns, trace: Trace) -> Any:
+    """Return when each attempt could have been created: at its Pod's arrival, or for a retry when the previous attempt ended."""
+    pod_A = pods.trace_pod_A
+    by_pod = np.argsort(pod_A, kind="stable")
+    is_retry = np.diff(pod_A[by_pod], prepend=-1) == 0  # in this order, the attempt before it belongs to the same Pod
+    retries = by_pod[is_retry]
+    previous_attempts = np.roll(by_pod, 1)[is_retry]
+    due_ns_A = trace.arrival_ns_P[pod_A]
+    due_ns_A[retries] = pods.ended_ns_A[previous_attempts]
+    return due_ns_A
+
+
+def _with_held_reason(wait_reason: Coded, delay_ns_A: Any) -> Coded:
+    """Give ``HELD_WAIT_REASON`` to the attempts that were created noticeably late and have no wait reason yet."""
+    is_held_A = (delay_ns_A >= HELD_NS_MIN) & wait_reason.where(lambda text: not text)
+    if not is_held_A.any():
+        return wait_reason
+    held_code = len(wait_reason.values)
+    return Coded(np.where(is_held_A, held_code, wait_reason.codes), [*wait_reason.values, HELD_WAIT_REASON])

@@ -5,19 +5,15 @@ For one Pod that requests a resource, the stranded amount on a node is:
 - all of the node's free amount, if the Pod does not fit on the node now;
 - otherwise 0, or for GPUs the free remainders of shared GPUs that are too small for the Pod.
 
-The node's stranded amount is the mean over all Pods that request the resource and would fit on the empty node. For example, a node with 4
-free GPUs and no free cpu strands all 4 if every Pod needs cpu. An empty node strands nothing. This adapts the measure of Weng et al.
-(ATC 2023) to every resource. It is computed for many *node states*, each of which is one node's allocation at one time.
+The node's stranded amount is the mean over all Pods that request the resource and would fit on the empty node. For example, a node has
+4 cpus free. If three Pods request 2 cpus and one requests 8, it strands (0 + 0 + 0 + 4) / 4 = 1 cpu. This adapts the measure of Weng et
+al. (ATC 2023) to every resource.
 
-To avoid comparing every Pod with every state:
+It is computed for many *states*, each of which is one node's allocation at one time. To avoid comparing every Pod with every state, Pods
+that differ only in cpu and memory form a ``_Group``, whose lookup table gives the number that fit into any free cpu and memory.
 
-1. Pods with equal requests are merged into one *shape*. Shapes that differ only in cpu and memory form a *group*.
-2. ``edges`` are two sorted arrays: the distinct cpu requests, and the distinct memory requests.
-3. Each group gets a 2-D table of how many of its Pods request at most a given cpu edge and memory edge. A *cell* is a flat index into it.
-4. A node state then costs one table lookup per group.
-
-The suffix of an array names its axes: V node sizes, E node states, A Pods, S shapes, R resources (cpu and memory first), and G the shared
-GPUs of a node. GPU amounts are in thousandths, so ``WHOLE`` is one GPU.
+The suffix of an array names its axes: V node sizes, E states, A Pods, S *shapes* (distinct sets of requests), R resources (cpu and memory
+first), and G the shared GPUs of a node. GPU amounts are in thousandths, so ``WHOLE`` is one GPU.
 """
 
 from collections.abc import Iterator, Sequence
@@ -31,9 +27,29 @@ SHAPES_MAX = 256
 STATES_AT_ONCE = 16_384  # so that the intermediate arrays stay in the cache
 
 
+class _Grid(NamedTuple):
+    """The axes of the groups' lookup tables: the distinct cpu requests and the distinct memory requests, both sorted."""
+
+    cpus: Any
+    memories: Any
+
+    @property
+    def shape(self) -> tuple[int, int]:
+        """The size of a table. Row 0 and column 0 are for amounts below the smallest request."""
+        return len(self.cpus) + 1, len(self.memories) + 1
+
+    def cells(self, amounts: Sequence[Any]) -> Any:
+        """Return the index into a flattened table for each pair of cpu and memory, which are the first two arrays of ``amounts``."""
+        rows = np.searchsorted(self.cpus, amounts[0], "right")  # how many of the cpu requests are at most the amount
+        columns = np.searchsorted(self.memories, amounts[1], "right")
+        return rows * (len(self.memories) + 1) + columns
+
+
 class _Group(NamedTuple):
+    """Pods that request the same resources, in amounts that differ only for cpu and memory."""
+
     request_R: list[int]  # the request of each resource; for cpu and memory, only whether there is one
-    fitting_counts: Any  # indexed by the ranks of the free cpu and memory in ``edges``: how many of the group's Pods fit
+    fitting_counts: Any  # by cell of the ``_Grid``: how many of the Pods request at most that cpu and memory
 
 
 def stranded(
@@ -50,22 +66,30 @@ def stranded(
         gpu: The index of the GPUs among the resources.
     """
     shapes_SR, count_S = _representative_shapes(requests_RA)
-    edges = [np.unique(shapes_SR[:, column]) for column in (0, 1)]
-    groups = list(_groups(shapes_SR, count_S, edges))
-    cell_V = _cell(edges, size_VR.T)
-    pods_RV = np.zeros(size_VR.T.shape)  # how many Pods request each resource and fit on an empty node of each size
-    for group in groups:
-        pods_RV[np.flatnonzero(group.request_R)] += _fitting_pod_counts(group, cell_V, size_VR.T)
+    grid = _Grid(cpus=np.unique(shapes_SR[:, 0]), memories=np.unique(shapes_SR[:, 1]))
+    groups = list(_groups(shapes_SR, count_S, grid))
+    pods_RV = _pod_counts_on_empty_nodes(groups, grid, size_VR.T)
     stranded_RE = [np.zeros(len(size_E), np.int64) for _ in allocated_RE]
+    # An empty node strands nothing, so only the states in which something is allocated are computed.
     occupied = np.flatnonzero(np.logical_or.reduce([used_E != 0 for used_E in allocated_RE]))
     for start in range(0, len(occupied), STATES_AT_ONCE):
         chunk = occupied[start : start + STATES_AT_ONCE]
         free_RE = [np.maximum(size_V[size_E[chunk]] - used_E[chunk], 0) for size_V, used_E in zip(size_VR.T, allocated_RE)]
-        remainders_GE = [np.where(shared_E[chunk] > 0, WHOLE - shared_E[chunk], 0) for shared_E in shared_GE]
-        usable_RE = _usable(groups, _cell(edges, free_RE), free_RE, remainders_GE, gpu)
+        remainders_GE = [np.where(shared_E[chunk] > 0, WHOLE - shared_E[chunk], 0) for shared_E in shared_GE]  # of partly used GPUs
+        usable_RE = _usable(groups, grid.cells(free_RE), free_RE, remainders_GE, gpu)
         for stranded_E, free_E, usable_E, pods_V in zip(stranded_RE, free_RE, usable_RE, pods_RV):
             stranded_E[chunk] = _mean_stranded(free_E, usable_E, pods_V[size_E[chunk]])
     return stranded_RE
+
+
+def _pod_counts_on_empty_nodes(groups: Sequence[_Group], grid: _Grid, size_RV: Any) -> Any:
+    """Return, for each resource and node size, how many Pods request the resource and fit on the empty node."""
+    cell_V = grid.cells(size_RV)
+    pods_RV = np.zeros(size_RV.shape)
+    for group in groups:
+        requested_resources = np.flatnonzero(group.request_R)
+        pods_RV[requested_resources] += _fitting_pod_counts(group, cell_V, size_RV)
+    return pods_RV
 
 
 def _usable(groups: Sequence[_Group], cell_E: Any, free_RE: Sequence[Any], remainders_GE: Sequence[Any], gpu: int | None) -> Any:
@@ -76,9 +100,8 @@ def _usable(groups: Sequence[_Group], cell_E: Any, free_RE: Sequence[Any], remai
         available_RE = list(free_RE)
         if gpu is not None and group.request_R[gpu]:  # do not count the remainders of shared GPUs that are too small for these Pods
             needed_of_one_gpu = min(group.request_R[gpu], WHOLE)
-            available_RE[gpu] = free_RE[gpu] - np.sum(
-                [remainder_E * (remainder_E < needed_of_one_gpu) for remainder_E in remainders_GE], axis=0, dtype=np.int32
-            )
+            too_small_GE = [remainder_E * (remainder_E < needed_of_one_gpu) for remainder_E in remainders_GE]
+            available_RE[gpu] = free_RE[gpu] - np.sum(too_small_GE, axis=0, dtype=np.int32)
         fitting_E = _fitting_pod_counts(group, cell_E, available_RE)
         for column in np.flatnonzero(group.request_R):
             usable_RE[column] += fitting_E * available_RE[column]
@@ -90,29 +113,25 @@ def _mean_stranded(free_E: Any, usable_E: Any, pods_E: Any) -> Any:
     return np.rint((free_E * pods_E - usable_E) / np.maximum(pods_E, 1))
 
 
-def _cell(edges: Sequence[Any], amounts: Sequence[Any]) -> Any:
-    """Return the flat index into a group's table for each pair of cpu and memory, the first two arrays of ``amounts``."""
-    return np.searchsorted(edges[0], amounts[0], "right") * (len(edges[1]) + 1) + np.searchsorted(edges[1], amounts[1], "right")
-
-
 def _fitting_pod_counts(group: _Group, cells: Any, amounts: Sequence[Any]) -> Any:
-    """Return how many of a group's Pods fit into each set of free ``amounts``. ``cells`` is ``_cell`` of those amounts."""
-    counts = group.fitting_counts.ravel()[cells]
-    for amount, request in zip(amounts[2:], group.request_R[2:]):
+    """Return how many of a group's Pods fit into each set of free ``amounts``. ``cells`` is ``_Grid.cells`` of those amounts."""
+    counts = group.fitting_counts[cells]
+    for amount, request in zip(amounts[2:], group.request_R[2:]):  # the resources other than cpu and memory
         if request:
-            counts *= amount >= request
+            counts *= amount >= request  # 0 where too little is free
     return counts
 
 
-def _groups(shapes_SR: Any, count_S: Any, edges: Sequence[Any]) -> Iterator[_Group]:
-    """Group the shapes, and build each group's table of cumulative Pod counts."""
-    members: dict[tuple[int, ...], list[int]] = {}
+def _groups(shapes_SR: Any, count_S: Any, grid: _Grid) -> Iterator[_Group]:
+    """Group the shapes, and build each group's lookup table."""
+    shapes_by_request: dict[tuple[int, ...], list[int]] = {}
     for index, (cpu, memory, *others) in enumerate(shapes_SR.tolist()):
-        members.setdefault((bool(cpu), bool(memory), *others), []).append(index)
-    for request_R, shapes in members.items():
-        counts = np.zeros((len(edges[0]) + 1) * (len(edges[1]) + 1))
-        np.add.at(counts, _cell(edges, shapes_SR[shapes].T), count_S[shapes])
-        yield _Group(list(request_R), counts.reshape(len(edges[0]) + 1, -1).cumsum(axis=0).cumsum(axis=1))
+        shapes_by_request.setdefault((bool(cpu), bool(memory), *others), []).append(index)
+    for request_R, shapes in shapes_by_request.items():
+        # Count the Pods in the cell of their requests. Cumulative sums along both axes then turn "exactly" into "at most".
+        exact_counts = np.zeros(grid.shape)
+        np.add.at(exact_counts.ravel(), grid.cells(shapes_SR[shapes].T), count_S[shapes])
+        yield _Group(list(request_R), exact_counts.cumsum(axis=0).cumsum(axis=1).ravel())
 
 
 def _representative_shapes(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
@@ -122,20 +141,25 @@ def _representative_shapes(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
     """
     order = _lexicographic_order(requests_RA)
     sorted_RA = [request_A[order] for request_A in requests_RA]
-    firsts = np.flatnonzero(np.logical_or.reduce([np.diff(request_A, prepend=-1) != 0 for request_A in sorted_RA]))
-    counts = np.diff(firsts, append=len(order))
-    if len(firsts) > SHAPES_MAX:
-        # A Pod's kind is a bit mask of the resources that it requests.
-        kind_A = sum((request_A > 0) << (column % 63) for column, request_A in enumerate(sorted_RA))
-        kinds = [np.flatnonzero(kind_A == kind) for kind in np.unique(kind_A)]
-        samples = [_sample(members, max(SHAPES_MAX // len(kinds), 1)) for members in kinds]
-        firsts, counts = map(np.concatenate, zip(*samples))
-    return np.array([request_A[firsts] for request_A in sorted_RA]).T, counts
+    # After sorting, a new shape starts wherever any request differs from that of the previous Pod.
+    starts_shape_A = np.logical_or.reduce([np.diff(request_A, prepend=-1) != 0 for request_A in sorted_RA])
+    pod_S = np.flatnonzero(starts_shape_A)  # the Pod that represents each shape
+    count_S = np.diff(pod_S, append=len(order))
+    if len(pod_S) > SHAPES_MAX:
+        # One bit for each resource that the Pod requests.
+        resource_bits_A = sum((request_A > 0) << (column % 63) for column, request_A in enumerate(sorted_RA))
+        pods_by_combination = [np.flatnonzero(resource_bits_A == bits) for bits in np.unique(resource_bits_A)]
+        sample_size = max(SHAPES_MAX // len(pods_by_combination), 1)
+        samples = [_sample(members, sample_size) for members in pods_by_combination]
+        pod_S = np.concatenate([middles for middles, _ in samples])
+        count_S = np.concatenate([lengths for _, lengths in samples])
+    return np.array([request_A[pod_S] for request_A in sorted_RA]).T, count_S
 
 
 def _lexicographic_order(requests_RA: Sequence[Any]) -> Any:
     """Return the indices that sort the Pods by their requests. A single combined key is used if it fits in 63 bits."""
-    key_A, span = np.zeros(len(requests_RA[0]), np.int64), 1
+    key_A = np.zeros(len(requests_RA[0]), np.int64)  # each request is one digit of the key, in the base ``width``
+    span = 1  # the number of possible keys
     for request_A in requests_RA:
         width = int(request_A.max(initial=0)) + 1
         span *= width
@@ -148,5 +172,7 @@ def _lexicographic_order(requests_RA: Sequence[Any]) -> Any:
 def _sample(members: Any, count: int) -> tuple[Any, Any]:
     """Split ``members`` into ``count`` nearly equal parts, and return the middle member and the length of each part."""
     count = min(count, len(members))
-    lengths = len(members) // count + (np.arange(count) < len(members) % count)
-    return members[lengths.cumsum() - lengths + lengths // 2], lengths
+    length, remainder = divmod(len(members), count)
+    lengths = length + (np.arange(count) < remainder)  # the first parts get one more
+    starts = lengths.cumsum() - lengths
+    return members[starts + lengths // 2], lengths

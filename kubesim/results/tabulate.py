@@ -1,12 +1,11 @@
 """Build the ``Results`` of a run: tables of its Pods, nodes and faults, a time series, and summary metrics.
 
-The input is either a cluster's recording, or the outcome of a direct replay, which runs a trace of jobs through the scheduler without an
-API server. In the tables, times are seconds since the start, cpu is in cores, and gpu is in devices. A column that is given as a function
-is computed on first use.
+``tabulate`` takes a cluster's recording. ``tabulate_replay`` takes the outcome of a direct replay, which runs a trace of jobs through the
+scheduler without an API server. Both convert the Pods to arrays (``PodColumns``), reconstruct each node's states over time from them
+(``NodeHistory``), and reduce those to tables. A column that is given as a function is computed on first use.
 
-The suffix of an array's name gives its dimensions: A Pod objects, J jobs, V versions of Node objects, E intervals in which a node's state
-is constant, R resources, G shared GPUs of a node, T distinct times. The last resource is always "pods", the number of Pods, which ``[:-1]``
-leaves out and ``[-1]`` selects.
+In the tables, times are seconds since the start, cpu is in cores, and gpu is in devices. The suffix of an array's name gives its
+dimensions: A Pod objects, J jobs, V versions of Node objects, E node states, R resources, G shared GPUs of a node, T distinct times.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -90,26 +89,38 @@ def _build_results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, 
         pods = since_arrival(pods, trace)
         begin_ns = int(pods.created_ns_A.min(initial=trace.arrival_ns_J[0]))
     history = NodeHistory(states, pods, begin_ns if begin_ns < end_ns else 0, end_ns)
-    # The last Node object of each node. The final state of a removed node has none.
-    objects = [each[-1].node or next(state.node for state in reversed(each) if state.node) for each in states.values()]
-    nodes = _nodes_table(states, objects, pods, history)
+    node_objects = list(map(_last_node_object, states.values()))
+    node_table = _nodes_table(states, node_objects, pods, history)
     series = _series_table(pods, history)
     notes = list(map(str, warnings))
     del history  # free its arrays
-    unpriced = nodes["price_per_hour"].count(None)
-    if 0 < unpriced < len(nodes):
-        notes.append(f"{unpriced:,} of {len(nodes):,} nodes have no price and count as free")
+    unpriced = node_table["price_per_hour"].count(None)
+    if 0 < unpriced < len(node_table):
+        notes.append(f"{unpriced:,} of {len(node_table):,} nodes have no price and count as free")
     if trace is None:
-        table = Table(_pod_columns(pods))
-        return Results(table, nodes, series, faults, compute_metrics(table, series), notes)
+        pod_table = Table(_pod_columns(pods))
+        return Results(pod_table, node_table, series, faults, compute_metrics(pod_table, series), notes)
+
+    # A replayed trace also has jobs, with their own table and metrics.
     if trace.job_count and trace.arrival_ns_J[0] > end_ns:
         notes.append(f"the run ended before the first arrival, at {trace.arrival_ns_J[0] / 1e9:,.0f} s; a time window moves it to 0")
     jobs = Jobs(trace, pods, end_ns)
-    table, job_table = Table(_pod_columns(pods) | jobs.pod_table_columns()), jobs.table()
-    metrics = compute_metrics(table, series)
-    notes += oversized(trace, job_table, objects)
+    pod_table = Table(_pod_columns(pods) | jobs.pod_table_columns())
+    job_table = jobs.table()
+    metrics = compute_metrics(pod_table, series)
+    notes += oversized(trace, job_table, node_objects)
     metrics |= jobs.pod_counts(metrics) | job_metrics(job_table)
-    return Results(table, nodes, series, faults, metrics, notes, job_table, accounting=accounting(trace, jobs.count))
+    return Results(pod_table, node_table, series, faults, metrics, notes, job_table, accounting=accounting(trace, jobs.count))
+
+
+def _last_node_object(states: Sequence[NodeState]) -> Object:
+    """Return the latest Node object of a node. The final state of a removed node has none."""
+    return states[-1].node or next(state.node for state in reversed(states) if state.node)
+
+
+def _reported_resources(pods: PodColumns) -> list[str]:
+    """Return the resources that get columns. That leaves out the last one, "pods", which only counts the Pods."""
+    return list(pods.amounts)[:-1]
 
 
 def _pod_columns(pods: PodColumns) -> dict[str, Any]:
@@ -128,26 +139,27 @@ def _pod_columns(pods: PodColumns) -> dict[str, Any]:
         "finished": pods.finished_A,
         "batch": pods.batch_A,
         "initial": pods.initial_A,
-        **{name: partial(in_units, name, amount_A) for name, amount_A in list(pods.amounts.items())[:-1]},
+        **{name: partial(in_units, name, pods.amounts[name]) for name in _reported_resources(pods)},
     }
 
 
 def _nodes_table(states: Nodes, nodes: Sequence[Object], pods: PodColumns, history: NodeHistory) -> Table:
     prices = [price_of(node) for node in nodes]
-    costs = history.integral(history.price_V[history.version_E]) / PRICE_SCALE / 3600
+    costs = history.integral(history.price_V[history.version_E]) / PRICE_SCALE / 3600  # prices are per hour
+    # The number of Pods that each node has had. Adding 1 moves the code -1, for "no node", into a bin that is dropped.
+    pod_counts = np.bincount(pods.node.codes + 1, minlength=len(nodes) + 1)[1 : len(nodes) + 1]
     columns: dict[str, Any] = {
         "name": list(states),
         "zone": lambda: [(node["metadata"].get("labels") or {}).get(ZONE_LABEL, "") for node in nodes],
         "pool": lambda: list(map(pool_of, nodes)),
         "added": [each[0].time_ns / 1e9 for each in states.values()],
         "removed": [None if each[-1].node else each[-1].time_ns / 1e9 for each in states.values()],
-        # The number of Pods that each node has had. Adding 1 moves the code -1, for "no node", into a bin that is dropped.
-        "pods": np.bincount(pods.node.codes + 1, minlength=len(nodes) + 1)[1 : len(nodes) + 1],
+        "pods": pod_counts,
         "in_use_seconds": history.integral(history.in_use_E),
         "price_per_hour": prices,
         "cost": [None if price is None else cost for price, cost in zip(prices, costs.tolist())],
     }
-    for name, size_V, used_E in zip(list(pods.amounts)[:-1], history.allocatable_VR.T, history.allocated_RE):
+    for name, size_V, used_E in zip(_reported_resources(pods), history.allocatable_VR.T, history.allocated_RE):
         size_E = size_V[history.version_E]
         columns[name] = in_units(name, history.peak(size_E))
         columns[f"{name}_mean"] = _fractions(history.integral(used_E), history.integral(size_E))
@@ -160,28 +172,36 @@ def _fractions(parts: Any, wholes: Any) -> Any:
 
 
 def _series_table(pods: PodColumns, history: NodeHistory) -> Table:
-    time_ns_T, resources = history.time_ns_T, list(pods.amounts)
-    stranded_RE = _stranded(pods, history)[:-1]
-    dequeued_ns_A = np.where(pods.bound_ns_A == NEVER, pods.ended_ns_A, pods.bound_ns_A)
+    """Return the totals of the cluster, with a row for each time at which something changed."""
+    stranded_RE = _stranded(pods, history)[:-1]  # without the last resource, the number of Pods
+    pod_count_E = history.allocated_RE[-1]
     columns = {
-        "time": time_ns_T / 1e9,
-        "pending_pods": _cumulative_counts(pods.created_ns_A, time_ns_T)
-        - _cumulative_counts(dequeued_ns_A[dequeued_ns_A != NEVER], time_ns_T),
-        "bound_pods": history.total(history.allocated_RE[-1]).astype(np.int32),
+        "time": history.time_ns_T / 1e9,
+        "pending_pods": _pending_counts(pods, history.time_ns_T),
+        "bound_pods": history.total(pod_count_E).astype(np.int32),
         "nodes": history.total_of_nodes(history.present_V),
         "nodes_ready": history.total_of_nodes(history.ready_V),
         "nodes_in_use": history.total(history.in_use_E).astype(np.int32),
     }
-    for name, size_V, used_E in zip(resources[:-1], history.allocatable_VR.T, history.allocated_RE):
+    for name, size_V, used_E in zip(_reported_resources(pods), history.allocatable_VR.T, history.allocated_RE):
         columns[f"{name}_allocatable"] = in_units(name, history.total_of_nodes(size_V))
         columns[f"{name}_allocated"] = in_units(name, history.total(used_E))
-        columns[f"{name}_stranded"] = in_units(name, history.total(stranded_RE.pop(0)))
+        columns[f"{name}_stranded"] = in_units(name, history.total(stranded_RE.pop(0)))  # pop frees each array after its use
     return Table(columns | _cost_columns(history))
+
+
+def _pending_counts(pods: PodColumns, time_ns_T: Any) -> Any:
+    """Return the number of pending Pods at each time. A Pod is pending from its creation until it is bound or ends."""
+    dequeued_ns_A = np.where(pods.bound_ns_A == NEVER, pods.ended_ns_A, pods.bound_ns_A)
+    created_count_T = _cumulative_counts(pods.created_ns_A, time_ns_T)
+    dequeued_count_T = _cumulative_counts(dequeued_ns_A[dequeued_ns_A != NEVER], time_ns_T)
+    return created_count_T - dequeued_count_T
 
 
 def _cumulative_counts(events_ns: Any, time_ns_T: Any) -> Any:
     """Return the number of events up to and including each of the times."""
-    return np.bincount(np.searchsorted(time_ns_T, np.sort(events_ns)), minlength=len(time_ns_T)).cumsum(dtype=np.int32)
+    time_indexes = np.searchsorted(time_ns_T, np.sort(events_ns))  # sorting first only makes the search faster
+    return np.bincount(time_indexes, minlength=len(time_ns_T)).cumsum(dtype=np.int32)
 
 
 def _stranded(pods: PodColumns, history: NodeHistory) -> list[Any]:
@@ -205,10 +225,14 @@ def _cost_columns(history: NodeHistory) -> dict[str, Any]:
 
 
 def _faults_table(log: Iterable["Entry"], start_ns: int) -> Table:
+    """Return a row per injected fault. The log entries for the beginning and the end of a fault have the same ``number``."""
     entries = list(log)
-    begun = [entry for entry in entries if entry.what == "begins"]
-    ended_ns = {entry.number: entry.time_ns for entry in entries if entry.what == "ends"}
-    ends = [ended_ns.get(entry.number) for entry in begun]
-    columns: dict[str, list[Any]] = {"name": [entry.name for entry in begun], "kind": [entry.kind for entry in begun]}
-    columns["start"] = [(entry.time_ns - start_ns) / 1e9 for entry in begun]
-    return Table(columns | {"end": [None if end_ns is None else (end_ns - start_ns) / 1e9 for end_ns in ends]})
+    beginnings = [entry for entry in entries if entry.what == "begins"]
+    end_by_number = {entry.number: (entry.time_ns - start_ns) / 1e9 for entry in entries if entry.what == "ends"}
+    columns: dict[str, list[Any]] = {
+        "name": [entry.name for entry in beginnings],
+        "kind": [entry.kind for entry in beginnings],
+        "start": [(entry.time_ns - start_ns) / 1e9 for entry in beginnings],
+        "end": [end_by_number.get(entry.number) for entry in beginnings],
+    }
+    return Table(columns)

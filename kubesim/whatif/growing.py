@@ -1,12 +1,13 @@
 """Find the nodes that ``whatif.plan``, the capacity planner, should add to a cluster so that the user's manifests can run.
 
-The search has two stages. First, cheap *predictions* propose the nodes: a ``Forecast`` places the Pods with the scheduling engine alone.
-Then full *simulations* verify the proposal by adding the nodes and applying the manifests. ``runner.run`` makes each simulation in a forked
-copy of the cluster, so its changes to ``self._cluster`` do not last.
+An *offer* is a type of machine (a pool) in one zone. The search chooses ``counts``, the number of new nodes of each offer. For example,
+``(2, 0, 1)`` adds two nodes of the first offer and one of the third.
 
-A *pool* is a configured type of machine, and an *offer* is a pool in one zone. A *choice* (``counts``) is the number of new nodes of each
-offer. Its ``Outcome`` has the placed and pending Pods by workload, why workloads do not run (``reasons``), and how much of the requested
-spare capacity is missing (``shortage``).
+1. Predict good counts cheaply with a ``Forecast``, which places the Pods with the scheduling engine alone.
+2. Verify them with a full simulation that adds the nodes and applies the manifests. Add more nodes if Pods remain pending.
+3. Spend the remaining simulations on looking for cheaper counts whose ``Outcome`` is as good.
+
+``runner.run`` calls a function in a forked copy of the cluster, so that function's changes to ``self._cluster`` do not last.
 """
 
 from collections import Counter
@@ -55,26 +56,34 @@ class NodeAdditionSearch:
 
         ``budget(pod_count)`` returns the number of simulations that the search may run.
         """
-        counts, baseline = self.no_nodes, self.outcome(self.no_nodes)
-        if baseline.pending or any(baseline.shortage):
-            greedy = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, self.outcome)
-            counts, predicted = self._runner.run("searching for nodes to add", self._predict)
-            simulated = self.outcome(counts)
-            # If something still does not run, add more nodes. Skip that only if it was predicted and no simulations are to spare.
-            if simulated.reasons or not simulated.shortage.is_within(predicted.shortage):
-                matches_prediction = simulated.pending.keys() <= predicted.pending.keys() and simulated.is_as_good_as(predicted)
-                if not matches_prediction or budget(simulated.placed.total()):
-                    counts = greedy.grow(counts)  # continue with simulations in place of predictions
-            if baseline.is_as_good_as(self.outcome(counts)):
-                counts = self.no_nodes  # the new nodes do not help
+        counts = self._sufficient_counts(budget)
         goal = self.outcome(counts)
         needs = self._runner.run("computing the lower bound", lambda: self._needs_after_applying(goal)) if any(counts) else []
         return self._search_cheaper(counts, self.outcome, needs, budget(goal.placed.total()))
 
+    def _sufficient_counts(self, budget: Callable[[int], int]) -> Counts:
+        """Return a simulated choice to which adding more nodes is not expected to help. It may not be the cheapest one."""
+        baseline = self.outcome(self.no_nodes)
+        if not baseline.pending and not any(baseline.shortage):  # everything runs, and no requested spare capacity is missing
+            return self.no_nodes
+        greedy = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, self.outcome)
+        counts, predicted = self._runner.run("searching for nodes to add", self._predict)
+        simulated = self.outcome(counts)
+        has_incomplete_workloads = bool(simulated.reasons)
+        if has_incomplete_workloads or not simulated.shortage.is_within(predicted.shortage):
+            # Add more nodes, now guided by simulations. Skip that only if this outcome was predicted and the budget is 0.
+            matches_prediction = simulated.pending.keys() <= predicted.pending.keys() and simulated.is_as_good_as(predicted)
+            if not matches_prediction or budget(simulated.placed.total()):
+                counts = greedy.grow(counts)
+        if baseline.is_as_good_as(self.outcome(counts)):
+            return self.no_nodes  # the new nodes do not help
+        return counts
+
     def _search_cheaper(self, start: Counts, outcome: Callable[[Counts], Outcome], needs: list[Need], budget: int) -> Search:
         """Search for a cheaper choice whose outcome is as good as that of ``start``, with at most ``budget`` evaluations."""
         limits = tuple(max(offer.pool.max - self._pool_sizes[offer.pool.name], 0) for offer in self.offers)
-        pools, goal = [offer.pool for offer in self.offers], outcome(start)
+        pools = [offer.pool for offer in self.offers]
+        goal = outcome(start)
         search = Search(pools, limits, self._pool_sizes, needs, lambda counts: outcome(counts).is_as_good_as(goal), budget)
         search.run(start)
         return search
@@ -95,17 +104,17 @@ class NodeAdditionSearch:
         return sorted(by_age, key=lambda pod: (not stays_with_node(pod), -pod["spec"].get("priority", 0)))
 
     def _relevant_pods(self) -> list[Object]:
-        """Return the active Pods that the plan must place.
+        return [pod for pod in self._cluster.objects("pods") if is_active(pod) and self._must_be_placed(pod)]
 
-        Left out are DaemonSet and mirror Pods that are bound or were already pending, and pending Pods that more nodes cannot help: those
-        with scheduling gates or an unknown scheduler.
-        """
-        return [
-            pod
-            for pod in filter(is_active, self._cluster.objects("pods"))
-            if not (stays_with_node(pod) and (node_of(pod) or uid_of(pod) in self._initially_pending))
-            and (node_of(pod) or (has_scheduler(self._cluster, pod) and "schedulingGates" not in pod["spec"]))
-        ]
+    def _must_be_placed(self, pod: Object) -> bool:
+        """Return whether the plan is responsible for a Pod having a node."""
+        is_tied_to_node = stays_with_node(pod)  # a DaemonSet Pod or a mirror Pod
+        if node_of(pod):
+            return not is_tied_to_node
+        if is_tied_to_node and uid_of(pod) in self._initially_pending:
+            return False
+        # More nodes cannot help a Pod that has an unknown scheduler or scheduling gates.
+        return has_scheduler(self._cluster, pod) and "schedulingGates" not in pod["spec"]
 
     def _lost_victims(self) -> list[Object]:
         """Return the preempted Pods whose work is lost: bare Pods, and those that would have to start over."""
@@ -114,36 +123,52 @@ class NodeAdditionSearch:
         return [pod for pod in old if not is_replaceable(pod)]
 
     def _simulate(self, counts: Counts) -> Outcome:
+        """Add the nodes, apply the manifests, and report which Pods run. A preempted Pod that loses its work counts as pending."""
         cluster = self._cluster
         revision = cluster.parts.store.revision
         self.apply(counts)
         pods = [(workload_of(cluster, pod), pod) for pod in self._relevant_pods()]
-        pending = [(name, pod, why_pending(pod)) for name, pod in pods if not node_of(pod)]
-        pending += [(workload_of(cluster, pod), pod, f"Pod {key_of(pod)} is preempted and loses its work") for pod in self._lost_victims()]
-        outcome = outcome_of([(name, pod) for name, pod in pods if node_of(pod)], pending, self._spare.simulated(cluster))
+        placed = [(workload, pod) for workload, pod in pods if node_of(pod)]
+        pending = [(workload, pod, why_pending(pod)) for workload, pod in pods if not node_of(pod)]
+        for pod in self._lost_victims():
+            pending.append((workload_of(cluster, pod), pod, f"Pod {key_of(pod)} is preempted and loses its work"))
+        outcome = outcome_of(placed, pending, self._spare.simulated(cluster))
         return outcome._replace(reasons=dict(_failed_creations(cluster, revision)) | outcome.reasons)
 
     def _predict(self) -> tuple[Counts, Outcome]:
-        """Apply the manifests once to get their Pods, then search by placing those Pods in a ``Forecast``."""
+        """Return the cheapest choice that the forecast finds, and its predicted outcome."""
+        forecast, pods = self._forecast_and_new_pods()
+        workloads = {uid_of(pod): workload_of(self._cluster, pod) for pod in pods}
+        outcome = cache(lambda counts: self._predict_outcome(forecast, pods, workloads, counts))
+        start = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, outcome).grow(self.no_nodes)
+        runnable_pods = [pod for pod in pods if workloads[uid_of(pod)] not in outcome(start).reasons]
+        needs = self._resource_needs(runnable_pods)
+        best = self._search_cheaper(start, outcome, needs, self._prediction_budget(forecast, len(pods))).best
+        return best, outcome(best)
+
+    def _forecast_and_new_pods(self) -> tuple[Forecast, list[Object]]:
+        """Apply the manifests to get their Pods. Return a forecast in which those Pods are not placed yet, and the Pods."""
         cluster = self._cluster
         self.apply(self.no_nodes)
-        forecast, pods, victims = Forecast(cluster), self.new_pods(), self._lost_victims()
+        forecast = Forecast(cluster)
+        pods = self.new_pods()
+        victims = self._lost_victims()
+        # Take the new Pods off their nodes, and put back the preempted Pods that lost their work.
         for pod in filter(node_of, pods):
             forecast.remove_pod(pod)
         for pod in victims:
             forecast.add_pod(pod, node_of(pod))
         # A pending StatefulSet Pod blocks the creation of its successors, which will need nodes too.
-        pods += [forecast.sibling(pod, name) for pod in pods if not node_of(pod) for name in _later_stateful_pods(cluster, pod)]
-        workloads = {uid_of(pod): workload_of(cluster, pod) for pod in pods}
-        outcome = cache(lambda counts: self._predict_outcome(forecast, pods, workloads, counts))
-        start = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, outcome).grow(self.no_nodes)
-        needs = self._resource_needs([pod for pod in pods if workloads[uid_of(pod)] not in outcome(start).reasons])
-        placement_count = len(pods)
+        pending = [pod for pod in pods if not node_of(pod)]
+        successors = [forecast.sibling(pod, name) for pod in pending for name in _later_stateful_pods(cluster, pod)]
+        return forecast, pods + successors
+
+    def _prediction_budget(self, forecast: Forecast, new_pod_count: int) -> int:
+        """Return how many choices may be predicted, given the number of Pods that each prediction has to place."""
+        placement_count = new_pod_count
         if self._spare.survive:  # predicting node or zone failures moves the existing Pods too
             placement_count += sum(len(forecast.pods(name)) for name in forecast.nodes)
-        budget = forecast_budget(placement_count, len(self._spare.losses(forecast)))
-        best = self._search_cheaper(start, outcome, needs, budget).best
-        return best, outcome(best)
+        return forecast_budget(placement_count, len(self._spare.losses(forecast)))
 
     def _predict_outcome(self, forecast: Forecast, pods: list[Object], workloads: dict[str, str], counts: Counts) -> Outcome:
         """Add the chosen nodes to the forecast, place ``pods``, and undo both. ``workloads`` maps each Pod's uid to its workload."""
@@ -160,38 +185,47 @@ class NodeAdditionSearch:
         names = self.apply((1,) * len(self.offers), cordoned=True)
         daemons = [pod for pod in self._cluster.objects("pods") if stays_with_node(pod)]
         free = free_resources(self._cluster, daemons)
-        nodes = [{**self._cluster.get("Node", name), "spec": offer.template.node["spec"]} for name, offer in zip(names, self.offers)]
-        return [Supply(node, free[name], [pod for pod in daemons if node_of(pod) == name]) for name, node in zip(names, nodes)]
+        supplies = []
+        for name, offer in zip(names, self.offers):
+            uncordoned_node = {**self._cluster.get("Node", name), "spec": offer.template.node["spec"]}
+            supplies.append(Supply(uncordoned_node, free[name], [pod for pod in daemons if node_of(pod) == name]))
+        return supplies
 
     def _needs_after_applying(self, goal: Outcome) -> list[Need]:
+        """Apply the manifests, and return the resources needed by the workloads that run completely in ``goal``."""
         self.apply(self.no_nodes)
         return self._resource_needs([pod for pod in self.new_pods() if workload_of(self._cluster, pod) not in goal.reasons])
 
     def _resource_needs(self, wanted: list[Object]) -> list[Need]:
         """Return the resources that new nodes must supply. Bound Pods keep theirs, unless a rollout replaces them."""
         cluster = self._cluster
-        owners = {workload_of(cluster, pod): controller_of(pod) for pod in self.new_pods()}
-        old = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._initially_bound or stays_with_node(pod))
+        new_controllers = {workload_of(cluster, pod): controller_of(pod) for pod in self.new_pods()}
+        old_pods = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._initially_bound or stays_with_node(pod))
         # A workload whose new Pods have another controller, such as a new ReplicaSet, is rolling out. Its old Pods will go.
-        staying = (pod for pod in old if owners.get(workload_of(cluster, pod)) in (None, controller_of(pod)))
+        staying = (pod for pod in old_pods if new_controllers.get(workload_of(cluster, pod)) in (None, controller_of(pod)))
         free = free_resources(cluster, staying)
         return needs_of(wanted, self.supplies, [Supply(node, free[name_of(node)]) for node in cluster.objects("nodes")])
 
 
 def _later_stateful_pods(cluster: Cluster, pod: Object) -> Iterator[str]:
     """Yield the names of the Pods that a StatefulSet will create only when this pending Pod is ready."""
-    reference = controller_of(pod) or {}
+    controller = controller_of(pod) or {}
+    if controller.get("kind") != "StatefulSet":
+        return
     namespace = namespace_of(pod)
     peek = cluster.apiserver.peek  # returns a stored object, or None
-    owner = peek("statefulsets.apps", namespace, reference["name"]) if reference.get("kind") == "StatefulSet" else None
-    if owner is not None and owner["spec"].get("podManagementPolicy") != "Parallel":
-        end = owner["spec"].get("ordinals", {}).get("start", 0) + owner["spec"]["replicas"]
-        for ordinal in range(int(name_of(pod).rpartition("-")[2]) + 1, end):
-            later = peek("pods", namespace, f"{name_of(owner)}-{ordinal}")
-            if later is None:
-                yield f"{name_of(owner)}-{ordinal}"
-            elif not node_of(later):  # also pending, so the later ordinals are counted for that Pod
-                return
+    stateful_set = peek("statefulsets.apps", namespace, controller["name"])
+    if stateful_set is None or stateful_set["spec"].get("podManagementPolicy") == "Parallel":
+        return
+    own_ordinal = int(name_of(pod).rpartition("-")[2])
+    end_ordinal = stateful_set["spec"].get("ordinals", {}).get("start", 0) + stateful_set["spec"]["replicas"]
+    for ordinal in range(own_ordinal + 1, end_ordinal):
+        name = f"{name_of(stateful_set)}-{ordinal}"
+        later_pod = peek("pods", namespace, name)
+        if later_pod is None:
+            yield name
+        elif not node_of(later_pod):  # also pending, so the later ordinals are counted for that Pod
+            return
 
 
 def _failed_creations(cluster: Cluster, revision: int) -> Iterator[tuple[str, str]]:
@@ -199,7 +233,9 @@ def _failed_creations(cluster: Cluster, revision: int) -> Iterator[tuple[str, st
     for event in cluster.events(reason="FailedCreate"):
         involved = event["involvedObject"]
         resource = cluster.apiserver.registry.of(involved)
-        owner = resource and cluster.apiserver.peek(resource.name, involved.get("namespace", ""), involved["name"])
-        lacks_replicas = owner and owner["status"].get("replicas", 0) < owner["spec"].get("replicas", 1)
-        if owner and lacks_replicas and int(event["metadata"]["resourceVersion"]) > revision:
+        owner = cluster.apiserver.peek(resource.name, involved.get("namespace", ""), involved["name"]) if resource else None
+        if not owner:
+            continue
+        lacks_replicas = owner["status"].get("replicas", 0) < owner["spec"].get("replicas", 1)
+        if lacks_replicas and int(event["metadata"]["resourceVersion"]) > revision:
             yield workload_of(cluster, owner), event["message"]

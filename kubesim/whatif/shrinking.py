@@ -1,12 +1,14 @@
 """Find the nodes that ``whatif.plan``, the capacity planner, can remove from a cluster without harming its workloads.
 
-The search has two stages. First, cheap *predictions* propose a set of nodes: a ``Forecast`` moves the Pods with the scheduling engine
-alone. Then full *simulations* verify the proposal by draining and deleting those nodes together, each in a forked copy of the cluster. If a
-simulation fails, the nodes that are to blame are kept, and the others are tried again.
+The search chooses ``keep``, a tuple with an entry per candidate node. For example, ``(1, 0, 1)`` removes only the second candidate.
 
-A *pool* is a configured type of machine, with a price. A *choice* (``keep``) is a tuple with a 1 for each candidate node that is kept and a
-0 for each that is removed. *Spare capacity* is what the user wants left over: unrequested CPU and memory, or enough to survive the loss of
-a node or zone.
+1. Predict a good choice cheaply with a ``Forecast``, which moves the Pods with the scheduling engine alone.
+2. Verify it with a full simulation that drains and deletes the nodes in a forked copy of the cluster. If that fails, keep the nodes that
+   are to blame and try again.
+3. Spend the remaining simulations on looking for a cheaper choice.
+
+A *pool* is a type of machine, with a price. *Spare capacity* is what the user wants left over: unrequested CPU and memory, or enough to
+survive the loss of a node or zone.
 """
 
 from collections import Counter
@@ -47,16 +49,10 @@ class NodeRemovalSearch:
         self._cluster, self._pools, self._spare, self._runner = cluster, pools, spare, runner
         self._forecast = Forecast(cluster)
         self._impact_tracker = ImpactTracker(cluster)
-        nodes = self._nodes = self._forecast.nodes
-        self.movable = {name: self._forecast.movable(name) for name in nodes}  # node -> the Pods that a drain evicts
-
-        def requested_cpu_per_price(member: tuple[str, Pool]) -> float:
-            name, pool = member
-            return (total_requests(self.movable[name])["cpu"] + 1) / pool.price
-
-        members = [(name, pool) for pool in pools for name, node in nodes.items() if pool.has(node)]
-        members.sort(key=requested_cpu_per_price)
-        without_pool = nodes.keys() - dict(members).keys()
+        self._nodes = self._forecast.nodes
+        self.movable = {name: self._forecast.movable(name) for name in self._nodes}  # node -> the Pods that a drain evicts
+        members = self._pool_members()
+        without_pool = self._nodes.keys() - dict(members).keys()
         self._unremovable = dict.fromkeys(without_pool, "it is in no pool") | must_stay(cluster, self.movable)  # node -> reason
         self.candidates = {name: pool for name, pool in self._balanced_over_zones(members) if name not in self._unremovable}
         self._unremovable_by_pool = Counter(pool.name for name, pool in members if name in self._unremovable)
@@ -66,15 +62,27 @@ class NodeRemovalSearch:
         self._simulated_shortage = spare.simulated(cluster)
         self._failure_reasons: dict[str, str] = {}  # node -> why a simulated removal of it has failed
 
+    def _pool_members(self) -> list[tuple[str, Pool]]:
+        """Return (node name, pool) for the nodes that belong to a pool. Those that do the least work for their price come first."""
+
+        def requested_cpu_per_price(member: tuple[str, Pool]) -> float:
+            name, pool = member
+            return (total_requests(self.movable[name])["cpu"] + 1) / pool.price  # the 1 lets the price order the empty nodes
+
+        members = [(name, pool) for pool in self._pools for name, node in self._nodes.items() if pool.has(node)]
+        return sorted(members, key=requested_cpu_per_price)
+
     def _balanced_over_zones(self, members: list[tuple[str, Pool]]) -> list[tuple[str, Pool]]:
         """With ``survive="zone"``, reorder the nodes so that the currently largest zone always loses the next one."""
         if self._spare.survive != "zone":
             return members
-        zone_sizes, rank = Counter(map(zone_of, self._nodes.values())), {}
+        zone_sizes = Counter(map(zone_of, self._nodes.values()))
+        zone_size_at_removal = {}  # node -> the size of its zone once the earlier members are gone
         for name, _ in members:
-            rank[name] = -zone_sizes[zone_of(self._nodes[name])]
-            zone_sizes[zone_of(self._nodes[name])] -= 1
-        return sorted(members, key=lambda member: rank[member[0]])
+            zone = zone_of(self._nodes[name])
+            zone_size_at_removal[name] = zone_sizes[zone]
+            zone_sizes[zone] -= 1
+        return sorted(members, key=lambda member: -zone_size_at_removal[member[0]])
 
     def removed(self, keep: Counts) -> list[str]:
         """Return the nodes that a choice does not keep, in the order in which they are drained."""
@@ -95,11 +103,14 @@ class NodeRemovalSearch:
         self._runner.show("searching for nodes to remove")
         pod_count = sum(map(len, self.movable.values()))
         losses = self._spare.losses(self._forecast)  # the node or zone failures that the cluster must survive
-        predicted = self._make_search(self._is_predicted_to_fit, forecast_budget(pod_count, len(losses)))
-        predicted.run(self._choice_without(self._initial_removal(predicted)))
-        search = self._make_search(lambda names: self._simulate(names) is None, budget)
-        search.run(self._choice_without(self._shorten_until_verified(self.removed(predicted.best))))
-        return search
+        by_prediction = self._make_search(self._is_predicted_to_fit, forecast_budget(pod_count, len(losses)))
+        first_guess = self._initial_removal(by_prediction)
+        by_prediction.run(self._choice_without(first_guess))
+
+        by_simulation = self._make_search(lambda names: self._simulate(names) is None, budget)
+        verified_removal = self._shorten_until_verified(self.removed(by_prediction.best))
+        by_simulation.run(self._choice_without(verified_removal))
+        return by_simulation
 
     # Prediction
 
@@ -111,7 +122,8 @@ class NodeRemovalSearch:
         for name in sorted(names):
             stuck_pods = forecast.drain(name)
             if stuck_pods:
-                forecast.cordon(name, bool(self._nodes[name]["spec"].get("unschedulable")))
+                was_cordoned = bool(self._nodes[name]["spec"].get("unschedulable"))
+                forecast.cordon(name, was_cordoned)
             else:
                 emptied.append(name)
         forecast.remove_nodes(emptied)
@@ -133,8 +145,9 @@ class NodeRemovalSearch:
             keep = list(self._choice_without(best))
             for index, name in enumerate(self.candidates):
                 if keep[index] and name not in tried:
-                    keep[index] = 0  # drop the node, and restore it if the resource totals no longer suffice
-                    keep[index] = int(not search.is_possible(tuple(keep)))
+                    keep[index] = 0
+                    if not search.is_possible(tuple(keep)):  # the resource totals no longer suffice
+                        keep[index] = 1
             proposed = self.removed(tuple(keep))
             tried.update(proposed)
             drainable = self._drainable_subset(proposed)
@@ -172,13 +185,14 @@ class NodeRemovalSearch:
                 break
             blamed = [name for name in reversed(self.candidates) if name in failure.reasons]
             # If capacity is lacking, keep one blamed node after the first attempt, two after the second, then four, and so on.
-            restored = set(blamed[: 1 << attempt] if failure.lacks_capacity else blamed)
+            restored = set(blamed[: 2**attempt] if failure.lacks_capacity else blamed)
             names = [name for name in names if name not in restored]
         return names
 
     def _simulate(self, names: list[str]) -> Failure | None:
         failure = self._runner.run(f"removing {len(names):,} nodes", lambda: self._remove_and_check(names))
-        self._failure_reasons |= failure.reasons if failure else {}
+        if failure is not None:
+            self._failure_reasons |= failure.reasons
         return failure
 
     def _remove_and_check(self, names: list[str]) -> Failure | None:
@@ -193,32 +207,45 @@ class NodeRemovalSearch:
         pods = [pod for name in names for pod in self.movable[name]]
         if blocked and not impact.pending:
             refused = (pod for pod in pods if key_of(pod) in blocked)
-            return Failure({node_of(pod): f"{', '.join(blocked[key_of(pod)])} refuses to evict {key_of(pod)}" for pod in refused}, False)
+            reasons = {node_of(pod): f"{', '.join(blocked[key_of(pod)])} refuses to evict {key_of(pod)}" for pod in refused}
+            return Failure(reasons, lacks_capacity=False)
         harmed = impact.pending or impact.degraded  # the workloads that have not recovered
         if harmed:
-            node_workloads = ((node_of(pod), workload_of(cluster, pod)) for pod in pods)
-            reasons = {node: f"{name} does not recover: {impact.reasons[name]}" for node, name in node_workloads if name in harmed}
-            return Failure(reasons or dict.fromkeys(names, f"{next(iter(harmed))} would be preempted"), bool(impact.pending))
-        return self._remaining_harm(names, {name for name, seconds in impact.services.items() if seconds is None})
+            reasons = {}
+            for pod in pods:
+                workload = workload_of(cluster, pod)
+                if workload in harmed:
+                    reasons[node_of(pod)] = f"{workload} does not recover: {impact.reasons[workload]}"
+            if not reasons:  # the harmed workloads ran on other nodes, so all removed nodes share the blame
+                reasons = dict.fromkeys(names, f"{next(iter(harmed))} would be preempted")
+            return Failure(reasons, lacks_capacity=bool(impact.pending))
+        lost_services = {name for name, outage_seconds in impact.services.items() if outage_seconds is None}  # the outage never ended
+        return self._remaining_harm(names, lost_services)
 
     def _remaining_harm(self, names: list[str], lost_services: set[str]) -> Failure | None:
         """Check for harm that remains after all evicted Pods run again: preempted work, lost endpoints or lost spare capacity."""
-        gone, removed = self._impact_tracker.gone(), set(names)
-        if victims := [key_of(pod) for pod in gone if node_of(pod) not in removed and not is_replaceable(pod)]:
-            return Failure(dict.fromkeys(names, f"Pod {victims[0]} would be preempted"), True)
+        gone_pods = self._impact_tracker.gone()
+        removed = set(names)
+        victims = [key_of(pod) for pod in gone_pods if node_of(pod) not in removed and not is_replaceable(pod)]
+        if victims:
+            return Failure(dict.fromkeys(names, f"Pod {victims[0]} would be preempted"), lacks_capacity=True)
         if lost_services:
             services = self._impact_tracker.services
-            served = ((node_of(pod), name) for pod in gone for name in services.selecting(pod) if name in lost_services)
-            reasons = {node: f"Service {name} would have no endpoint" for node, name in served if node in removed}
-            return Failure(reasons or dict.fromkeys(names, f"Service {min(lost_services)} would have no endpoint"), True)
+            reasons = {}
+            for pod in gone_pods:
+                for service in services.selecting(pod):
+                    if service in lost_services and node_of(pod) in removed:
+                        reasons[node_of(pod)] = f"Service {service} would have no endpoint"
+            return Failure(reasons or dict.fromkeys(names, f"Service {min(lost_services)} would have no endpoint"), lacks_capacity=True)
         has_spare = self._spare.simulated(self._cluster).is_within(self._simulated_shortage)
-        return None if has_spare else Failure(dict.fromkeys(names, NEEDED_AS_SPARE), True)
+        return None if has_spare else Failure(dict.fromkeys(names, NEEDED_AS_SPARE), lacks_capacity=True)
 
     # Bounds and reasons
 
     def _resource_needs(self) -> list[Need]:
         """Return the resource totals that the kept candidates must supply, so that the Pods of all candidates can still run."""
         free = free_resources(self._cluster, self._cluster.objects("pods"))
+        # A candidate supplies what it would have free after a drain. Any other node supplies what it has free now.
         options = [Supply(self._nodes[name], free[name] + total_requests(self.movable[name])) for name in self.candidates]
         fixed = [Supply(node, free[name]) for name, node in self._nodes.items() if name not in self.candidates]
         return needs_of((pod for name in self.candidates for pod in self.movable[name]), options, fixed)
@@ -227,7 +254,7 @@ class NodeRemovalSearch:
         """Return, for each pool, the number of candidates that must be kept for it to stay at its minimum size."""
         needs = []
         for pool in self._pools:
-            membership = tuple(int(each is pool) for each in self.candidates.values())
+            membership = tuple(int(each is pool) for each in self.candidates.values())  # 1 for each candidate in this pool
             keep_count = min(pool.min - self._unremovable_by_pool[pool.name], sum(membership))
             if keep_count > 0:
                 needs.append(Need(keep_count, membership))
@@ -251,7 +278,8 @@ class NodeRemovalSearch:
         if stuck:
             pod, why = stuck[0]
             return f"a Pod of {workload_of(self._cluster, pod)} would fit nowhere else: {why}"
-        default_reason = (
-            NEEDED_AS_SPARE if self._spare != SpareCapacity() else "its Pods fit elsewhere only just, and no simulation confirmed that"
-        )
-        return self._failure_reasons.get(name, default_reason)
+        if name in self._failure_reasons:
+            return self._failure_reasons[name]
+        if self._spare != SpareCapacity():  # spare capacity was requested
+            return NEEDED_AS_SPARE
+        return "its Pods fit elsewhere only just, and no simulation confirmed that"
