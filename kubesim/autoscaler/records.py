@@ -31,10 +31,14 @@ SCALE_DOWN_DISABLED = f"{CA_PREFIX}scale-down-disabled"
 NODE_ANNOTATIONS = frozenset((SCALE_DOWN_DISABLED, DO_NOT_DISRUPT))
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 LONG_AGO_NS = -(2**62)
-# The phase of a row. A PROBE is a hypothetical node, used to test what would fit on a new one. An UPCOMING node was launched and is not
-# ready yet.
-ABSENT, PROBE, UPCOMING = map(int, (records.ABSENT, records.PROBE, records.UPCOMING))
-READY, UNREADY, DELETING = map(int, (records.READY, records.UNREADY, records.DELETING))
+
+# The phases of a row, as plain integers.
+ABSENT = int(records.ABSENT)  # the row has no node
+PROBE = int(records.PROBE)  # a hypothetical node, used to test what would fit on a new one
+UPCOMING = int(records.UPCOMING)  # launched, but not ready yet
+READY = int(records.READY)
+UNREADY = int(records.UNREADY)
+DELETING = int(records.DELETING)
 
 
 class Pod(PodBase):
@@ -44,7 +48,7 @@ class Pod(PodBase):
         node: The node that the Pod is bound or nominated to.
         owner: The (kind, name) of its controller, or two empty strings.
         moves: Whether it would need another node if its node were removed.
-        is_checked: Whether it has been checked for being too large for every pool.
+        is_checked: Whether it has been checked for being too large for every machine type.
         is_disrupted: Whether it is being preempted or evicted.
         is_unguarded: Whether it is known that only a PodDisruptionBudget could block its eviction.
         is_simple: Whether only resources, tolerations, ``nodeSelector`` and at most one required node affinity term decide where it fits.
@@ -55,8 +59,11 @@ class Pod(PodBase):
     node: "Node | None"
     owner = ("", "")
     annotations: Mapping[str, str] = {}
-    is_daemon = is_mirror = is_checked = is_disrupted = False
-    _unbound: Object | None = None
+    is_daemon = False  # it belongs to a DaemonSet
+    is_mirror = False  # it is the mirror of a static Pod
+    is_checked = False
+    is_disrupted = False
+    _unbound: Object | None = None  # the cache of ``unbound_info``
 
     @classmethod
     def of(cls, obj: Object, facts: PodFacts, demand: Demand, now_ns: int, number: int) -> "Pod":
@@ -64,16 +71,18 @@ class Pod(PodBase):
 
         ``facts`` is its parsed spec, and ``demand`` its resource requests. ``number`` is a sequence number that breaks ties in ``order``.
         """
-        metadata, controller = obj["metadata"], controller_of(obj)
+        metadata = obj["metadata"]
+        controller = controller_of(obj)
         created = metadata.get("creationTimestamp")
         pod = cls(PodInfo(obj, facts), demand, parse_time(created) if created else now_ns, number)
         pod.annotations = annotations_of(obj)
         pod.is_unguarded = False
         pod.owner = (controller["kind"], controller["name"]) if controller else ("", "")
-        pod.is_daemon = pod.owner[0] == "DaemonSet" or pod.annotations.get(f"{CA_PREFIX}daemonset-pod") == "true"
-        pod.is_mirror = MIRROR in pod.annotations or pod.owner[0] == "Node"
+        owner_kind, _ = pod.owner
+        pod.is_daemon = owner_kind == "DaemonSet" or pod.annotations.get(f"{CA_PREFIX}daemonset-pod") == "true"
+        pod.is_mirror = MIRROR in pod.annotations or owner_kind == "Node"
         # A terminating Pod has been replaced already, except that a StatefulSet waits until the Pod is gone.
-        is_replaced = "deletionTimestamp" in metadata and pod.owner[0] != "StatefulSet"
+        is_replaced = "deletionTimestamp" in metadata and owner_kind != "StatefulSet"
         pod.moves = not (pod.is_daemon or pod.is_mirror or is_replaced)
         pod.is_disrupted = is_true(obj, "DisruptionTarget")
         pod.cost = eviction_cost(facts.priority, _deletion_cost(pod.annotations.get(DELETION_COST, "")))
@@ -87,7 +96,9 @@ class Pod(PodBase):
     def unbound_info(self) -> PodInfo:
         """Return the Pod without its node name and assigned GPUs, as its replacement would be scheduled."""
         if self._unbound is None:
-            obj = with_annotations(self.obj, {DEVICES_ANNOTATION: None}) if DEVICES_ANNOTATION in annotations_of(self.obj) else self.obj
+            obj = self.obj
+            if DEVICES_ANNOTATION in annotations_of(obj):
+                obj = with_annotations(obj, {DEVICES_ANNOTATION: None})  # None removes the annotation
             self._unbound = without_field(obj, ("spec", "nodeName"))
         return PodInfo(self._unbound, self.facts)
 
@@ -103,7 +114,7 @@ class Node(NodeBase):
     """An autoscaler's record of a node, which may exist, be starting, or be hypothetical (a PROBE).
 
     Attributes:
-        offering: Its pool, zone and capacity type in the cloud; None for a node that belongs to no pool.
+        offering: Its machine type (pool), zone and capacity type in the cloud. None if the node belongs to no pool.
         pods: All its Pods, by uid.
         movable: The Pods that would need another node if it were removed, by uid.
         is_protected: Whether it has either autoscaler's annotation against removal, with any value.
@@ -140,7 +151,7 @@ class Columns(ColumnsBase):
 
     phase_N: Any
     group_N: Any  # the index of its node group or NodePool, or -1
-    type_N: Any  # the index of its pool in the cloud, or -1
+    type_N: Any  # the index of its machine type in the cloud, or -1
     price_N: Any
     is_spot_N: Any
     movable_count_N: Any
@@ -150,9 +161,17 @@ class Columns(ColumnsBase):
     # Until this time the node is not considered for removal, because Cluster Autoscaler found it necessary or Karpenter nominated it.
     held_ns_N: Any
     DEFAULTS = (
-        ("phase_N", ABSENT), ("group_N", -1), ("price_N", 0.0), ("movable_count_N", 0), ("cost_N", 0.0),
-        ("type_N", -1), ("is_spot_N", False), ("non_simple_count_N", 0), ("changed_ns_N", LONG_AGO_NS), ("held_ns_N", LONG_AGO_NS),
-    )  # fmt: skip
+        ("phase_N", ABSENT),
+        ("group_N", -1),
+        ("type_N", -1),
+        ("price_N", 0.0),
+        ("is_spot_N", False),
+        ("movable_count_N", 0),
+        ("non_simple_count_N", 0),
+        ("cost_N", 0.0),
+        ("changed_ns_N", LONG_AGO_NS),
+        ("held_ns_N", LONG_AGO_NS),
+    )
 
     def __init__(self, capacity: int) -> None:
         for name, default in self.DEFAULTS:

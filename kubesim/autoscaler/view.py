@@ -1,9 +1,10 @@
-"""``View`` is an autoscaler's copy of the cluster: nodes and Pods in a separate scheduling engine, updated with each change.
+"""``View`` is a node autoscaler's copy of the cluster, on which it tests where Pods would fit.
 
-Each node has a row in the engine's node table, and a phase. Besides real nodes there are UPCOMING nodes, which were launched and are not
-ready yet, and PROBE nodes, which represent a type of node that could be launched. The compiled base class tracks the Pods.
+It keeps the nodes and Pods in its own scheduling engine, in whose node table each node has a *row* number. Besides the real nodes, it has
+two kinds (*phases*) of node that do not exist: an UPCOMING node was launched and is not ready yet, and a PROBE represents a type of node
+that could be launched. On both, *placeholder* Pods reserve resources for the DaemonSet and static Pods that the node would run.
 
-The *placeholders* of such a node (``Node.expected``) reserve resources for the DaemonSet and static Pods that it will run.
+The compiled base class tracks which Pod is on which node (``put_pod``, ``remove_pod``, ``_attach_pods`` and ``_detach_pods``).
 """
 
 from collections.abc import Callable, Iterable
@@ -25,15 +26,16 @@ from kubesim.types import Object
 
 BUDGETS, DAEMON_SETS = "poddisruptionbudgets.policy", "daemonsets.apps"
 RESOURCES = (*WATCHED, DAEMON_SETS)  # the resources that ``set_object`` accepts
-EMPTY: Object = {}
+_EMPTY_OBJECT: Object = {}
 
 
 def state_of(pod: Object) -> tuple[str, bool, str]:
     """Return a Pod's (node name, whether the scheduler found it unschedulable, nominated node name)."""
     if node_name := pod["spec"].get("nodeName"):
         return node_name, False, ""
-    is_unschedulable = (get_condition(pod, "PodScheduled") or EMPTY).get("reason") == "Unschedulable"
-    return "", is_unschedulable, (pod.get("status") or EMPTY).get("nominatedNodeName") or ""
+    scheduled_condition = get_condition(pod, "PodScheduled") or _EMPTY_OBJECT
+    status = pod.get("status") or _EMPTY_OBJECT
+    return "", scheduled_condition.get("reason") == "Unschedulable", status.get("nominatedNodeName") or ""
 
 
 class View(ViewBase):
@@ -46,7 +48,8 @@ class View(ViewBase):
         counts_nominated: Whether a Pod that is nominated to a node uses resources there.
 
     Attributes:
-        at: The nodes, by row.
+        at: The nodes, by row. ``nodes`` has them by name.
+        columns: Arrays with one value per row, such as ``phase_N``.
         pending: The Pods that the scheduler found unschedulable and has not nominated, by uid.
         budgets: The PodDisruptionBudgets, by ``namespace/name``.
         undisruptable: The uids of the Pods with Karpenter's do-not-disrupt annotation.
@@ -67,16 +70,16 @@ class View(ViewBase):
     ) -> None:
         self.engine = SchedulingEngine(filters_only(config or SchedulerConfig()), plugins=plugins, copies_input=False)
         super().__init__(self.engine.table, Columns(self.engine.table.capacity), priority_min, counts_nominated)
-        self.rows = self.columns.rows
-        self.filters = Filters(self.engine, lambda: self.version)
-        self.daemons = Daemons(self.make_pod)
+        self.rows = self.columns.rows  # ``rows(*phases)`` lists the rows in those phases
+        self.filters = Filters(self.engine, lambda: self.version)  # runs the scheduler's filter plugins
+        self.daemons = Daemons(self.make_pod)  # predicts the DaemonSet and static Pods of a new node
         self.at: dict[int, Node] = {}
         self.budgets: dict[str, Object] = {}
         self._budget_index: SelectorIndex[str] = SelectorIndex()
-        self.has_controller: Callable[[Pod], bool] = lambda pod: True
-        self.replaces_bare_pods = False  # true in a replay, which submits an evicted Pod again
+        self.has_controller: Callable[[Pod], bool] = lambda pod: True  # whether a Pod's controller still exists
+        self.replaces_bare_pods = False  # True when replaying a workload trace, which recreates evicted Pods that have no controller
         # By the name of an UPCOMING or PROBE node: the objects that come with it, such as its CSINode, as (resource, object) pairs.
-        self._companions: dict[str, list[tuple[str, Object]]] = {}
+        self._companion_objects: dict[str, list[tuple[str, Object]]] = {}
 
     def load(self, objects: ObjectsOf, now_ns: int = 0) -> "View":
         """Read a whole cluster: ``objects(resource)`` lists the objects of a resource."""
@@ -120,8 +123,8 @@ class View(ViewBase):
         assert phase in (UPCOMING, PROBE), phase
         node = self._store_node(template.named(name), now_ns)
         self.columns.phase_N[node.row] = phase
-        self._companions[name] = template.companions(node.obj)
-        for resource, obj in self._companions[name]:
+        self._companion_objects[name] = template.companions(node.obj)
+        for resource, obj in self._companion_objects[name]:
             self.engine.set_object(WATCHED[resource], obj)
         node.expected = [pod.unbound_info() for pod in self.daemons.on(template)]
         for info in node.expected:
@@ -148,7 +151,7 @@ class View(ViewBase):
         node = self.nodes.pop(name)
         self._drop_placeholders(node)
         self._detach_pods(node)
-        for resource, obj in self._companions.pop(name, ()):
+        for resource, obj in self._companion_objects.pop(name, ()):
             self.engine.remove_object(WATCHED[resource], obj)
         self.engine.remove_node(name)
         self.columns.clear(node.row)
@@ -165,9 +168,12 @@ class View(ViewBase):
     def set_pod(self, obj: Object, now_ns: int) -> None:
         """Add a Pod, or replace it by its new state."""
         if is_terminal(obj):
-            self.remove_pod(obj["metadata"].get("uid") or f"{namespace_of(obj)}/{name_of(obj)}", now_ns)
+            uid = obj["metadata"].get("uid") or f"{namespace_of(obj)}/{name_of(obj)}"
+            self.remove_pod(uid, now_ns)
             return
-        self.put_pod(self.make_pod(obj, now_ns), *state_of(obj), now_ns)
+        pod = self.make_pod(obj, now_ns)
+        node_name, is_unschedulable, nominated_node_name = state_of(obj)
+        self.put_pod(pod, node_name, is_unschedulable, nominated_node_name, now_ns)
 
     def _examine(self, pod: Pod) -> None:
         """Classify a Pod that is being added. The base class calls this."""
@@ -180,7 +186,8 @@ class View(ViewBase):
 
     def _drop_placeholder_of(self, pod: Pod, node: Node) -> None:
         """Remove the placeholder of a Pod that has now arrived on its node. The base class calls this."""
-        for info in [each for each in node.expected if (each.namespace, each.owner()) == (pod.info.namespace, pod.owner)]:
+        placeholders = [each for each in node.expected if each.namespace == pod.info.namespace and each.owner() == pod.owner]
+        for info in placeholders:
             node.expected.remove(info)
             self.table.remove_pod(info)
 
@@ -211,4 +218,4 @@ class View(ViewBase):
     def budgets_of(self, pod: Pod) -> dict[str, int]:
         """Return the number of disruptions that each PodDisruptionBudget covering a Pod allows, by ``namespace/name``."""
         names = sorted(self._budget_index.selecting(pod.info.namespace, pod.info.labels)) if self.budgets else ()
-        return {name: (self.budgets[name].get("status") or EMPTY).get("disruptionsAllowed", 0) for name in names}
+        return {name: (self.budgets[name].get("status") or _EMPTY_OBJECT).get("disruptionsAllowed", 0) for name in names}

@@ -3,8 +3,7 @@
 records.pxd documents the fields, and ``kubesim.autoscaler.records`` has the subclasses. A *movable* Pod is one that would need another node
 if its node were removed. A *row* is a node's index in the scheduler's node table, and its *phase* is its state, such as READY.
 
-Array suffixes give the dimensions: N rows, R resource columns (column 0 is CPU, and column 1 is memory). The reference implementation is in
-tests/autoscaler/test_search.py.
+Array suffixes give the dimensions: N rows, R resource columns. The reference implementation is in tests/autoscaler/test_search.py.
 """
 
 cimport cython
@@ -16,6 +15,11 @@ from kubesim._core.scheduler.pods cimport PodInfo
 from operator import attrgetter
 
 cdef object order_of = attrgetter("order")
+
+cdef enum:
+    CPU_COLUMN = 0
+    MEMORY_COLUMN = 1
+    NO_GPUS = -1  # the GPU utilization of a node that has none
 
 
 cdef class NodeBase:
@@ -41,7 +45,7 @@ cdef class PodBase:
         self.info, self.uid, self.created_ns = info, info.uid, created_ns
         self.facts = info.facts  # the parsed spec
         self.demand = demand  # the requests by resource column
-        self.cpu, self.memory = demand.amount_of(0), demand.amount_of(1)
+        self.cpu, self.memory = demand.amount_of(CPU_COLUMN), demand.amount_of(MEMORY_COLUMN)
         self.order = (-self.cpu, -self.memory, created_ns, number)  # the largest first, then the oldest, then by sequence number
         self.hint = -1
         self.moves = True  # it is movable
@@ -75,13 +79,16 @@ cdef class ColumnsBase:
         cdef Py_ssize_t index = 0
         if not 0 <= node.row < self.cost.shape[0]:
             raise IndexError(f"row {node.row} of {self.cost.shape[0]}")
-        self.movable_count[node.row], self.changed_ns[node.row] = len(node.movable), now_ns
-        self.cost[node.row] += sign * pod.cost  # exact: costs are multiples of 2^-27
+        self.movable_count[node.row] = len(node.movable)
+        self.changed_ns[node.row] = now_ns
+        self.cost[node.row] += sign * pod.cost  # no rounding errors accumulate, because costs are multiples of 2^-27
         if not pod.is_simple:
             self.non_simple_count[node.row] += sign
-        if node.by_size is not None and sign < 0:
+        if node.by_size is None:  # the sorted list of its Pods has not been built, so it needs no update
+            return 0
+        if sign < 0:
             node.by_size.remove(pod)
-        elif node.by_size is not None:
+        else:  # insert the Pod before the first one that sorts after it
             while index < len(node.by_size) and not pod.is_before(<PodBase> node.by_size[index]):
                 index += 1
             node.by_size.insert(index, pod)
@@ -119,7 +126,7 @@ cdef class Utilization:
         cdef double gpu_share = self.gpu_share(row)
         if gpu_share >= 0:
             return gpu_share, self.gpu_threshold
-        return max(self.share(row, 0), self.share(row, 1)), self.threshold
+        return max(self.share(row, CPU_COLUMN), self.share(row, MEMORY_COLUMN)), self.threshold
 
     def low_rows(self, ColumnsBase columns not None, bint takes_ready, bint takes_unready):
         """Return, in ascending order, the rows that belong to a node group and whose utilization is at most their threshold.
@@ -130,28 +137,32 @@ cdef class Utilization:
         cdef int64_t phase
         cdef double gpu_share
         cdef list found = []
-        cdef bint is_low, has_gpus = len(self.gpus) > 0
+        cdef bint is_included, is_low
+        cdef bint has_gpu_columns = len(self.gpus) > 0
         for row in range(min(self.used_NR.shape[0], columns.phase.shape[0])):
             phase = columns.phase[row]
-            if ((takes_ready and phase == READY) or (takes_unready and phase == UNREADY)) and columns.group[row] >= 0:
-                gpu_share = self.gpu_share(row) if has_gpus else -1
-                if gpu_share >= 0:
-                    is_low = gpu_share <= self.gpu_threshold
-                else:
-                    is_low = self.share(row, 0) <= self.threshold and self.share(row, 1) <= self.threshold  # cpu and memory
-                if is_low:
-                    found.append(row)
+            is_included = (takes_ready and phase == READY) or (takes_unready and phase == UNREADY)
+            if not is_included or columns.group[row] < 0:
+                continue
+            gpu_share = self.gpu_share(row) if has_gpu_columns else NO_GPUS
+            if gpu_share >= 0:
+                is_low = gpu_share <= self.gpu_threshold
+            else:
+                is_low = self.share(row, CPU_COLUMN) <= self.threshold and self.share(row, MEMORY_COLUMN) <= self.threshold
+            if is_low:
+                found.append(row)
         return found
 
     cdef double gpu_share(self, Py_ssize_t row) except -2:
-        """Return the highest utilization among a row's GPU resources, or -1 if the node has no GPUs."""
+        """Return the highest utilization among a row's GPU resources, or ``NO_GPUS``."""
         cdef Py_ssize_t column
         cdef double share = 0
         cdef bint has_gpus = False
         for column in self.gpus:
             share = max(share, self.share(row, column))
             has_gpus = has_gpus or self.allocatable_NR[row, column] != 0
-        return share if has_gpus else -1
+        return share if has_gpus else NO_GPUS
 
     cdef inline double share(self, Py_ssize_t row, Py_ssize_t column) noexcept:
+        """Return the requested fraction of one resource of a node."""
         return max(<double> self.used_NR[row, column] / max(self.allocatable_NR[row, column], 1), 0)

@@ -1,9 +1,10 @@
-"""Cluster Autoscaler's scale-down decision: find the underutilized nodes, and simulate whether their Pods fit elsewhere.
+"""Cluster Autoscaler's scale-down decision, in two steps. ``shrinking.py`` acts on the result.
 
-Only a ``Trial`` (tentative changes to the autoscaler's copy of the cluster) is modified here; ``shrinking.py`` acts on the result.
+1. ``eligible_rows`` finds the nodes whose utilization is at or below the threshold.
+2. ``RemovalSimulator`` tries to move their Pods to other nodes. A node is *unneeded* if all its Pods may be evicted and fit elsewhere.
 
-A node is identified by its *row* in the scheduler's node table, and ``view.at[row]`` is that node. Its *movable* Pods are those that would
-have to run elsewhere without it. An array whose name ends in ``_NR`` has a row per node and a column per resource.
+``view`` is the autoscaler's copy of the cluster, and a ``Trial`` makes tentative changes to it. A node is identified by its *row* in the
+node table, and ``view.at[row]`` is that node. An array whose name ends in ``_NR`` has a row per node and a column per resource.
 
 Upstream: core/scaledown/{eligibility,planner}, simulator/utilization.
 """
@@ -27,15 +28,19 @@ DRAINING_TAINT = {"key": TO_BE_DELETED, "effect": "NoSchedule"}
 
 def utilization(view: View, options: CaOptions) -> Utilization:
     """Return the current utilization of the nodes: their Pods' requests divided by their allocatable resources."""
-    table, ignored = view.table, list(_ignored_pods(view, options))
-    used_NR, allocatable_NR = (table.used_NR.copy(), table.allocatable_NR.copy()) if ignored else (table.used_NR, table.allocatable_NR)
+    table = view.table
+    used_NR, allocatable_NR = table.used_NR, table.allocatable_NR
+    ignored = list(_ignored_pods(view, options))
+    if ignored:
+        used_NR, allocatable_NR = used_NR.copy(), allocatable_NR.copy()
     for row, pod, reduces_allocatable in ignored:
         for column, amount in pod.demand.items():
             used_NR[row, column] -= amount
-            allocatable_NR[row, column] -= amount * reduces_allocatable
-    gpus = [column for column in map(table.columns.find, GPU_RESOURCES) if column >= 0]
-    thresholds = (options.scale_down_utilization_threshold, options.scale_down_gpu_utilization_threshold)
-    return Utilization(used_NR, allocatable_NR, gpus, *thresholds)
+            if reduces_allocatable:
+                allocatable_NR[row, column] -= amount
+    gpu_columns = [column for column in map(table.columns.find, GPU_RESOURCES) if column >= 0]
+    threshold, gpu_threshold = options.scale_down_utilization_threshold, options.scale_down_gpu_utilization_threshold
+    return Utilization(used_NR, allocatable_NR, gpu_columns, threshold, gpu_threshold)
 
 
 def _ignored_pods(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bool]]:
@@ -45,10 +50,14 @@ def _ignored_pods(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bo
     them. The requests of the latter are also subtracted from the node's allocatable resources.
     """
     for row in view.rows(UNREADY):
-        yield from ((row, pod, False) for pod in view.at[row].pods.values() if pod.info.is_terminating and not pod.is_daemon)
+        for pod in view.at[row].pods.values():
+            if pod.info.is_terminating and not pod.is_daemon:
+                yield row, pod, False
     ignores_daemons, ignores_mirrors = options.ignore_daemonsets_utilization, options.ignore_mirror_pods_utilization
-    for node in view.nodes.values() if ignores_daemons or ignores_mirrors else ():
-        if len(node.pods) > len(node.movable):
+    if not (ignores_daemons or ignores_mirrors):
+        return
+    for node in view.nodes.values():
+        if len(node.pods) > len(node.movable):  # otherwise it has no DaemonSet or mirror Pods, which are never movable
             for pod in node.pods.values():
                 if (ignores_daemons and pod.is_daemon) or (ignores_mirrors and pod.is_mirror):
                     yield node.row, pod, True
@@ -73,17 +82,23 @@ class RemovalSimulator:
 
     def attempt(self, node: Node, explains: bool = False) -> KeepReason | None:
         """Simulate removing a node. Return why it is needed, or None if it is not. ``explains`` adds the filters' reasons."""
-        view, pods = self._trial.view, self._trial.movable(node)
-        # Only a PodDisruptionBudget can block the eviction of an "unguarded" Pod. Pods that a drain leaves behind need no new node.
+        view = self._trial.view
+        pods = self._trial.movable(node)  # the Pods that would need another node
+        # Without PodDisruptionBudgets, skip the eviction rules for the Pods that only a budget could protect (``is_unguarded``).
         pods_to_check = pods if view.budgets else [pod for pod in pods if not pod.is_unguarded]
-        if pods_to_check:
+        if pods_to_check:  # a Pod that the drain does not evict neither blocks it nor needs another node
             pods = [pod for pod in pods if not is_left_behind(pod, node, self._now_ns)]
             pods_to_check = [pod for pod in pods_to_check if not is_left_behind(pod, node, self._now_ns)]
-        if node.is_protected and (keep_reason := node_blocker(node.obj, SCALE_DOWN_DISABLED)):
+
+        # The node's own annotation, or one of its Pods, may forbid the drain.
+        keep_reason = node_blocker(node.obj, SCALE_DOWN_DISABLED) if node.is_protected else None
+        if not keep_reason and pods_to_check:
+            keep_reason = first_blocker(view, pods_to_check, self._options, self._now_ns, self._used_disruptions)
+        if keep_reason:
             return keep_reason
-        if pods_to_check and (keep_reason := first_blocker(view, pods_to_check, self._options, self._now_ns, self._used_disruptions)):
-            return keep_reason
-        if stuck := relocate(self._trial, node, self.search, explains, DRAINING_TAINT, pods):
+
+        stuck = relocate(self._trial, node, self.search, explains, DRAINING_TAINT, pods)  # the Pod that found no other node, if any
+        if stuck:
             details = f": {stuck.reasons}" if stuck.reasons else ""
             return KeepReason("NoPlaceToMovePods", f"Pod {stuck.pod.info.key} fits on no other node{details}")
         if view.budgets:
@@ -95,7 +110,7 @@ class RemovalSimulator:
         for pod in pods:
             for name, allowed in self._trial.view.budgets_of(pod).items():
                 self._used_disruptions[name] += 1
-                if self._used_disruptions[name] > allowed > 0:
+                if allowed > 0 and self._used_disruptions[name] > allowed:
                     self.risky.add(node)
 
     def attempt_all(self, rows: Iterable[int], count_max: int) -> tuple[list[int], dict[int, int]]:

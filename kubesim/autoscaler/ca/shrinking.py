@@ -1,13 +1,13 @@
 """The scale-down half of Cluster Autoscaler's loop: track how long each node has been unneeded, and remove it when its time is up.
 
-Each loop calls ``plan``, which simulates removals (``scale_down.py``) on a ``Trial``, a set of hypothetical changes that is rolled back. It
-then calls ``act``, which removes the nodes that are due.
+Each loop has two steps:
 
-- The *view* is the autoscaler's model of the cluster, and the *fleet* starts, drains and deletes machines.
-- A *row* is a node's index in the scheduler's node table. ``view.at[row]`` is that node, and arrays that end in ``_N`` are indexed by row.
-- A *pool* is a configured set of machines with a ``min`` size. Each node group has an *offering*: one type of machine from one pool.
-- ``node.movable`` has the Pods that must be evicted before the node is removed. A node without any is *empty*.
-- A *blocker* is a reason why a node cannot be drained.
+1. ``plan`` simulates the removal of underutilized nodes (``scale_down.py``). A node whose Pods fit elsewhere is *unneeded*, and its timer
+   starts or keeps running. A node that is needed is not simulated again for a while.
+2. ``act`` drains and deletes the nodes whose timer has expired, and gives the other unneeded nodes a PreferNoSchedule taint.
+
+``view`` is the autoscaler's copy of the cluster, and ``fleet`` taints, drains and deletes machines. Each node has a *row* number, which
+indexes ``view.at`` and the ``_N`` arrays. A node is *empty* if it has no Pods to evict (``node.movable``).
 
 Upstream: core/scaledown/{unneeded,budgets,actuation}.
 """
@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import takewhile
+from operator import attrgetter
 
 from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.ca.groups import Group
@@ -28,6 +29,7 @@ from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.records import DELETING, LONG_AGO_NS, UNREADY, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.kernel.time import SECOND, format_duration
+from kubesim.workload.pools import Pool
 
 CANDIDATE_TAINT = "DeletionCandidateOfClusterAutoscaler"
 
@@ -65,6 +67,11 @@ class ScaleDownController:
         """Forget all unneeded nodes, which restarts their timers."""
         self._unneeded_since_ns = {}
 
+    def _pool_of(self, row: int) -> Pool:
+        """Return a node's pool: the configured set of machines that it belongs to, which has a ``min`` size."""
+        group: Group = self._groups[self._columns.group_N.item(row)]
+        return group.offering.pool
+
     # ---- planning ------------------------------------------------------------------------------------------------------------
 
     def _removable_by_pool(self) -> Counter[str]:
@@ -74,23 +81,30 @@ class ScaleDownController:
         for row in self._view.rows(DELETING):
             offering = self._view.at[row].offering
             removable[offering.pool.name if offering else ""] -= 1
+        # Nodes that are still starting do not count towards the minimum either.
         starting_offerings = (self._view.nodes[name].offering for name in self._fleet.starting)
         removable.subtract(offering.pool.name for offering in starting_offerings if offering)
         return removable
 
     def _eligible_rows(self) -> list[int]:
+        """Return the underutilized nodes, except those whose drain would fail again or whose pool is at its minimum size."""
         rows = eligible_rows(self._view, self._options, self._autoscaler.removes_healthy_nodes)
         if self._failed_drains:
             rows = [row for row in rows if not self._drain_retry_blocker(self._view.at[row])]
         if not (rows and self._has_minimum):
             return rows
         removable = self._removable_by_pool()
-        return [row for row in rows if removable[self._groups[self._columns.group_N.item(row)].offering.pool.name] > 0]
+        group_of = self._columns.group_N.item
+        return [row for row in rows if removable[self._groups[group_of(row)].offering.pool.name] > 0]
 
     def _drain_retry_blocker(self, node: Node) -> KeepReason | None:
         """Return why a node whose drain failed would fail again, or None. Upstream retries forever instead."""
-        blockers = (budget_blocker(self._view, pod) for pod in node.movable.values()) if node.name in self._failed_drains else ()
-        return next((KeepReason("ScaleDownFailed", f"its drain failed: {blocker.message}") for blocker in blockers if blocker), None)
+        if node.name not in self._failed_drains:
+            return None
+        for pod in node.movable.values():
+            if blocker := budget_blocker(self._view, pod):
+                return KeepReason("ScaleDownFailed", f"its drain failed: {blocker.message}")
+        return None
 
     def _simulation_order(self, row: int) -> tuple[bool, int]:
         """Sort key: empty nodes first, then those that have been unneeded for the longest."""
@@ -98,27 +112,39 @@ class ScaleDownController:
         return bool(node.movable), self._unneeded_since_ns.get(node, NEVER_NS)
 
     def plan(self, trial: Trial) -> None:
-        """Find the unneeded nodes."""
-        options, now_ns, previous = self._options, self._kernel.now_ns, self._unneeded_since_ns
-        if not options.scale_down_enabled:
+        """Find the unneeded nodes, and start or keep their timers. The simulated removals are made in ``trial``, which is undone later."""
+        if not self._options.scale_down_enabled:
             return
+        now_ns = self._kernel.now_ns
+        previous_timers = self._unneeded_since_ns
         rows = self._eligible_rows()
-        if not (rows or previous or self._blocker_expiries_ns):
+        if not (rows or previous_timers or self._blocker_expiries_ns):
             return
         recheck_times_ns = list(map(self._columns.held_ns_N.item, rows))  # a node that was found to be needed is skipped until then
-        due = sorted([row for row, time_ns in zip(rows, recheck_times_ns) if time_ns <= now_ns], key=self._simulation_order)
+        due_rows = [row for row, time_ns in zip(rows, recheck_times_ns) if time_ns <= now_ns]
+        next_recheck_ns = min([time_ns for time_ns in recheck_times_ns if time_ns > now_ns], default=NEVER_NS)
+        unneeded, needed = self._simulate_removals(trial, due_rows)
+        self._unneeded_since_ns = {node: previous_timers.get(node, now_ns) for node in map(self._view.at.__getitem__, unneeded)}
+        self._postpone_rechecks(next_recheck_ns, needed)
+
+    def _simulate_removals(self, trial: Trial, rows: list[int]) -> tuple[list[int], dict[int, int]]:
+        """Return the unneeded rows, and for each needed row the time at which the reason to keep it expires, or 0."""
+        if not rows:
+            self._risky = set()
+            return [], {}
+        options, now_ns = self._options, self._kernel.now_ns
+        previous_count = len(self._unneeded_since_ns)
         # Limit the search to as many unneeded nodes as the parallelism can remove, and let that number grow only gradually.
         parallelism = options.max_scale_down_parallelism
         loops_until_due = max(options.scale_down_unneeded_time_ns // options.scan_interval_ns, 1)
-        count_max = min(len(previous) + 2 * parallelism, parallelism * (loops_until_due + 1))
-        removals = RemovalSimulator(trial, options, now_ns) if due else None
-        unneeded, needed = removals.attempt_all(due, count_max) if removals else ([], {})
-        self._risky = removals.risky if removals else set()
-        if len(previous) < len(unneeded) == count_max:  # the search stopped at its limit, so the next loop may find more
+        count_max = min(previous_count + 2 * parallelism, parallelism * (loops_until_due + 1))
+        rows = sorted(rows, key=self._simulation_order)
+        simulator = RemovalSimulator(trial, options, now_ns)
+        unneeded, needed = simulator.attempt_all(rows, count_max)
+        self._risky = simulator.risky
+        if len(unneeded) == count_max and count_max > previous_count:  # the limit may still be growing, so the next loop may find more
             self._wake_at(now_ns, False)
-        self._unneeded_since_ns = {node: previous.get(node, now_ns) for node in map(self._view.at.__getitem__, unneeded)}
-        next_recheck_ns = min([time_ns for time_ns in recheck_times_ns if time_ns > now_ns], default=NEVER_NS)
-        self._postpone_rechecks(next_recheck_ns, needed)
+        return unneeded, needed
 
     def _postpone_rechecks(self, next_recheck_ns: int, needed: dict[int, int]) -> None:
         """Exclude the ``needed`` rows from simulation for ``unremovable-node-recheck-timeout``, and schedule the loops that recheck nodes.
@@ -151,11 +177,14 @@ class ScaleDownController:
         """Start the removals that are due, and update the candidates' taints. Returns whether a removal began."""
         removed = []
         if may_remove and self._unneeded_since_ns and self._autoscaler.may_act():
-            now_ns, due_ns = self._kernel.now_ns, list(map(self._removal_due_ns, self._unneeded_since_ns))
-            if later_ns := [time_ns for time_ns in due_ns if time_ns > now_ns]:
-                self._wake_at(min(later_ns), False)
-            if len(later_ns) < len(due_ns):
-                removed = self._within_limits([node for node, time_ns in zip(self._unneeded_since_ns, due_ns) if time_ns <= now_ns])
+            now_ns = self._kernel.now_ns
+            due_times_ns = list(map(self._removal_due_ns, self._unneeded_since_ns))
+            future_times_ns = [time_ns for time_ns in due_times_ns if time_ns > now_ns]
+            if future_times_ns:
+                self._wake_at(min(future_times_ns), False)
+            if len(future_times_ns) < len(due_times_ns):  # some nodes are due now
+                due_nodes = [node for node, time_ns in zip(self._unneeded_since_ns, due_times_ns) if time_ns <= now_ns]
+                removed = self._within_limits(due_nodes)
         for node in removed:
             self._remove(node)
         if self._unneeded_since_ns.keys() != self._soft_tainted.keys():
@@ -167,19 +196,22 @@ class ScaleDownController:
 
         Empty nodes are chosen first, and nodes whose drain must wait for a PodDisruptionBudget last.
         """
-        removable, above_min = self._removable_by_pool(), self._capacity_above_min()
-        self._draining &= self._fleet.drains.keys()
+        removable = self._removable_by_pool()
+        above_min = self._capacity_above_min()
+        self._draining &= self._fleet.drains.keys()  # forget the drains that have ended
         removal_slots = self._options.max_scale_down_parallelism - len(self._fleet.drains)
         drain_slots = self._options.max_drain_parallelism - len(self._draining)
         chosen: list[Node] = []
         for node in sorted(nodes, key=lambda each: (bool(each.movable), each in self._risky)):
             if len(chosen) >= removal_slots or (node.movable and drain_slots <= 0):
                 break
-            pool, capacity = self._groups[self._columns.group_N[node.row]].offering.pool.name, capacity_of(node.obj)
+            pool = self._pool_of(node.row).name
+            capacity = capacity_of(node.obj)
             if removable[pool] > 0 and all(capacity.get(name, 0) <= amount for name, amount in above_min.items()):
                 chosen.append(node)
                 removable[pool] -= 1
-                drain_slots -= bool(node.movable)
+                if node.movable:
+                    drain_slots -= 1
                 above_min = {name: amount - capacity.get(name, 0) for name, amount in above_min.items()}
         return chosen
 
@@ -190,10 +222,13 @@ class ScaleDownController:
         return {name: total_capacity(staying, name) - minimum for name, minimum in minimums.items()}
 
     def _remove(self, node: Node) -> None:
-        now_ns, was_cordoned = self._kernel.now_ns, bool(node.obj.get("spec", {}).get("unschedulable"))
+        """Taint and cordon a node, and start the drain that ends with its deletion."""
+        now_ns = self._kernel.now_ns
+        was_cordoned = bool(node.obj.get("spec", {}).get("unschedulable"))
         usage = "underused" if node.movable else "empty"
         state = usage if node.is_ready else "unready"
-        reason = f"{state} for {format_duration((now_ns - self._unneeded_since_ns[node]) // SECOND * SECOND)}"
+        unneeded_seconds = (now_ns - self._unneeded_since_ns[node]) // SECOND
+        reason = f"{state} for {format_duration(unneeded_seconds * SECOND)}"
         self._fleet.close(node, {"key": TO_BE_DELETED, "value": str(now_ns // SECOND), "effect": "NoSchedule"}, cordons=True)
         self._fleet.drain(node, self._policy, reason, partial(self._drain_failed, node, was_cordoned))
         self.pause(self._options.scale_down_delay_after_delete_ns, "scale-down-delay-after-delete")
@@ -221,23 +256,26 @@ class ScaleDownController:
     def _update_taints(self) -> None:
         """Add the candidate taint to unneeded nodes and remove it from others, for at most ``max-bulk-soft-taint-count`` nodes."""
         view, unneeded = self._view, self._unneeded_since_ns
-        self._soft_tainted = soft_tainted = {node: None for node in self._soft_tainted if view.at.get(node.row) is node}
-        stale = [  # the nodes that have the taint but are needed, or lack it but are unneeded
-            node for node in (*soft_tainted, *unneeded) if (node in soft_tainted) != (node in unneeded) and view.phase(node) != DELETING
-        ]
-        for node in sorted(stale, key=lambda each: (each not in soft_tainted, each.row))[: self._options.max_bulk_soft_taint_count]:
-            taint = {"key": CANDIDATE_TAINT, "value": str(self._kernel.now_ns // SECOND), "effect": "PreferNoSchedule"}
-            if node in soft_tainted:
-                del soft_tainted[node]
+        tainted = {node: None for node in self._soft_tainted if view.at.get(node.row) is node}  # without the nodes that are gone
+        self._soft_tainted = tainted
+        to_untaint = [node for node in tainted if node not in unneeded and view.phase(node) != DELETING]
+        to_taint = [node for node in unneeded if node not in tainted and view.phase(node) != DELETING]
+        to_update = sorted(to_untaint, key=attrgetter("row")) + sorted(to_taint, key=attrgetter("row"))
+        for node in to_update[: self._options.max_bulk_soft_taint_count]:
+            if node in tainted:
+                del tainted[node]
+                self._autoscaler.environment.update_node(node, remove=[CANDIDATE_TAINT])
             else:
-                soft_tainted[node] = None
-            self._autoscaler.environment.update_node(node, [taint] if node in soft_tainted else [], [CANDIDATE_TAINT])
+                tainted[node] = None
+                taint = {"key": CANDIDATE_TAINT, "value": str(self._kernel.now_ns // SECOND), "effect": "PreferNoSchedule"}
+                self._autoscaler.environment.update_node(node, add=[taint], remove=[CANDIDATE_TAINT])
 
     # ---- explaining ----------------------------------------------------------------------------------------------------------
 
     def why_stays(self, node: Node) -> KeepReason:
         """Return the first rule that prevents a node's removal, in the order in which the loop applies the rules."""
-        options, pool = self._options, self._groups[self._columns.group_N[node.row]].offering.pool
+        options = self._options
+        pool = self._pool_of(node.row)
         if not options.scale_down_enabled or not (node.is_ready or options.scale_down_unready_enabled):
             flag = "scale-down-unready-enabled" if options.scale_down_enabled else "scale-down-enabled"
             return KeepReason("ScaleDownDisabled", "the options switch its scale-down off", setting=flag)
@@ -247,8 +285,13 @@ class ScaleDownController:
             )
         if blocker := self._drain_retry_blocker(node):
             return blocker
+        return self._why_needed(node) or self._why_not_removed_yet(node)
+
+    def _why_needed(self, node: Node) -> KeepReason | None:
+        """Repeat the loop's simulation for one node. Return why the node is needed, or None if it is not."""
+        options = self._options
         with Trial(self._view) as trial:
-            filter_out_schedulable(trial, self._autoscaler.decision_stream)
+            filter_out_schedulable(trial, self._autoscaler.decision_stream)  # places the pending Pods that fit on existing nodes
             share, threshold = utilization(self._view, options).of(node.row)
             if share > threshold:
                 has_gpus = any(map(capacity_of(node.obj).get, GPU_RESOURCES))
@@ -261,9 +304,10 @@ class ScaleDownController:
             earlier_rows = [each.row for each in earlier if self._view.at.get(each.row) is each]
             removals = RemovalSimulator(trial, options, self._kernel.now_ns)
             removals.attempt_all(earlier_rows, len(earlier_rows))
-            return removals.attempt(node, explains=True) or self._why_not_removed_yet(node)
+            return removals.attempt(node, explains=True)
 
     def _why_not_removed_yet(self, node: Node) -> KeepReason:
+        """Return what delays or prevents the removal of a node whose Pods fit elsewhere."""
         now_ns = self._kernel.now_ns
         below_min = [name for name, surplus in self._capacity_above_min().items() if capacity_of(node.obj).get(name, 0) > surplus]
         if below_min:
@@ -277,4 +321,5 @@ class ScaleDownController:
             return KeepReason("Unneeded", "it is unneeded, and goes when the removals before it are done")
         timer = "scale-down-unneeded-time" if node.is_ready else "scale-down-unready-time"
         message = f"it is unneeded, and goes in {format_duration(round(due_ns - now_ns, -9))}"
-        return KeepReason("NotUnneededLongEnough", message, due_ns, self._pausing_flag if due_ns == self._paused_until_ns else timer)
+        flag = self._pausing_flag if due_ns == self._paused_until_ns else timer
+        return KeepReason("NotUnneededLongEnough", message, due_ns, flag)

@@ -1,11 +1,11 @@
-"""Karpenter's provisioning loop: collect unschedulable Pods into a batch, schedule the batch, and launch a node for each resulting claim.
+"""Karpenter's provisioning loop, which launches nodes for unschedulable Pods. ``disruption.py`` removes nodes.
 
-A claim models a NodeClaim. An offering is an instance type in one zone with one capacity type, and a catalogue lists the offerings that one
-NodePool can launch. ``disruption.py`` removes nodes.
+1. ``wake`` collects unschedulable Pods into a *batch*, until no new one has arrived for a while.
+2. ``provision`` simulates placing the batch. Each Pod goes to an existing node, or to a *claim*, a planned node (upstream's NodeClaim).
+3. ``launch`` starts each claim as its cheapest *offering*, which is an instance type in one zone with one capacity type.
 
-``view`` is the autoscaler's cache of the cluster: ``view.at`` maps a row of the node table to its node, and the arrays in ``view.columns``
-(suffix ``_N``) have one entry per row. ``fleet`` launches and removes nodes. A ``Trial`` places Pods tentatively and undoes that on exit.
-``state.planned`` maps the uid of each pending Pod to the node chosen for it. Displaced Pods are those on nodes that are being removed.
+``view`` is the autoscaler's copy of the cluster, in which a node's *row* number indexes ``view.at`` and the ``_N`` arrays. ``fleet``
+launches and removes nodes. A ``Trial`` places Pods tentatively and undoes that on exit.
 
 Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
 """
@@ -21,6 +21,7 @@ from kubesim.autoscaler.drain_rules import KeepReason
 from kubesim.autoscaler.environment import Alarm, Environment, next_period
 from kubesim.autoscaler.fleet import Cause
 from kubesim.autoscaler.karpenter.batch import Batch
+from kubesim.autoscaler.karpenter.catalogue import Choice
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.disruption import NOMINATION_NS, Disruption
 from kubesim.autoscaler.karpenter.node_pools import read_node_pool
@@ -53,7 +54,8 @@ class Karpenter(Autoscaler):
         self._window: tuple[int, int] | None = None  # the arrival times of the first and the last Pod of the open batch
         self._retry_count = 0  # batches since anything changed
         self._failed_uids: set[str] = set()  # the uids of the Pods that the last batch could not place
-        self._has_displaced_pods = self._has_warned_stall = False
+        self._has_displaced_pods = False  # whether the last batch had Pods from nodes that are being removed
+        self._has_warned_stall = False
         for obj in options.node_pools:
             self.node_pool_changed(None, obj)
 
@@ -98,13 +100,15 @@ class Karpenter(Autoscaler):
         now_ns = self.kernel.now_ns
         self._retry_count = 0
         if has_new_pod:
-            self._window = (self._window[0] if self._window else now_ns, now_ns)
+            first_ns, _ = self._window or (now_ns, now_ns)
+            self._window = (first_ns, now_ns)
             self._alarm.set(self._window_end_ns())
         elif self._window is None and (self.view.pending or self.state.planned or self._has_displaced_pods):
             self._alarm.set(next_period(self._last_batch_ns, RETRY_NS, now_ns))
         self.disruption.wake()
 
     def _window_end_ns(self) -> int:
+        """Return when the batch closes: after a pause without new Pods, or at its maximum duration."""
         first_ns, last_ns = self._window or (0, 0)
         return min(last_ns + self.options.batch_idle_duration_ns, first_ns + self.options.batch_max_duration_ns)
 
@@ -116,8 +120,9 @@ class Karpenter(Autoscaler):
 
     def _solve(self, trial: Trial) -> Batch:
         """Schedule the pending Pods inside ``trial``, onto existing nodes or new claims."""
-        batch, search = self.state.batch(trial, self.view.pending.values()), self.state.destinations()
-        batch.solve(lambda pod: search)
+        batch = self.state.batch(trial, self.view.pending.values())
+        search = self.state.destinations()
+        batch.solve(lambda pod: search)  # all Pods may use the same existing nodes
         return batch
 
     def provision(self) -> None:
@@ -137,27 +142,34 @@ class Karpenter(Autoscaler):
             batch = self._solve(trial)
             self._report_failures(batch)
             passed_over = {claim: why_passed_over(batch, claim) for claim in batch.claims}
+        self._carry_out(batch, passed_over)
+        self._plan_retry(batch)
+
+    def _carry_out(self, batch: Batch, passed_over: Mapping[Claim, Mapping[str, str]]) -> None:
+        """Launch a solved batch's claims, and record what became of its Pods. ``passed_over`` has each claim's argument to ``launch``."""
         chosen = {pod: self.view.at[row] for pod, row in batch.placed.items()}
         for claim in batch.claims:
             if node := self.launch(claim, f"for {describe_pods(claim.pods)}", passed_over[claim]):
                 chosen.update(dict.fromkeys(claim.pods, node))
         self.check_limits(batch.claims)
         self._nominate(chosen)
-        # Whether a Pod's failure is independent of the other nodes: no topology constraints and no NodePool limits are involved.
-        is_final = batch.topology is None and not batch.supply.limits
-        state.unplaceable_uids = {pod.uid for pod in batch.failed if is_final}
+        # With topology constraints or NodePool limits, a Pod that failed might succeed once another node is removed.
+        failures_are_final = batch.topology is None and not batch.supply.limits
+        self.state.unplaceable_uids = {pod.uid for pod in batch.failed} if failures_are_final else set()
         self._has_displaced_pods = any(pod.node is not None for pod in (*chosen, *batch.failed))
-        self._plan_retry(batch)
 
     def _plan_retry(self, batch: Batch) -> None:
         """Schedule another batch if it may decide differently: after launches, after a random tie-break, or when a stock-out ends."""
         is_random = batch.topology is not None and batch.topology.has_broken_tie
         self._retry_count += 1
-        if batch.claims or (is_random and (self.fleet.starting or self._retry_count < RETRIES_MAX)):
+        deserves_another_draw = is_random and (bool(self.fleet.starting) or self._retry_count < RETRIES_MAX)
+        if batch.claims or deserves_another_draw:
             self._alarm.set(self.kernel.now_ns + RETRY_NS)
-        elif not self._has_warned_stall and not self.fleet.starting and (message := stall_warning(batch)):
-            self._has_warned_stall = True
-            self.warn(message)
+        elif not self._has_warned_stall and not self.fleet.starting:
+            message = stall_warning(batch)
+            if message:
+                self._has_warned_stall = True
+                self.warn(message)
         if batch.failed:
             for offering, until_ns in self.state.unavailable_until_ns.items():
                 # A retry that is expected to fail again must not keep the cluster from counting as idle.
@@ -165,6 +177,7 @@ class Karpenter(Autoscaler):
                 self._alarm.set(until_ns, is_background=will_fail_again)
 
     def _report_failures(self, batch: Batch) -> None:
+        """Record a FailedScheduling Event for each pending Pod that failed in this batch but not in the previous one."""
         self.check_pools(batch.failed)
         if self.environment.records_events:
             for pod in batch.failed:
@@ -176,16 +189,19 @@ class Karpenter(Autoscaler):
         """Warn of each limit that the nodes exceed after these claims were launched."""
         for catalogue in dict.fromkeys(claim.catalogue for claim in claims if claim.catalogue.pool.limits):
             without_deleting = self.state.remaining_limits(catalogue)
-            for name in (name for name, left in self.state.remaining_limits(catalogue, counts_deleting=True).items() if left < 0):
-                cause = (
-                    "it is checked only once for each batch" if without_deleting[name] < 0 else "nodes that are being removed do not count"
-                )
+            with_deleting = self.state.remaining_limits(catalogue, counts_deleting=True)
+            exceeded = [name for name, left in with_deleting.items() if left < 0]
+            for name in exceeded:
+                if without_deleting[name] < 0:
+                    cause = "it is checked only once for each batch"
+                else:
+                    cause = "nodes that are being removed do not count"
                 self.warn(f"spec.limits.{name} was exceeded, as with the real Karpenter: {cause}", f"NodePool {catalogue.pool.name}")
 
     def _nominate(self, chosen: dict[Pod, Node]) -> None:
         """Record the node chosen for each Pod, and protect those nodes from disruption for ``NOMINATION_NS``."""
         for node in {*self.state.planned.values(), *chosen.values()}:
-            if self.view.at.get(node.row) is node:
+            if self.view.at.get(node.row) is node:  # it still exists
                 self.view.columns.held_ns_N[node.row] = self.kernel.now_ns + NOMINATION_NS
         self.state.planned = {pod.uid: node for pod, node in chosen.items() if pod.node is None}
         if self.environment.records_events:
@@ -199,14 +215,11 @@ class Karpenter(Autoscaler):
 
         ``passed_over`` explains why each earlier NodePool was not used, by name.
         """
-        # ``choices_C`` is a mask of the catalogue's (offering, node template) pairs that suit the claim. The cheapest come first.
+        # The catalogue lists the NodePool's (offering, node template) pairs, cheapest first. ``choices_C`` masks those that suit the claim.
         choices = [claim.catalogue.choices[index] for index in claim.choices_C.nonzero()[0].tolist()]
         while choices := [each for each in choices if self.state.is_available(each.offering)]:
-            cheapest = choices[0].offering
-            equally_cheap = [each for each in choices if each.offering.pool is cheapest.pool and each.offering.price == cheapest.price]
-            one_per_zone = [each for each in equally_cheap if each.offering.capacity_type == cheapest.capacity_type]
-            offering, template = self.stream.choice(one_per_zone)
-            if not offering.stock_outs:
+            offering, template = self.stream.choice(_cheapest_in_each_zone(choices))
+            if not offering.stock_outs:  # it is not sold out
                 timed_out = partial(self._mark_unavailable, offering)
                 cause = Cause(reason, len(claim.pods), why_chosen(claim, offering, self.state.catalogues, passed_over or {}))
                 node = self.fleet.launch(offering, template, cause, REGISTRATION_NS_MAX, timed_out)
@@ -245,3 +258,10 @@ class Karpenter(Autoscaler):
             if pod in batch.failed:
                 return f"no NodePool can give it a node: {why_failed(batch, pod)}"
         return self.planned_on(self.view.at[batch.placed[pod]]) if pod in batch.placed else "the next batch launches a node for it"
+
+
+def _cheapest_in_each_zone(choices: list[Choice]) -> list[Choice]:
+    """Return the first of the choices, which are sorted by price, and those that differ from it only in their zone."""
+    cheapest = choices[0].offering
+    same_type_and_price = [each for each in choices if each.offering.pool is cheapest.pool and each.offering.price == cheapest.price]
+    return [each for each in same_type_and_price if each.offering.capacity_type == cheapest.capacity_type]

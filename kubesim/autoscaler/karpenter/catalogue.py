@@ -1,10 +1,11 @@
 """A ``Catalogue`` lists the kinds of node that one Karpenter NodePool can launch.
 
-The simulated cloud has *offerings*: a ``Pool`` (an instance type) in one zone with one capacity type. A *choice* is an offering that
-satisfies the NodePool, with the NodePool's labels and taints. For each choice, the autoscaler's copy of the cluster (``View``) has a
-*probe*, a placeholder node on which the scheduler's filters can be run. A *row* is a node's index in the scheduler's node table.
+The simulated cloud sells *offerings*, such as "m5.large in zone a, as spot". (``offering.pool`` is the instance type, not a NodePool.)
+``select`` keeps the offerings that satisfy a NodePool and gives them its labels and taints, which makes them *choices*. The ``Catalogue``
+sorts the choices by price, and stores their properties in arrays, so that a Pod can be tested against all of them at once.
 
-Arrays that end in ``_C`` have an entry per choice, cheapest first. ``_N`` means one per row, and ``_NR`` one per row and resource.
+Arrays that end in ``_C`` have an entry per choice. ``_N`` means one per row of the scheduler's node table, and ``_NR`` one per row and
+resource.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -95,19 +96,23 @@ class Catalogue:
         self.choices = sorted(selection.choices, key=lambda each: _launch_order(each.offering))
         self.requirements = Requirements().plus([*pool.requirements, *of_labels({**pool.labels, NODE_POOL_LABEL: pool.name})])
         self.taints, self.soft_taints = taints_of(pool.taints), taints_of(pool.taints, PREFER_NO_SCHEDULE)
+
+        # Add a hypothetical node (a probe) for each choice to the autoscaler's copy of the cluster, to run the scheduler's filters on.
         self._templates = _with_daemons_of_type(view, self.choices)
         self._probes = [view.expect_node(each, f"probe/{pool.name}/{at}", now_ns, PROBE) for at, each in enumerate(self._templates)]
         self.rows_C = np.array([probe.row for probe in self._probes], np.int64)
         self.price_C = np.array([each.offering.price for each in self.choices])
         self.is_spot_C = np.array([each.offering.capacity_type == SPOT for each in self.choices], bool)
-        # A number that identifies each choice's instance type.
-        self.type_C = np.unique([each.offering.pool.name for each in self.choices], return_inverse=True)[1]
+        _, self.type_C = np.unique([each.offering.pool.name for each in self.choices], return_inverse=True)  # numbers the instance types
         self.available_C = np.ones(len(self.choices), bool)
+        # For each resource that the NodePool limits: how much of the limit each choice would use.
         capacities = [{**capacity_of(each.template.node), NODE_COUNT: 1} for each in self.choices]
         self.capacity = {name: np.array([each.get(name, 0) for each in capacities], np.int64) for name in pool.limits}
         self.free_pod_slots_C = view.table.pod_count_max_N[self.rows_C] - view.table.pod_count_N[self.rows_C]
         self.shared_gpus = None if view.filters.gpu_checker is None else view.table.gpus
         self.gpu_column = -1 if self.shared_gpus is None else view.table.column(GPU)
+
+        # Caches for the methods below.
         self._free_by_column: dict[int, Any] = {}
         self._largest_templates: dict[int, NodeTemplate] = {}
         self._domains: dict[str, set[str]] = {}
@@ -131,8 +136,9 @@ class Catalogue:
 
     def values(self, key: str, choices_C: Any = slice(None)) -> list[str]:
         """Return the distinct values that these choices have for a label, sorted."""
-        values = self._view.table.label_column(key).values
-        return sorted(filter(None, map(values.__getitem__, np.unique(self.domain_C(key)[choices_C]).tolist())))
+        value_by_id = self._view.table.label_column(key).values
+        ids = np.unique(self.domain_C(key)[choices_C]).tolist()
+        return sorted(filter(None, map(value_by_id.__getitem__, ids)))  # the filter drops the absent label
 
     def among_C(self, key: str, values: tuple[str, ...]) -> Any:
         """Return a mask of the choices whose label ``key`` has one of these values."""
@@ -156,12 +162,11 @@ class Catalogue:
         return all(np.count_nonzero(np.unique(self.domain_C(key)[choices_C])) >= count for key, count in self.pool.min_values.items())
 
     def largest_template(self, choice: int) -> NodeTemplate:
-        """Return a choice's node template with the largest resources of all choices. It represents a claim whose size is undecided."""
+        """Return a choice's node template with the largest resources of all choices. It represents a node of undecided size."""
         if choice not in self._largest_templates:
             template = self._templates[choice]
-            self._largest_templates[choice] = replace(
-                template, node={**template.node, "status": {"allocatable": self._largest_allocatable}}
-            )
+            node = {**template.node, "status": {"allocatable": self._largest_allocatable}}
+            self._largest_templates[choice] = replace(template, node=node)
         return self._largest_templates[choice]
 
     @cached_property
@@ -185,8 +190,9 @@ class Catalogue:
         daemons, found = self._view.daemons, []
         for index, (choice, template) in enumerate(zip(self.choices, self._templates)):
             real_owners = set(map(_owner_key, daemons.on(choice.template)))
-            if absent := [pod for pod in daemons.on(template) if _owner_key(pod) not in real_owners]:
-                largest = min(absent, key=attrgetter("order"))
+            excess = [pod for pod in daemons.on(template) if _owner_key(pod) not in real_owners]
+            if excess:
+                largest = min(excess, key=attrgetter("order"))  # ``order`` sorts the largest Pod first
                 found.append((index, _owner_key(largest), self._free_on(choice.template)))
         return found
 
@@ -196,10 +202,12 @@ class Catalogue:
 
 
 def _owner_key(pod: Pod) -> str:
-    return f"{pod.info.namespace}/{pod.owner[1]}"
+    _, owner_name = pod.owner
+    return f"{pod.info.namespace}/{owner_name}"
 
 
 def _launch_order(offering: Offering) -> tuple[float, bool, str]:
+    """Sort key: the cheapest first, then spot before on-demand, then by instance type."""
     return offering.price, offering.capacity_type != SPOT, offering.pool.name
 
 
@@ -224,31 +232,43 @@ def select(
     requirement lists, or that pending Pods ask for (``requested_values``).
     """
     nodes = [_base_node(offering, pools) for offering in offerings]
-    known = {key for node in nodes for key in labels_of(node)} | {NODE_POOL_LABEL, *pool.labels}
-    custom = [each for each in pool.requirements if each.key not in known and not each.key.startswith(PROVIDER_LABELS)]
+    known_keys = {key for node in nodes for key in labels_of(node)} | {NODE_POOL_LABEL, *pool.labels}
+    custom_requirements = [each for each in pool.requirements if each.key not in known_keys and not each.key.startswith(PROVIDER_LABELS)]
     choices, excluded = [], {}
-    lacking: dict[str, dict[str, None]] = {}  # by required provider label: the names of the pools that lack it
-    custom_label_sets = islice(_label_sets(custom, requested_values), LABEL_SETS_MAX)
+    types_lacking_label: dict[str, dict[str, None]] = {}  # by label key: an ordered set of instance types
+    custom_label_sets = islice(_label_sets(custom_requirements, requested_values), LABEL_SETS_MAX)
     for custom_labels, (offering, node) in product(custom_label_sets, zip(offerings, nodes)):
         labels = {**custom_labels, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
-        # A requirement on a provider label that this node lacks cannot be checked, so it is set aside. All others must be met.
-        missing = [each for each in pool.requirements if each.key not in labels and each.key.startswith(PROVIDER_LABELS)]
-        rest = (each for each in (*pool.requirements, *of_labels(pool.labels)) if each not in missing)
-        if unmet := next((each.key for each in rest if not each.matches(labels.get(each.key))), None):
-            excluded[offering] = unmet
+        unmet_key, unverified_keys = _check_requirements(pool, labels, known_keys)
+        if unmet_key:
+            excluded[offering] = unmet_key
             continue
-        # Each such requirement gets a warning. If it asks for an optional feature, such as a GPU, the offering is not a choice.
-        unverified_keys = [each.key for each in missing if not (_is_optional(each.key, known) and each.matches(None))]
+        # An unverified requirement gets a warning. If it asks for an optional feature, such as a GPU, the offering is not a choice.
         for key in unverified_keys:
-            lacking.setdefault(key, {})[offering.pool.name] = None
-        if not any(_is_optional(key, known) for key in unverified_keys):
+            types_lacking_label.setdefault(key, {})[offering.pool.name] = None
+        if not any(_is_optional(key, known_keys) for key in unverified_keys):
             choices.append(Choice(offering, replace(offering.template, node=_registered_node(pool, node, labels))))
-    for key, names in sorted(lacking.items()):
-        warn(f"{_effect_of_missing(key, names, known)}; give the pools that label", f"NodePool {pool.name}")
+    for key, names in sorted(types_lacking_label.items()):
+        warn(f"{_effect_of_missing(key, names, known_keys)}; give the pools that label", f"NodePool {pool.name}")
     if not choices:
         warn("no pool satisfies its requirements, so it can launch nothing", f"NodePool {pool.name}")
     chosen = {each.offering for each in choices}
-    return Selection(choices, {each: key for each, key in excluded.items() if each not in chosen}, list(map(labels_of, nodes)))
+    # An offering may be excluded with one set of custom labels, and still be a choice with another.
+    always_excluded = {offering: key for offering, key in excluded.items() if offering not in chosen}
+    return Selection(choices, always_excluded, list(map(labels_of, nodes)))
+
+
+def _check_requirements(pool: NodePool, labels: Mapping[str, str], known_keys: Collection[str]) -> tuple[str | None, list[str]]:
+    """Return the key of the first requirement that a node's labels violate (or None), and the keys of those that cannot be verified.
+
+    A requirement cannot be verified if it is on a provider label that the node lacks.
+    """
+    on_missing_labels = [each for each in pool.requirements if each.key not in labels and each.key.startswith(PROVIDER_LABELS)]
+    for each in (*pool.requirements, *of_labels(pool.labels)):
+        if each not in on_missing_labels and not each.matches(labels.get(each.key)):
+            return each.key, []
+    # A requirement that accepts the absence of an optional feature is met.
+    return None, [each.key for each in on_missing_labels if not (_is_optional(each.key, known_keys) and each.matches(None))]
 
 
 def _registered_node(pool: NodePool, base: Object, labels: Mapping[str, str]) -> Object:
@@ -278,33 +298,46 @@ def open_keys(pools: Sequence[NodePool]) -> set[str]:
 
 def _label_sets(custom: Sequence[Requirement], requested_values: Mapping[str, Collection[str]]) -> Iterator[dict[str, str]]:
     """Yield each combination of values for the custom labels. An operator without a list of values gets an example value."""
-    values: dict[str, list[str]] = {}
+    values_by_key: dict[str, list[str]] = {}
     for each in custom:
-        if each.operator != "DoesNotExist":
-            example = "any"
-            if each.operator in ("Gt", "Lt"):  # the nearest integer that satisfies the bound
-                example = str(int(each.values[0]) + (1 if each.operator == "Gt" else -1))
-            values.setdefault(each.key, []).extend(each.values if each.operator == "In" else (example, *requested_values.get(each.key, ())))
-    return (dict(zip(values, chosen)) for chosen in product(*map(dict.fromkeys, values.values())))
+        if each.operator == "DoesNotExist":
+            continue
+        values = each.values if each.operator == "In" else (_example_value(each), *requested_values.get(each.key, ()))
+        values_by_key.setdefault(each.key, []).extend(values)
+    distinct_values = [dict.fromkeys(values) for values in values_by_key.values()]
+    return (dict(zip(values_by_key, combination)) for combination in product(*distinct_values))
+
+
+def _example_value(requirement: Requirement) -> str:
+    """Return the nearest integer that satisfies a Gt or Lt requirement, or else an arbitrary value."""
+    if requirement.operator == "Gt":
+        return str(int(requirement.values[0]) + 1)
+    if requirement.operator == "Lt":
+        return str(int(requirement.values[0]) - 1)
+    return "any"
 
 
 def _base_node(offering: Offering, pools: Sequence[NodePool]) -> Object:
     """Return an offering's node with the labels of its instance type, without labels and taints that it inherited from a NodePool."""
     node, machine_pool = offering.template.node, offering.pool
-    if pools[0] is not DEFAULT_NODE_POOL and NODE_GROUP_LABELS & labels_of(node).keys() and NODE_POOL_LABEL not in labels_of(node):
+    is_from_node_group = not NODE_GROUP_LABELS.isdisjoint(labels_of(node)) and NODE_POOL_LABEL not in labels_of(node)
+    if is_from_node_group and pools[0] is not DEFAULT_NODE_POOL:
         node = _without_node_group_settings(node, machine_pool)
-    keys = {each.key for pool in pools for each in pool.requirements}
-    custom = {key for key in keys if not key.startswith((*PROVIDER_LABELS, "karpenter."))}
-    # The label keys that come from a NodePool and not from the machine.
-    node_pool_keys = (
-        ({key for pool in pools for key in pool.labels} | custom | {NODE_POOL_LABEL}) - machine_pool.labels.keys() - {POOL_LABEL}
-    )
-    labels = {INSTANCE_TYPE: machine_pool.name} | {key: value for key, value in labels_of(node).items() if key not in node_pool_keys}
-    prefixes = (AWS, AUTO_MODE) if any(key.startswith(AUTO_MODE) for key in keys) else (AWS,)
+
+    # Drop the labels that come from a NodePool and not from the machine.
+    required_keys = {each.key for pool in pools for each in pool.requirements}
+    custom_keys = {key for key in required_keys if not key.startswith((*PROVIDER_LABELS, "karpenter."))}
+    node_pool_keys = {key for pool in pools for key in pool.labels} | custom_keys | {NODE_POOL_LABEL}
+    inherited_keys = node_pool_keys - machine_pool.labels.keys() - {POOL_LABEL}
+    labels = {INSTANCE_TYPE: machine_pool.name} | {key: value for key, value in labels_of(node).items() if key not in inherited_keys}
+
+    # Add the provider's labels that describe the instance type, unless the node has them already.
+    prefixes = (AWS, AUTO_MODE) if any(key.startswith(AUTO_MODE) for key in required_keys) else (AWS,)
     properties = instance_types.properties(labels[INSTANCE_TYPE], capacity_of(node))
     labels = {f"{prefix}{key}": value for prefix in prefixes for key, value in properties.items()} | labels
-    taint_keys = {taint["key"] for pool in pools for taint in (*pool.taints, *pool.startup_taints)}
-    taints = [taint for taint in node.get("spec", {}).get("taints") or () if taint["key"] not in taint_keys]
+
+    inherited_taint_keys = {taint["key"] for pool in pools for taint in (*pool.taints, *pool.startup_taints)}
+    taints = [taint for taint in node.get("spec", {}).get("taints") or () if taint["key"] not in inherited_taint_keys]
     return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": taints}}
 
 

@@ -1,13 +1,13 @@
-"""Karpenter's consolidation decisions: find the candidate nodes, and a command that removes some or replaces them with a cheaper node.
+"""Karpenter's consolidation decisions: find a command that removes some nodes, or replaces them with one cheaper node.
 
-As upstream, there are three methods: ``emptiness``, ``multi_node`` and ``single_node``. Removals are only simulated here; ``disruption.py``
-executes the commands. A cheap compiled *precheck* skips the simulations that are certain to fail.
+As upstream, there are three methods. ``emptiness`` removes empty nodes, ``multi_node`` tries several nodes together, and ``single_node``
+tries one at a time. The last two call ``consolidate``, which simulates moving the nodes' Pods. That succeeds if the Pods fit on the other
+nodes plus at most one new node, which must be cheaper than the old ones. ``disruption.py`` executes the commands.
 
-A replacement is a ``Claim``, a node to launch. The *catalogue* of its NodePool lists the *choices* (instance type, zone and capacity type),
-and ``claim.choices_C`` is the mask of those that the claim may still use. ``offering.pool`` is an instance type, not a NodePool.
+The new node is a ``Claim``. Its ``choices_C`` is a mask over the *choices* of its NodePool (instance type, zone and capacity type, cheapest
+first). ``_N`` arrays have an entry per *row*, a node's index in the node table. ``offering.pool`` is an instance type, not a NodePool.
 
-``_C`` arrays have an entry per choice. ``_N`` arrays have an entry per *row*, a node's index in the node table; ``group_N`` holds the index
-of each node's NodePool. Upstream: pkg/controllers/disruption.
+Upstream: pkg/controllers/disruption.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -71,7 +71,8 @@ class Consolidation:
         self._columns = state.view.columns
         self.survey = state.survey(takes_ready, now_ns)  # the candidate rows, split into empty and occupied ones
         self._budgets: dict[str, list[int]] = {}
-        self._precheck_cache: list[RemovalPrecheck | None] = []  # empty until the first use, then one element
+        self._has_made_precheck = False
+        self._cached_precheck: RemovalPrecheck | None = None
 
     def _searches(self) -> tuple[Search, Search]:
         """Return two searches for a destination node: one for the candidates' Pods, and one for all other Pods.
@@ -82,15 +83,18 @@ class Consolidation:
         return self.survey.without_recently_changed(everywhere), everywhere
 
     def _precheck(self) -> RemovalPrecheck | None:
-        if not self._precheck_cache:
-            self._precheck_cache.append(make_precheck(self._state, *self._searches()))
-        return self._precheck_cache[0]
+        """Return a cheap test that rules out removals whose simulation is certain to fail, or None if it does not apply to this cluster."""
+        if not self._has_made_precheck:
+            self._cached_precheck = make_precheck(self._state, *self._searches())
+            self._has_made_precheck = True
+        return self._cached_precheck
 
     # ---- candidates ----------------------------------------------------------------------------------------------------------
 
     def budgets(self, reason: str) -> list[int]:
         """Return how many more nodes of each NodePool its disruption budgets allow to be disrupted for ``reason``."""
         if reason not in self._budgets:
+            # ``survey.counts`` has each NodePool's number of ready nodes, and of nodes that are disrupted already.
             self._budgets[reason] = [
                 max(each.pool.allowed_disruptions(reason, ready + disrupted, self._now_ns) - disrupted, 0)
                 for each, (ready, disrupted) in zip(self._state.catalogues, self.survey.counts)
@@ -118,8 +122,8 @@ class Consolidation:
             return KeepReason("Unconsolidatable", "its instance type is not among the pools, so its price is unknown")
         return None
 
-    def _unblocked_nodes(self, rows: Iterable[int], reason: str, budgets: list[int], spends: bool) -> Iterator[Node]:
-        """Yield the nodes that have no blocker and whose NodePool has budget left. With ``spends``, each decrements ``budgets``."""
+    def _unblocked_nodes(self, rows: Iterable[int], reason: str, budgets: list[int], uses_up_budget: bool) -> Iterator[Node]:
+        """Yield the nodes that may be disrupted and whose NodePool has budget left. With ``uses_up_budget``, each reduces ``budgets``."""
         node_at, pool_of = self._view.at, self._columns.group_N.item
         pods_may_block = bool(self._view.undisruptable or self._view.budgets)
         for row in rows:
@@ -133,24 +137,28 @@ class Consolidation:
             if keep_reason:
                 self._on_blocked(node, keep_reason)
             else:
-                budgets[pool] -= spends
+                if uses_up_budget:
+                    budgets[pool] -= 1
                 yield node
 
-    def is_exhaustive(self, spends: bool) -> bool:
+    def is_exhaustive(self, uses_up_budget: bool) -> bool:
         """Return whether there are underutilized candidates, and the disruption budgets allow all of them to be tried.
 
-        ``spends`` is True if the candidates are disrupted together, so that each uses up budget.
+        ``uses_up_budget`` is True if the candidates are disrupted together, so that each counts against the budget.
         """
-        rows, budgets = self.candidate_rows(UNDERUTILIZED), self.budgets(UNDERUTILIZED)
+        rows = self.candidate_rows(UNDERUTILIZED)
+        budgets = self.budgets(UNDERUTILIZED)
+        never_runs_out = not uses_up_budget and all(budgets)
+        unlimited_budgets = [1] * len(budgets)  # never reduced, so that every unblocked candidate is seen
         has_candidates = False
-        allows_all = not spends and all(budgets)
-        for node in self._unblocked_nodes(rows, UNDERUTILIZED, [1] * len(budgets), spends=False):
-            pool = self._columns.group_N.item(node.row)
-            if allows_all:
+        for node in self._unblocked_nodes(rows, UNDERUTILIZED, unlimited_budgets, uses_up_budget=False):
+            if never_runs_out:
                 return True
+            pool = self._columns.group_N.item(node.row)
             if not budgets[pool]:
                 return False
-            budgets[pool] -= spends
+            if uses_up_budget:
+                budgets[pool] -= 1
             has_candidates = True
         return has_candidates
 
@@ -159,22 +167,25 @@ class Consolidation:
     def emptiness(self) -> Command | None:
         """Return a command that removes as many empty nodes as the budgets allow, or None."""
         rows = self.candidate_rows(EMPTY)
-        nodes = list(self._unblocked_nodes(rows, EMPTY, self.budgets(EMPTY), spends=True)) if rows else []
+        nodes = list(self._unblocked_nodes(rows, EMPTY, self.budgets(EMPTY), uses_up_budget=True)) if rows else []
         return Command(EMPTY, nodes) if nodes else None
 
     def multi_node(self) -> Command | None:
         """Find by binary search the longest prefix of the candidates that can be removed, or replaced by one cheaper node."""
         rows = self.candidate_rows(UNDERUTILIZED)
-        nodes = list(
-            islice(self._unblocked_nodes(rows, UNDERUTILIZED, self.budgets(UNDERUTILIZED), spends=True), MULTI_NODE_CANDIDATES_MAX)
-        )
-        low, high, best = 1, len(nodes) - 1, None
+        unblocked = self._unblocked_nodes(rows, UNDERUTILIZED, self.budgets(UNDERUTILIZED), uses_up_budget=True)
+        nodes = list(islice(unblocked, MULTI_NODE_CANDIDATES_MAX))
+        best = None
+        low, high = 1, len(nodes) - 1  # bounds on the index of the prefix's last node; a prefix has at least two nodes
         while low <= high:
             middle = (low + high) // 2
-            precheck, prefix = self._precheck(), nodes[: middle + 1]
-            outcome = self.consolidate(prefix, fails_fast=True) if precheck is None or precheck.is_possible(prefix) else None
+            prefix = nodes[: middle + 1]
+            precheck = self._precheck()
+            may_succeed = precheck is None or precheck.is_possible(prefix)
+            outcome = self.consolidate(prefix, fails_fast=True) if may_succeed else None
             if isinstance(outcome, Command):
-                low, best = middle + 1, outcome
+                best = outcome
+                low = middle + 1
             else:
                 high = middle - 1
         return best
@@ -185,12 +196,8 @@ class Consolidation:
         if not rows or not any(budgets):
             return None
         if len(budgets) > 1:
-            by_pool: list[list[int]] = [[] for _ in budgets]
-            for row in rows:
-                by_pool[self._columns.group_N.item(row)].append(row)
-            self._state.make_stream().shuffle(by_pool)
-            rows = [row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None]
-        for node in self._unblocked_nodes(self._prechecked_rows(rows), UNDERUTILIZED, budgets, spends=False):
+            rows = self._interleave_node_pools(rows, len(budgets))
+        for node in self._unblocked_nodes(self._prechecked_rows(rows), UNDERUTILIZED, budgets, uses_up_budget=False):
             is_explained = self._explained is None or node.name in self._explained
             outcome = self.consolidate([node], fails_fast=is_explained)
             if isinstance(outcome, Command):
@@ -199,9 +206,18 @@ class Consolidation:
                 self._on_blocked(node, outcome)
         return None
 
+    def _interleave_node_pools(self, rows: list[int], pool_count: int) -> list[int]:
+        """Reorder the rows: the first of each NodePool, then the second of each, and so on. The NodePools are shuffled."""
+        by_pool: list[list[int]] = [[] for _ in range(pool_count)]
+        for row in rows:
+            by_pool[self._columns.group_N.item(row)].append(row)
+        self._state.make_stream().shuffle(by_pool)
+        return [row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None]
+
     def _prechecked_rows(self, rows: list[int]) -> Iterator[int]:
         """Yield the rows that the precheck cannot rule out, and those whose reason must still be computed for an Event."""
-        precheck, index = self._precheck(), 0
+        precheck = self._precheck()
+        index = 0
         while True:
             if precheck is not None:
                 index = precheck.first_possible(rows, index, self._explained)
@@ -217,17 +233,20 @@ class Consolidation:
         """
         rows = self.candidate_rows(command.reason)
         remaining_rows = (node.row for node in command.nodes if node.row in rows and self._view.at[node.row] is node)
-        nodes = list(self._unblocked_nodes(remaining_rows, command.reason, self.budgets(command.reason), spends=True))
+        nodes = list(self._unblocked_nodes(remaining_rows, command.reason, self.budgets(command.reason), uses_up_budget=True))
         if command.reason == EMPTY:
             return command._replace(nodes=nodes) if nodes else None
         if len(nodes) < len(command.nodes):
             return None
         outcome = self._simulate(nodes, lambda claims: len(claims) > 1)
-        old = command.replacement
-        if isinstance(outcome, KeepReason) or (outcome.replacement is None) != (old is None):
+        if isinstance(outcome, KeepReason):
             return None
-        new = outcome.replacement
-        return None if old and new and not _instance_types(old) <= _instance_types(new) else command
+        planned, needed = command.replacement, outcome.replacement
+        if planned is None or needed is None:
+            is_valid = planned is None and needed is None
+        else:  # every instance type that was planned must still suit the Pods
+            is_valid = _instance_types(planned) <= _instance_types(needed)
+        return command if is_valid else None
 
     # ---- simulating the removal of a set of nodes ----------------------------------------------------------------------------
 
@@ -239,15 +258,22 @@ class Consolidation:
         price = sum(self._columns.price_N.item(node.row) for node in nodes)
 
         def gives_up(claims: list[Claim]) -> bool:
-            # Stop when a second new node is needed, or when even the cheapest choice for the first would save nothing.
-            return len(claims) > 1 or (fails_fast and bool(claims) and claims[0].catalogue.price_C[claims[0].choices_C.argmax()] >= price)
+            """Return whether a second new node is needed, or even the cheapest choice for the first would save nothing."""
+            if len(claims) > 1:
+                return True
+            if not (fails_fast and claims):
+                return False
+            cheapest_choice = claims[0].choices_C.argmax()  # the first True in the mask
+            return bool(claims[0].catalogue.price_C[cheapest_choice] >= price)
 
         outcome = self._simulate(nodes, None if explains else gives_up)
         if isinstance(outcome, KeepReason):
             return outcome
         claim = outcome.replacement
-        cheaper = cheapest_excluded(claim, price) if claim and explains else None
-        keep_reason = (claim and self._restrict_to_cheaper(claim, nodes)) or self._balance_blocker(outcome)
+        cheaper = cheapest_excluded(claim, price) if claim and explains else None  # a cheaper offering that a setting rules out
+        keep_reason = self._restrict_to_cheaper(claim, nodes) if claim else None
+        if not keep_reason:
+            keep_reason = self._balance_blocker(outcome)
         if keep_reason and cheaper and not keep_reason.setting:
             return keep_reason._replace(setting=f"{cheaper.setting}, which rules out {cheaper.offering}")
         return keep_reason or outcome
@@ -264,9 +290,11 @@ class Consolidation:
             batch.solve(lambda pod: for_moved_pods if pod.node and pod.node.row in leaving else everywhere, gives_up)
             if problem := self._failure_message(batch, leaving, gives_up is None):
                 return KeepReason("Unconsolidatable", problem)
-        return Command(UNDERUTILIZED, nodes, next(iter(batch.claims), None), sorted(set(batch.placed.values())))
+        replacement = next(iter(batch.claims), None)
+        return Command(UNDERUTILIZED, nodes, replacement, destinations=sorted(set(batch.placed.values())))
 
     def _failure_message(self, batch: Batch, leaving: set[int], explains: bool) -> str:
+        """Return upstream's message for why a simulated removal failed, or "" if it succeeded."""
         if stuck := next((pod for pod in batch.failed if pod.node is not None), None):
             return f"Not all pods would schedule, {stuck.info.key}" + (f" => {why_failed(batch, stuck)}" if explains else "")
         for pod, row in batch.placed.items():
@@ -276,19 +304,24 @@ class Consolidation:
 
     def _restrict_to_cheaper(self, claim: Claim, nodes: Sequence[Node]) -> KeepReason | None:
         """Narrow a replacement to the instance types whose highest price is below that of the nodes. Return the reason on failure."""
-        catalogue, prices = claim.catalogue, self._columns.price_N[[node.row for node in nodes]].tolist()
+        catalogue = claim.catalogue
+        prices = self._columns.price_N[[node.row for node in nodes]].tolist()
         has_spot = bool(np.any(claim.choices_C & catalogue.is_spot_C))
         is_spot_to_spot = has_spot and all(node.offering and node.offering.capacity_type == SPOT for node in nodes)
         if is_spot_to_spot and SPOT_TO_SPOT not in self._state.options.feature_gates:
             message = f"{SPOT_TO_SPOT} is disabled, can't replace a spot node with a spot node"
             return KeepReason("Unconsolidatable", message, setting="feature-gates")
         worst_C = _worst_price_C(claim)
-        claim.choices_C = claim.choices_C & (worst_C < sum(prices) - 1e-12) & (catalogue.is_spot_C | (not is_spot_to_spot))
-        if len(nodes) > 1:  # replacing several nodes by one of the same type is only a removal of the others
+        is_cheaper_C = worst_C < sum(prices) - 1e-12  # the margin keeps a rounding error from counting as a saving
+        claim.choices_C = claim.choices_C & is_cheaper_C
+        if is_spot_to_spot:
+            claim.choices_C &= catalogue.is_spot_C
+        if len(nodes) > 1:
+            # Replacing several nodes by one of their own types amounts to removing the others. Require something cheaper than that.
             claim_types = _instance_types(claim)
             same_type_prices = (price for node, price in zip(nodes, prices) if node.offering and node.offering.pool.name in claim_types)
             claim.choices_C &= worst_C < min(same_type_prices, default=np.inf)
-        if np.any(claim.choices_C & catalogue.is_spot_C):
+        if np.any(claim.choices_C & catalogue.is_spot_C):  # if spot is possible, do not fall back to on-demand
             claim.choices_C &= catalogue.is_spot_C
         if not claim.choices_C.any() or not catalogue.has_min_values(claim.choices_C):
             setting = f"minValues of NodePool {catalogue.pool.name}" if claim.choices_C.any() else ""
@@ -306,18 +339,23 @@ class Consolidation:
         The fraction of a NodePool's price that is saved must be at least half the fraction of its disruption cost that is incurred.
         """
         columns, claim = self._columns, command.replacement
-        for each in (each for each in self._state.catalogues if each.pool.policy == BALANCED):
-            rows = np.array([node.row for node in command.nodes])
-            pool_rows = rows[columns.group_N[rows] == each.index]
-            of_pool_N = columns.group_N == each.index
-            price = columns.price_N[rows].sum()
-            if len(pool_rows) and price:
-                replacement_price = claim.catalogue.price_C[claim.choices_C].min() if claim else 0
-                saving = (price - replacement_price) * columns.price_N[pool_rows].sum() / price
-                disruption = (1 + columns.cost_N[pool_rows]).sum() / (1 + columns.cost_N[of_pool_N]).sum()
-                if saving < BALANCE_MIN * disruption * columns.price_N[of_pool_N].sum():
-                    message = "The saving is too small for the disruption under the Balanced policy"
-                    return KeepReason("Unconsolidatable", message, setting=each.pool.setting("disruption.consolidationPolicy"))
+        for catalogue in self._state.catalogues:
+            if catalogue.pool.policy != BALANCED:
+                continue
+            removed_rows = np.array([node.row for node in command.nodes])
+            removed_price = columns.price_N[removed_rows].sum()
+            in_pool_N = columns.group_N == catalogue.index
+            removed_in_pool = removed_rows[in_pool_N[removed_rows]]
+            if not len(removed_in_pool) or not removed_price:
+                continue
+            replacement_price = claim.catalogue.price_C[claim.choices_C].min() if claim else 0
+            # The saving is shared among the NodePools in proportion to the price of their removed nodes.
+            saving = (removed_price - replacement_price) * columns.price_N[removed_in_pool].sum() / removed_price
+            # Disrupting a node costs 1, plus the eviction costs of its Pods.
+            disrupted_fraction = (1 + columns.cost_N[removed_in_pool]).sum() / (1 + columns.cost_N[in_pool_N]).sum()
+            if saving < BALANCE_MIN * disrupted_fraction * columns.price_N[in_pool_N].sum():
+                message = "The saving is too small for the disruption under the Balanced policy"
+                return KeepReason("Unconsolidatable", message, setting=catalogue.pool.setting("disruption.consolidationPolicy"))
         return None
 
 
@@ -328,7 +366,9 @@ def _instance_types(claim: Claim) -> set[str]:
 def _worst_price_C(claim: Claim) -> Any:
     """Return, for each choice, the highest price of its instance type in the claim. Only spot prices count if the type has any."""
     catalogue = claim.catalogue
-    highest = np.zeros((2, len(catalogue.choices)))  # on-demand and spot, by type
+    highest = np.zeros((2, len(catalogue.choices)))  # row 0 is on-demand and row 1 is spot; the column is the instance type
     chosen = claim.choices_C.nonzero()[0]
-    highest[catalogue.is_spot_C[chosen].astype(int), catalogue.type_C[chosen]] = catalogue.price_C[chosen]  # the last is the highest
-    return np.where(highest[1] > 0, highest[1], highest[0])[catalogue.type_C]
+    # The choices are sorted by price, so the last value that is written to each cell is the highest.
+    highest[catalogue.is_spot_C[chosen].astype(int), catalogue.type_C[chosen]] = catalogue.price_C[chosen]
+    highest_on_demand, highest_spot = highest[0], highest[1]
+    return np.where(highest_spot > 0, highest_spot, highest_on_demand)[catalogue.type_C]

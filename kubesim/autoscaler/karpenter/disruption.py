@@ -1,21 +1,19 @@
-"""Karpenter's disruption loop: find a consolidation command, validate it after 15 s, launch its replacement node, and drain the old nodes.
+"""Karpenter's disruption loop, which removes nodes that are empty, underutilized or expired.
 
-A command names the nodes to remove and at most one replacement; ``consolidation.py`` computes the commands. The loop also expires nodes.
+1. ``loop`` asks ``consolidation.py`` for a *command*: some nodes to remove, and at most one cheaper node to replace them.
+2. ``_validate`` checks the command again 15 s later.
+3. ``_execute`` taints the nodes and launches the replacement. The nodes are drained once it is ready, or at once if there is none.
 
-``view`` is the autoscaler's cache of the cluster, and ``fleet`` launches, taints (``close``), untaints (``reopen``) and drains nodes. A
-catalogue lists what one NodePool can launch. The arrays in ``view.columns`` (suffix ``_N``) have one row per node:
-
-    group_N        the index of the node's NodePool, or -1 if it has none
-    cost_N         the summed eviction cost of its Pods
-    changed_ns_N   when a Pod was last added or removed
-    held_ns_N      until when it is protected from disruption, because Pods were nominated to it
+``view`` is the autoscaler's copy of the cluster, and ``fleet`` launches, taints (``close``), untaints (``reopen``) and drains nodes. A
+catalogue lists what one NodePool can launch. The ``_N`` arrays are indexed by ``node.row``: ``group_N`` has the index of the node's
+NodePool or -1, and ``held_ns_N`` the time until which the node is protected from disruption.
 
 Upstream: pkg/controllers/disruption/{controller,queue}.go, nodeclaim/expiration, node/termination.
 """
 
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
@@ -40,6 +38,13 @@ EMPTINESS, MULTI_NODE = 0, 1  # indexes into METHODS
 METHOD_PAUSE_NS = 5 * MINUTE
 
 
+class _Pause(NamedTuple):
+    """A pause of a consolidation method that found nothing. It ends at ``until_ns``, or when Pods or nodes come or go."""
+
+    occupancy_version: int  # the autoscaler's counter of such changes when the pause began
+    until_ns: int
+
+
 class Disruption:
     """Runs the disruption loop every 10 s, but only while a change or a timer may lead to a new decision."""
 
@@ -51,9 +56,8 @@ class Disruption:
         self._is_run_pending = True  # whether the loop will run soon anyway, so that a change need not schedule it
         self.proposed: Command | None = None  # the command that waits for validation
         self._replacing: list[tuple[Command, Node]] = []  # the commands that wait for their replacement node
-        # By method: (``occupancy_version`` when it found nothing, end of the pause). That version changes when Pods or nodes come or go.
-        self._method_pauses: dict[int, tuple[int, int]] = {}
-        self._fleet_version = -1
+        self._method_pauses: dict[int, _Pause] = {}  # by index into METHODS
+        self._fleet_version = -1  # ``fleet.version`` when it was last checked for added or removed nodes
         self._expiry_timers: dict[Node, int] = {}  # timer handles
         self._nodes_without_timer: dict[Node, None] = {}  # an ordered set of new nodes that may need an expiry timer
         self._catalogues: object = None  # the list of catalogues for which the expiry timers were last set
@@ -119,26 +123,28 @@ class Disruption:
         if self._fleet_version != self._fleet.version:
             self._fleet_version = self._fleet.version
             autoscaler.occupancy_changed(self._kernel.now_ns)
-        version, until_ns = self._method_pauses.get(method, (-1, 0))
-        if version == autoscaler.occupancy_version and self._kernel.now_ns < until_ns:
-            self._wake_at(until_ns)
+        pause = self._method_pauses.get(method)
+        if pause is not None and pause.occupancy_version == autoscaler.occupancy_version and self._kernel.now_ns < pause.until_ns:
+            self._wake_at(pause.until_ns)
             return None
         command = METHODS[method](consolidation)
-        if command is None and method != EMPTINESS and consolidation.is_exhaustive(spends=method == MULTI_NODE):
+        if command is None and method != EMPTINESS and consolidation.is_exhaustive(uses_up_budget=(method == MULTI_NODE)):
+            # The pause ends at the next multiple of 5 minutes since Pods or nodes last changed.
             until_ns = next_period(whole_tick(autoscaler.occupancy_ns), METHOD_PAUSE_NS, self._kernel.now_ns + 1)
-            self._method_pauses[method] = (autoscaler.occupancy_version, until_ns)
+            self._method_pauses[method] = _Pause(autoscaler.occupancy_version, until_ns)
         return command
 
     def _validate(self, proposed: Command, method: int) -> None:
         """Execute a proposed command if it is still valid, and restart the loop. Otherwise continue with the next method."""
         command = self._consolidation().validated(proposed)
         self.proposed = None
-        if command is not None and command.replacement is not None and self._is_over_limit(command.replacement.catalogue):
-            self._is_run_pending = self._autoscaler.is_awake = False
-            return
-        if command is not None:
+        if command is None:
+            self.loop(first_method=method + 1)
+        elif command.replacement is not None and self._is_over_limit(command.replacement.catalogue):
+            self._is_run_pending = self._autoscaler.is_awake = False  # stop until the cluster changes
+        else:
             self._execute(command)
-        self.loop(0 if command else method + 1)
+            self.loop()
 
     def _is_over_limit(self, catalogue: Catalogue) -> bool:
         """Return whether a NodePool exceeds its limits, and warn if so. Upstream then launches nothing and repeats the command forever."""
@@ -178,9 +184,11 @@ class Disruption:
             if is_alive:
                 view.columns.held_ns_N[replacement.row] = whole_tick(self._kernel.now_ns) + NOMINATION_NS
             for node in command.nodes:
-                if view.nodes.get(node.name) is node and is_alive:
+                if view.nodes.get(node.name) is not node:  # it is gone already
+                    continue
+                if is_alive:
                     self._drain(node, f"replaced by the cheaper {replacement.name}")
-                elif view.nodes.get(node.name) is node and node.name not in self._fleet.drains:
+                elif node.name not in self._fleet.drains:
                     self._fleet.reopen(node, DISRUPTED["key"])
 
     def _drain(self, node: Node, reason: str, is_chosen: bool = True) -> None:
@@ -193,7 +201,9 @@ class Disruption:
     def _protected_until_ns(self, pod: Pod) -> int:
         """Return until when a Pod's do-not-disrupt annotation prevents its eviction, or 0 if it does not."""
         blocker = do_not_disrupt(pod, self._kernel.now_ns)
-        return 0 if blocker is None else blocker.until_ns or NEVER_NS
+        if blocker is None:
+            return 0
+        return blocker.until_ns or NEVER_NS  # 0 means that the annotation does not expire
 
     # ---- forced removals: expiry and interruption ----------------------------------------------------------------------------
 
@@ -244,32 +254,40 @@ class Disruption:
         now_ns = self._kernel.now_ns
         consolidation = Consolidation(self._state, now_ns)
         pool = self._pool(node)
-        reason = EMPTY if self._view.columns.cost_N[node.row] <= 0 else UNDERUTILIZED
+        eviction_cost = self._view.columns.cost_N[node.row]  # of all its Pods
+        reason = EMPTY if eviction_cost <= 0 else UNDERUTILIZED
         if blocker := consolidation.blocker(node, reason):
             return blocker
-        if pool.is_static:
-            return KeepReason("Unconsolidatable", f'NodePool "{pool.name}" is static', setting=pool.setting("replicas"))
-        after_setting = pool.setting("disruption.consolidateAfter")
-        if pool.consolidate_after_ns == NEVER_NS:
-            return KeepReason("Unconsolidatable", f'NodePool "{pool.name}" has consolidation disabled', setting=after_setting)
-        if reason != EMPTY and pool.policy == WHEN_EMPTY:
-            message = f'NodePool "{pool.name}" has consolidation policy WhenEmpty, but node is not empty'
-            return KeepReason("Unconsolidatable", message, setting=pool.setting("disruption.consolidationPolicy"))
+        if blocker := _node_pool_blocker(pool, is_empty=(reason == EMPTY)):
+            return blocker
         outcome = None if reason == EMPTY else consolidation.consolidate([node], explains=True)
         if isinstance(outcome, KeepReason):
             return outcome
-        consolidatable_ns = self._view.columns.changed_ns_N.item(node.row) + pool.consolidate_after_ns
+        last_pod_change_ns = self._view.columns.changed_ns_N.item(node.row)
+        consolidatable_ns = last_pod_change_ns + pool.consolidate_after_ns
         if consolidatable_ns > now_ns:
             message = f"consolidateAfter ends in {format_duration(round(consolidatable_ns - now_ns, -9))}"
-            return KeepReason("NotConsolidatableYet", message, consolidatable_ns, after_setting)
+            return KeepReason("NotConsolidatableYet", message, consolidatable_ns, pool.setting("disruption.consolidateAfter"))
         if node.row not in consolidation.candidate_rows(reason):
             return KeepReason("Nominated", "it was just planned for other Pods")
         if not consolidation.budgets(reason)[self._view.columns.group_N[node.row]]:
             message = f'the disruption budgets of NodePool "{pool.name}" allow no more {reason} nodes now'
             return KeepReason("DisruptionBudget", message, setting=pool.setting("disruption.budgets"))
-        return KeepReason(
-            "Consolidatable", "it can be replaced by a cheaper node" if outcome and outcome.replacement else "it can go, and soon will"
-        )
+        message = "it can be replaced by a cheaper node" if outcome and outcome.replacement else "it can go, and soon will"
+        return KeepReason("Consolidatable", message)
+
+
+def _node_pool_blocker(pool: NodePool, is_empty: bool) -> KeepReason | None:
+    """Return the setting of a NodePool that forbids consolidating one of its nodes, or None."""
+    if pool.is_static:
+        return KeepReason("Unconsolidatable", f'NodePool "{pool.name}" is static', setting=pool.setting("replicas"))
+    if pool.consolidate_after_ns == NEVER_NS:
+        message = f'NodePool "{pool.name}" has consolidation disabled'
+        return KeepReason("Unconsolidatable", message, setting=pool.setting("disruption.consolidateAfter"))
+    if pool.policy == WHEN_EMPTY and not is_empty:
+        message = f'NodePool "{pool.name}" has consolidation policy WhenEmpty, but node is not empty'
+        return KeepReason("Unconsolidatable", message, setting=pool.setting("disruption.consolidationPolicy"))
+    return None
 
 
 def _describe_nodes(command: Command) -> str:

@@ -63,7 +63,11 @@ class State:
     def __init__(
         self, fleet: Fleet, options: KarpenterOptions, warn: Callable[[str, str], object], make_stream: Callable[[], Stream]
     ) -> None:
-        self.view, self.options, self._fleet, self._warn, self.make_stream = fleet.view, options, fleet, warn, make_stream
+        self.view = fleet.view
+        self.options = options
+        self.make_stream = make_stream  # returns the random stream for one decision
+        self._fleet = fleet  # launches and removes the nodes
+        self._warn = warn
         self.node_pools: dict[str, NodePool] = {}
         self.has_node_pool_objects = False  # set by the first NodePool; the default NodePool is never used after that
         self.catalogues: list[Catalogue] = []
@@ -71,25 +75,36 @@ class State:
         self.unplaceable_uids: set[str] = set()
         self.unavailable_until_ns: dict[Offering, int] = {}
         self.soft_taints: dict[int, list[Taint]] = {}
-        self._relaxations = Relaxations(self.view, False, False)  # until the first ``refresh``
-        self._requested_values: dict[str, dict[str, None]] = {}  # by custom label: the values that Pods have required
-        self._catalogues_version: object = None
+        self.keeps_spot_nodes = False  # True if no spot node can be replaced by a cheaper node
+        self._ranking = NodeRanking()  # orders the candidates for consolidation
+
+        # The custom labels whose values the NodePools let Pods choose, and by label an ordered set of the values that Pods have required.
+        self._open_keys: set[str] = set()
+        self._requested_values: dict[str, dict[str, None]] = {}
+
+        # Derived from the NodePools and the nodes, and kept up to date by ``refresh``.
+        self._relaxations = Relaxations(self.view, False, False)  # the order in which a Pod's preferences are dropped
+        self._consolidate_after_ns_G = np.zeros(0, np.int64)
         self._limits_by_node_pool: dict[str, dict[str, int]] = {}
-        self._names: list[str] = []  # the sort keys of all nodes, in ascending order
-        self._rows = array("q")  # the nodes' rows, parallel to ``_names``
+        self._replacement_nodes: ReplacementNodes | None = None  # the cache of ``choices``
+
+        # The inputs that ``refresh`` last saw, so that it can skip what has not changed.
+        self._catalogues_version: object = None
+        self._fleet_version = -1
+        self._offering_availability: object = None
+
+        # All nodes in order of name, which is the order in which Karpenter tries them.
+        self._sorted_names: list[str] = []
+        self._rows_by_name = array("q")  # the nodes' rows, parallel to ``_sorted_names``
         self._name_stream = fleet.kernel.rng("karpenter/names")
         fleet.on_change.append(self._on_fleet_change)
-        self._fleet_version = -1  # ``fleet.version`` when the limits were last computed
-        self._replacement_nodes: ReplacementNodes | None = None
-        self._ranking, self._consolidate_after_ns_G = NodeRanking(), np.zeros(0, np.int64)
-        self._open_keys: set[str] = set()  # the keys of the custom labels whose values the NodePools let Pods choose
-        self._offering_availability: object = None
-        self.keeps_spot_nodes = False  # True if no spot node can be replaced by a cheaper node
 
     def set_node_pool(self, name: str, pool: NodePool | None) -> None:
         """Add, replace or remove a NodePool."""
         self.node_pools = {key: each for key, each in {**self.node_pools, name: pool}.items() if each is not None}
-        self.has_node_pool_objects, self._catalogues_version, self._open_keys = True, None, open_keys(list(self.node_pools.values()))
+        self.has_node_pool_objects = True
+        self._open_keys = open_keys(list(self.node_pools.values()))
+        self._catalogues_version = None  # the next ``refresh`` rebuilds the catalogues
 
     def group_of(self, node: Node) -> int:
         """Return the index in ``catalogues`` of the NodePool that manages a node, or -1 if there is none.
@@ -102,14 +117,18 @@ class State:
         labels = labels_of(node.obj)
         name = labels.get(NODE_POOL_LABEL)
         if name is None and POOL_LABEL in labels:
-            return next((each.index for each in self.catalogues if any(choice.offering is node.offering for choice in each.choices)), -1)
+            for catalogue in self.catalogues:
+                if any(choice.offering is node.offering for choice in catalogue.choices):
+                    return catalogue.index
+            return -1
         return next((each.index for each in self.catalogues if each.pool.name == name), -1)
 
     def refresh(self, now_ns: int) -> None:
         """Update the catalogues, limits and available offerings after changes of NodePools, DaemonSets, nodes or the cloud."""
         if self._open_keys:
             self._record_requested_values(self._open_keys)
-        version = (self.view.daemons.version, sum(map(len, self._requested_values.values())))
+        requested_value_count = sum(map(len, self._requested_values.values()))  # values are only ever added
+        version = (self.view.daemons.version, requested_value_count)
         if self._catalogues_version != version:
             self._catalogues_version = version
             # Invalidate what is derived from the catalogues.
@@ -127,15 +146,18 @@ class State:
             self._update_available()
 
     def _update_available(self) -> None:
-        available = list(map(self.is_available, self._fleet.cloud.offerings))
-        if available != self._offering_availability:
-            self._offering_availability = available
-            for catalogue in self.catalogues:
-                catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
-                catalogue.available_C &= not catalogue.pool.is_static
-            self.keeps_spot_nodes = SPOT_TO_SPOT not in self.options.feature_gates and all(
-                map(_has_spot_for_all_on_demand, self.catalogues)
-            )
+        """Mark the choices that can be launched now, if the availability of any offering has changed."""
+        availability = list(map(self.is_available, self._fleet.cloud.offerings))
+        if availability == self._offering_availability:
+            return
+        self._offering_availability = availability
+        for catalogue in self.catalogues:
+            catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
+            if catalogue.pool.is_static:  # it has a fixed number of nodes
+                catalogue.available_C[:] = False
+        # If any replacement would be a spot node, then replacing a spot node needs the feature gate.
+        allows_spot_to_spot = SPOT_TO_SPOT in self.options.feature_gates
+        self.keeps_spot_nodes = not allows_spot_to_spot and all(map(_has_spot_for_all_on_demand, self.catalogues))
 
     def survey(self, takes_ready: bool, now_ns: int) -> Survey:
         """Return the candidates for disruption, with ready nodes only if ``takes_ready``. Nodes planned for a pending Pod are excluded."""
@@ -145,14 +167,17 @@ class State:
 
     def choices(self) -> ReplacementNodes:
         """Return the free resources and the price of every node that could be launched, cheapest first, to precheck consolidation."""
-        table, width = self.view.table, self.view.table.rows.column_count
+        table = self.view.table
+        width = table.rows.column_count  # the number of resources
         if self._replacement_nodes is None or self._replacement_nodes.width != width:
+            # Each choice has a hypothetical node in the table, with its DaemonSet Pods on it.
             offered = [(choice.offering, row) for each in self.catalogues for choice, row in zip(each.choices, each.rows_C.tolist())]
             offered.sort(key=lambda pair: pair[0].price)
             rows = np.array([row for _, row in offered], np.int64)
             price_C = np.array([offering.price for offering, _ in offered], float)
             type_C = np.array([self._fleet.types[offering.pool.name] for offering, _ in offered], np.int64)
-            self._replacement_nodes = ReplacementNodes(table.allocatable_NR[rows, :width] - table.used_NR[rows, :width], price_C, type_C)
+            free_CR = table.allocatable_NR[rows, :width] - table.used_NR[rows, :width]
+            self._replacement_nodes = ReplacementNodes(free_CR, price_C, type_C)
         return self._replacement_nodes
 
     def is_available(self, offering: Offering) -> bool:
@@ -163,7 +188,8 @@ class State:
         """Record the values that the node selectors and affinities of pending Pods require for these label keys."""
         for pod in self.view.pending.values():
             required = pod.facts.node_rules.required
-            for each in (*required.labels, *(each for term in required.terms or () for each in term)):
+            affinity_requirements = (requirement for term in required.terms or () for requirement in term)
+            for each in (*required.labels, *affinity_requirements):
                 if each.key in keys and each.operator == "In":
                     self._requested_values.setdefault(each.key, {}).update(dict.fromkeys(each.values))
 
@@ -187,11 +213,14 @@ class State:
 
     def remaining_limits(self, catalogue: Catalogue, counts_deleting: bool = False) -> dict[str, int]:
         """Return what remains of a NodePool's limits. As upstream, nodes being removed count only with ``counts_deleting``."""
-        columns, remaining = self.view.columns, dict(catalogue.pool.limits)
-        rows = ((columns.group_N == catalogue.index) & ((columns.phase_N != DELETING) | counts_deleting)).nonzero()[0].tolist()
-        if remaining:
-            for row in rows:
-                _add_capacity(remaining, self.view.at[row], -1)
+        remaining = dict(catalogue.pool.limits)
+        if not remaining:
+            return remaining
+        is_counted_N = self.view.columns.group_N == catalogue.index
+        if not counts_deleting:
+            is_counted_N &= self.view.columns.phase_N != DELETING
+        for row in np.flatnonzero(is_counted_N).tolist():
+            _add_capacity(remaining, self.view.at[row], -1)
         return remaining
 
     def update_soft_taints(self, node: Node) -> None:
@@ -203,15 +232,15 @@ class State:
     def _on_fleet_change(self, node: Node, is_added: bool) -> None:
         """Keep the nodes sorted by name. A launched node sorts by the name of its NodeClaim: the NodePool's name with a random suffix."""
         if not is_added:
-            index = self._rows.index(node.row)
-            del self._names[index], self._rows[index]
+            index = self._rows_by_name.index(node.row)
+            del self._sorted_names[index], self._rows_by_name[index]
             self.soft_taints.pop(node.row, None)
             return
         is_launched = self.view.phase(node) == UPCOMING
         name = f"{labels_of(node.obj)[NODE_POOL_LABEL]}-{self._name_stream.suffix()}" if is_launched else node.name
-        index = bisect_left(self._names, name)
-        self._names.insert(index, name)
-        self._rows.insert(index, node.row)
+        index = bisect_left(self._sorted_names, name)
+        self._sorted_names.insert(index, name)
+        self._rows_by_name.insert(index, node.row)
         self.update_soft_taints(node)
 
     # ---- the inputs of a batch -----------------------------------------------------------------------------------------------
@@ -233,20 +262,23 @@ class State:
 
     def _topology(self, pods: Sequence[Pod], leaving: Sequence[Node]) -> Topology | None:
         """Return the spread and Pod affinity constraints for a batch, or None if neither its Pods nor existing Pods have any."""
-        if not self.view.table.index_of_pods.counts_by_term and not any(pod.facts.features & TOPOLOGY for pod in pods if not pod.is_simple):
+        cluster_has_affinity_terms = bool(self.view.table.index_of_pods.counts_by_term)
+        if not cluster_has_affinity_terms and not any(pod.facts.features & TOPOLOGY for pod in pods if not pod.is_simple):
             return None
         topology = Topology(self.view, pods, self._relaxations, self.catalogues, (node.row for node in leaving), self.make_stream)
         return None if topology.is_empty else topology
 
     def destinations(self) -> Search:
         """Return a first-fit search over the ready nodes in order of name, followed by the starting nodes."""
-        return self.view.search(READY, UPCOMING, order_K=self._rows)
+        return self.view.search(READY, UPCOMING, order_K=self._rows_by_name)
 
     def displaced_pods(self) -> list[Pod]:
         """Return the Pods that need another node because theirs is being removed."""
         view, now_ns = self.view, self._fleet.kernel.now_ns
         pods = [pod for row in view.rows(DELETING) for pod in view.at[row].movable.values()]
-        return [pod for pod in pods if not is_pinned(view, pod, now_ns)] if view.undisruptable or view.budgets else pods
+        if view.undisruptable or view.budgets:  # a do-not-disrupt annotation or a PodDisruptionBudget may keep a Pod where it is
+            return [pod for pod in pods if not is_pinned(view, pod, now_ns)]
+        return pods
 
     def placeable_pending_pods(self) -> list[Pod]:
         """Return the pending Pods, except those in ``unplaceable_uids``."""

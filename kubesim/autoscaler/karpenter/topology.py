@@ -1,11 +1,12 @@
 """Karpenter's implementation of topology spread and Pod affinity, for one batch of Pods.
 
-It differs from kube-scheduler's, so Karpenter can leave Pods pending or launch too many nodes. These terms are used:
+Each spread constraint or required (anti-)affinity term is a ``Rule``, whose ``Group`` counts the selected Pods by domain. For example, a
+spread over zones with maxSkew 1 may count {a: 2, b: 1}, so that the next Pod must go to b. For each Pod, the batch gets its
+``constraints``, tests existing nodes or *claims* (planned nodes) against them, and reports the placement to ``add_to_row`` or
+``add_to_claim``. This differs from kube-scheduler, so Karpenter can leave Pods pending or launch too many nodes.
 
-- A *rule* is one spread constraint or one required (anti-)affinity term. Its *group* counts the matching Pods by domain, such as zone.
-- A *claim* is a node that Karpenter plans to launch (upstream's NodeClaim).
-- A *variant* is a Pod's requirements after dropping some of its preferences. ``Relaxations`` lists them, the strictest first.
-- A *row* is a node's index in the scheduler's node table. ``_N`` arrays have an entry for each row that existed when the batch began.
+A ``Variant`` is a Pod's requirements after dropping some of its preferences. A *row* is a node's index in the scheduler's node table, and
+``_N`` arrays have an entry for each row that existed when the batch began.
 
 Upstream: provisioning/scheduling/topology.go.
 """
@@ -48,7 +49,10 @@ class Constraint(NamedTuple):
 
 
 class Topology:
-    """The groups for the rules of a batch's Pods, and the *inverse* groups, which count the Pods that have a required anti-affinity term.
+    """The groups for the rules of a batch's Pods.
+
+    Anti-affinity also works in reverse: a Pod must avoid the domains of the Pods whose terms select it. So each such term has an
+    *inverse* group, which counts the Pods that have the term.
 
     Create it before any Pod is moved in the node table.
 
@@ -73,11 +77,13 @@ class Topology:
         make_stream: Callable[[], Stream],
     ) -> None:
         self._view, self._catalogues, self._make_stream = view, catalogues, make_stream
-        self._row_count, self.has_broken_tie = view.table.row_count, False
+        self._row_count = view.table.row_count
+        self.has_broken_tie = False
         phase_N = view.columns.phase_N[: self._row_count]
         self._exists_N = phase_N >= READY  # ready, unready or being deleted; not a node that is only planned or still starting
         self._is_active_N = (phase_N == READY) | (phase_N == UNREADY)
         self._is_active_N[list(leaving)] = False
+        # Selectors cannot tell apart Pods with the same ``GroupKey`` (namespace, labels, is terminating), so results are cached by it.
         self._pods_by_key: dict[GroupKey, list[Pod]] = {}
         for pod in pods:
             self._pods_by_key.setdefault(pod.info.group_key(), []).append(pod)
@@ -86,8 +92,9 @@ class Topology:
         self._inverse_groups = {term: self._inverse_group(term, owners) for term, owners in self._anti_affinity_terms(pods).items()}
         self._constraints: dict[tuple[Variant, GroupKey], list[Constraint]] = {}
         self._groups_selecting: dict[GroupKey, list[Group]] = {}
-        for pod in pods:
-            self.constraints(pod, relaxations.of(pod)[0])
+        for pod in pods:  # create the groups now, so that they count all placements
+            strictest_variant = relaxations.of(pod)[0]
+            self.constraints(pod, strictest_variant)
 
     @property
     def is_empty(self) -> bool:
@@ -98,14 +105,15 @@ class Topology:
 
     def constraints(self, pod: Pod, variant: Variant) -> list[Constraint]:
         """Return a Pod's constraints: the groups of its own rules, and the inverse groups that select it."""
-        key, namespace, labels = (variant, pod.info.group_key()), pod.info.namespace, pod.info.labels
+        key = (variant, pod.info.group_key())
         if key not in self._constraints:
+            namespace, labels = pod.info.namespace, pod.info.labels
             own_groups = [self._group(rule, variant.tolerations) for rule in self._rules(pod, variant)]
             inverse_groups = [group for group in self._inverse_groups.values() if group.rule.selector.matches(namespace, labels)]
-            incoming_pods = (
-                IncomingPod(group.rule.selector.matches(namespace, labels), variant.strict) for group in own_groups + inverse_groups
-            )
-            self._constraints[key] = list(map(Constraint, own_groups + inverse_groups, incoming_pods))
+            self._constraints[key] = [
+                Constraint(group, IncomingPod(is_selected=group.rule.selector.matches(namespace, labels), strict=variant.strict))
+                for group in own_groups + inverse_groups
+            ]
         return self._constraints[key]
 
     def narrowed(self, claim: Claim, requirements: Requirements, constraints: Sequence[Constraint]) -> Requirements | Constraint:
@@ -118,7 +126,8 @@ class Topology:
             domain_requirements = constraint.group.demands(constraint.incoming, claim, requirements, self._break_tie)
             if domain_requirements is None:
                 return constraint
-            narrowed = narrowed.plus(domain_requirements) if domain_requirements else narrowed
+            if domain_requirements:
+                narrowed = narrowed.plus(domain_requirements)
         return narrowed
 
     def _break_tie(self, domains: Sequence[str]) -> str:
@@ -145,6 +154,7 @@ class Topology:
                 group.add_to_claim(claim, claim.requirements)
 
     def _groups_counting(self, pod: Pod) -> list[Group]:
+        """Return the groups that count a Pod: those that select it, and the inverse groups of its own anti-affinity terms."""
         key, namespace = pod.info.group_key(), pod.info.namespace
         if key not in self._groups_selecting:
             self._groups_selecting[key] = [
@@ -155,13 +165,16 @@ class Topology:
     # ---- making groups -------------------------------------------------------------------------------------------------------
 
     def _rules(self, pod: Pod, variant: Variant) -> Iterator[Rule]:
+        """Yield a Pod's spread constraints, then its affinity and anti-affinity terms, as far as the variant requires them."""
         if variant.topology is None:
             return
         namespace = pod.info.namespace
         for each in compile_constraints(variant.topology[SPREADS], HARD, pod.info.labels):
             selector = PodSelector(namespace_set(namespace), each.requirements)
-            filters = (variant.node_filter if each.honors_affinity else None, variant.tolerations if each.honors_taints else None)
-            yield Rule(Kind.SPREAD, current_key(each.key), selector, each.max_skew, each.domain_count_min, *filters)
+            node_filter = variant.node_filter if each.honors_affinity else None  # nodeAffinityPolicy
+            tolerations = variant.tolerations if each.honors_taints else None  # nodeTaintsPolicy
+            key = current_key(each.key)  # replaces a deprecated label key
+            yield Rule(Kind.SPREAD, key, selector, each.max_skew, each.domain_count_min, node_filter, tolerations)
         for kind, field in ((Kind.AFFINITY, "podAffinity"), (Kind.ANTI_AFFINITY, "podAntiAffinity")):
             for term in required_incoming_terms(variant.topology, namespace, field, self._view.engine.objects):
                 yield Rule(kind, current_key(term.topology_key), term.selector)
@@ -176,7 +189,7 @@ class Topology:
             count_N = self._count_N(rule.selector) * is_counted_N
             domain_tolerations = rule.tolerations if rule.kind is Kind.SPREAD else tolerations
             self._groups[rule] = self._make_group(rule, count_N, is_counted_N, domain_tolerations)
-            self._groups_selecting = {}
+            self._groups_selecting = {}  # the cached lists lack the new group
         return self._groups[rule]
 
     def _make_group(
@@ -189,8 +202,9 @@ class Topology:
         catalogues = (each for each in self._catalogues if tolerations is None or tolerates_all(tolerations, each.taints))
         domains = {domain for each in catalogues for domain in each.domains(rule.key)}
         if includes_nodes:
-            ids = np.unique(column.ids_N[: self._row_count][self._is_active_N & is_counted_N]).tolist()
-            domains.update(filter(None, map(column.values.__getitem__, ids)))
+            value_id_N = column.ids_N[: self._row_count]  # each node's value of the label, as an index into ``column.values``
+            value_ids = np.unique(value_id_N[self._is_active_N & is_counted_N]).tolist()
+            domains.update(filter(None, map(column.values.__getitem__, value_ids)))  # the filter drops the absent label
         return DomainGroup(rule, count_N, is_counted_N, column, domains)
 
     def _counted_N(self, rule: Rule) -> Flags:
@@ -208,7 +222,8 @@ class Topology:
         if selector not in self._counts:
             query = PodQuery((selector,), counts_terminating=False)
             batch_pods = (pod for key, pods in self._pods_by_key.items() if query.matches(key) for pod in pods)
-            self._counts[selector] = self._subtract_pods(self._view.table.index_of_pods.counter(query).dense(self._row_count), batch_pods)
+            selected_N = self._view.table.index_of_pods.counter(query).dense(self._row_count)
+            self._counts[selector] = self._subtract_pods(selected_N, batch_pods)
         return self._counts[selector]
 
     def _subtract_pods(self, count_N: Counts, batch_pods: Iterable[Pod]) -> Counts:
@@ -236,6 +251,7 @@ class Topology:
         return terms
 
     def _inverse_group(self, term: AffinityTerm, owners: list[Pod]) -> Group:
+        """Create the group that counts the Pods that have an anti-affinity term. ``owners`` are those of them that are in the batch."""
         rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), as_incoming_term(term, self._view.engine.objects).selector)
         term_counts = self._view.table.index_of_pods.counts_by_term.get(term)
         with_term_N = np.zeros(self._row_count, np.int64) if term_counts is None else term_counts.dense(self._row_count)
@@ -255,4 +271,5 @@ def _counts_on_claim(rule: Rule, claim: Claim) -> bool:
     if rule.node_filter is None:
         return True
     labels, terms = rule.node_filter
+    # The nodeSelector (``labels``) must be satisfiable together with at least one of the node affinity terms, if there are any.
     return any(all(map(claim.requirements.may_match, (*labels, *term))) for term in terms or [()])
