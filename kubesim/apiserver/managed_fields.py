@@ -1,11 +1,13 @@
-"""``metadata.managedFields``: tracking which manager owns which field, and server-side apply.
+"""Maintains ``metadata.managedFields``, the record of which client (field manager) owns which field, and implements server-side apply.
 
-Tracking compares the whole object on each write, so it is a server option (``track_fields``). Without it, only objects that have
-``managedFields`` already, from an apply, are tracked. Server-side apply works either way.
+A write decodes ``managedFields`` into a ``Managed``, adjusts the ownership, and encodes it again. ``Managed.claims`` maps each manager to
+the paths of the fields that it owns, such as ``("f:spec", "f:replicas")``, and ``Managed.times`` to the time of its last change.
 
-``Managed`` is the decoded form of ``managedFields``: each manager has a ``Claim``, the set of field paths that it owns, and a timestamp.
-A path is a tuple in the notation of FieldsV1, such as ``("f:spec", "f:replicas")``. ``Field("@", ref=name)`` is the schema type that refers
-to the OpenAPI definition ``name``.
+- A create or update makes its manager the owner of every field that it changes.
+- An apply makes its manager the owner of every field in its body. It fails with 409 if it would change another manager's field.
+
+Tracking compares the whole object on each write, so it is a server option (``track_fields``). Without it, an object is tracked only after
+its first apply.
 
 Upstream: apimachinery/pkg/util/managedfields/internal and apiserver/pkg/endpoints/handlers/{create,update,patch}.go.
 """
@@ -45,10 +47,11 @@ CREATE_CACHE_MAX = 1024
 UNOWNED_PATHS: tuple[Path, ...] = (("f:apiVersion",), ("f:kind",), ("f:metadata",))  # only these paths, not their children
 REPLICAS: Paths = frozenset((("f:spec", "f:replicas"),))
 _SCALE = "io.k8s.api.autoscaling.v1.Scale"
+# A stand-in resource for Scale objects, which the /scale subresource reads and writes, but which are never stored.
 SCALE = Resource(Kind(group="autoscaling", version="v1", kind="Scale", plural="scales", schema=_SCALE, subresources=("status",)), "")
 STATUS: tuple[Path, ...] = (("f:status",),)
 SPEC: tuple[Path, ...] = (("f:spec",),)
-IGNORED_BY_STATUS_WRITES: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a status write never owns
+IGNORED_BY_STATUS_WRITES: Mapping[str, tuple[Path, ...]] = {  # by resource: the fields besides ``spec`` that a status write ignores
     "deployments.apps": (("f:metadata", "f:labels"),),
     "pods": (("f:metadata", "f:deletionTimestamp"), ("f:metadata", "f:ownerReferences")),
     **dict.fromkeys(
@@ -72,20 +75,25 @@ def ignored_paths(resource: Resource, subresource: str) -> tuple[Path, ...]:
     return STATUS if "status" in resource.kind.subresources else ()
 
 
+def _schema_of(resource: Resource) -> Field:
+    """Return the schema of a resource's objects. The code "@" means a reference to a named OpenAPI definition."""
+    return Field("@", ref=resource.kind.schema)
+
+
 def version_of(resource: Resource, request: Request) -> str:
     """The API version of a write, which is recorded in its manager's entry. A custom resource can be written in several."""
     version: str = request.options.get("apiVersion") or resource.api_version
     return version
 
 
-def clears_managers(given: Any) -> bool:
+def clears_managers(managed_fields: Any) -> bool:
     """Whether a client's ``managedFields`` asks to clear all managers: it is ``[]`` or ``[{}]``."""
-    return isinstance(given, list) and (not given or given == [{}])
+    return isinstance(managed_fields, list) and (not managed_fields or managed_fields == [{}])
 
 
-def _decode_managers(given: Any) -> Managed:
+def _decode_managers(managed_fields: Any) -> Managed:
     try:
-        return entries.decode(given)
+        return entries.decode(managed_fields)
     except (ValueError, AttributeError, TypeError):
         return Managed({}, {})  # as upstream, invalid entries are ignored
 
@@ -110,8 +118,8 @@ def _with_managers(obj: Object, managed: Managed) -> Object:
     return {**obj, "metadata": metadata}
 
 
-def _comparable(obj: Object, resource: Resource) -> Object:
-    """The object with Go's zero values filled in, and without ``managedFields``."""
+def _normalized(obj: Object, resource: Resource) -> Object:
+    """Return the object in the form in which it is compared: with Go's zero values filled in, and without ``managedFields``."""
     full = complete(obj, resource.kind.schema)
     if MANAGED_FIELDS_KEY in full.get("metadata", ()):
         full = {**full, "metadata": {key: value for key, value in full["metadata"].items() if key != MANAGED_FIELDS_KEY}}
@@ -135,7 +143,11 @@ _built_in_create_cache: dict[bytes, Object] = module_cache()  # like ``FieldTrac
 
 
 def _structure_of(value: Any) -> Any:
-    """Return the value with each scalar outside of lists replaced by a constant of its type. Equal results have equal field paths."""
+    """Return the value with each scalar outside of lists replaced by a constant of its type: ``{"replicas": 3}`` becomes ``{"replicas":
+    0}``.
+
+    Objects with the same structure have the same field paths. Lists are kept as they are, because the paths of their items contain values.
+    """
     if isinstance(value, dict):
         return {key: _structure_of(each) for key, each in value.items()}
     return _SCALAR_PLACEHOLDERS.get(value.__class__, value)
@@ -154,7 +166,9 @@ class FieldTracker:
 
     def track_create(self, resource: Resource, request: Request, obj: Object) -> Object:
         """The new object, with its creator as the manager of all its fields."""
-        if request.options.get("patchType") == "apply" or not (self.is_on or MANAGED_FIELDS_KEY in obj["metadata"]):
+        if request.options.get("patchType") == "apply":
+            return obj  # ``apply`` has set the managers
+        if not self.is_on and MANAGED_FIELDS_KEY not in obj["metadata"]:
             return obj
         if clears_managers(obj["metadata"].get(MANAGED_FIELDS_KEY)) or not self.is_on:
             return _with_managers(obj, Managed({}, {}))
@@ -164,14 +178,13 @@ class FieldTracker:
         try:
             managed = self._updated(resource, request, obj, None, _initial_managers(obj, None, ""))
         except (ApiError, ValueError):
-            return obj  # a list item without its keys: as upstream, validation decides, and the object is not tracked
+            return obj  # A list item lacks its key fields. As upstream, leave the object untracked; validation may still reject it.
         return _with_managers(obj, managed)
 
     def _created_from_cache(self, resource: Resource, request: Request, obj: Object) -> Object | None:
         """Return the result of ``track_create`` from a cache, or None if the cache does not apply.
 
-        The field paths of a new object depend only on its keys, on which values are null, and on the contents of its lists. The cache is
-        keyed by that structure (see ``_structure_of``).
+        Objects with the same structure, such as the Pods of a ReplicaSet, get the same managedFields entry, except for its time.
         """
         metadata = obj["metadata"]
         if MANAGED_FIELDS_KEY in metadata:
@@ -180,8 +193,8 @@ class FieldTracker:
         manager = self._manager(request)
         try:
             structure = _structure_of({**obj, "metadata": ownable})
-            kind = resource.name, resource.kind.schema, ignored_paths(resource, request.subresource)
-            key = orjson.dumps([kind, version_of(resource, request), manager, request.subresource, structure])
+            resource_key = (resource.name, resource.kind.schema, ignored_paths(resource, request.subresource))
+            key = orjson.dumps([resource_key, version_of(resource, request), manager, request.subresource, structure])
         except orjson.JSONEncodeError:
             return None
         cache = self._create_cache if resource.kind.is_custom else _built_in_create_cache
@@ -230,58 +243,69 @@ class FieldTracker:
         """Return ``managed`` after the request's manager has taken ownership of the fields that differ between the objects."""
         name = self._manager(request)
         manager = entries.identity(name, UPDATE, version_of(resource, request), request.subresource)
-        before = _comparable(old if old is not None else {}, resource)
+        before = _normalized(old if old is not None else {}, resource)
         return self._record_update(resource, request, new, before, managed, manager)
 
     def _record_update(self, resource: Resource, request: Request, new: Object, before: Object, managed: Managed, manager: str) -> Managed:
         """Give the changed fields to a temporary manager, and then merge that into ``manager``'s entry, as upstream does."""
-        type_ = Field("@", ref=resource.kind.schema)
+        type_ = _schema_of(resource)
         temporary_manager = "current-operation"
         ignored = ignored_paths(resource, request.subresource)
         version = version_of(resource, request)
-        claims = updated(before, _comparable(new, resource), type_, managed.claims, temporary_manager, version, ignored)
+        claims = updated(before, _normalized(new, resource), type_, managed.claims, temporary_manager, version, ignored)
         result = _without_unowned(Managed(claims, dict(managed.times)), temporary_manager)
         new_claim = result.claims.pop(temporary_manager, None)
         if new_claim is not None:
             old_claim = result.claims.get(manager)
-            result.claims[manager] = new_claim if old_claim is None else new_claim._replace(paths=new_claim.paths | old_claim.paths)
+            if old_claim is not None:
+                new_claim = new_claim._replace(paths=new_claim.paths | old_claim.paths)
+            result.claims[manager] = new_claim
             result.times[manager] = self._now_text()
-        return entries.cap_updaters(result)
+        return entries.cap_updaters(result)  # merges the oldest Update entries if there are too many
 
     # -- apply --
 
     def apply(self, resource: Resource, request: Request, old: Object | None) -> Object:
         """Return the result of applying the request's body to ``old``, which is None for a create. Raises ApiError 400, 409 or 500."""
-        config: Object = request.obj if request.obj is not None else {}
+        config: Object = request.obj if request.obj is not None else {}  # the "applied configuration"
         check_config(resource, request, config)
-        type_ = Field("@", ref=resource.kind.schema)
         try:
-            typed.check(config, type_)
+            typed.check(config, _schema_of(resource))
         except typed.Invalid as error:
             raise _typed_patch_error(config, error) from None
+
+        # Find the current owners. The fields of an object that was not tracked go to the manager "before-first-apply".
         live: Object = old if old is not None else {"apiVersion": resource.api_version, "kind": resource.kind.kind, "metadata": {}}
         managed = _decode_managers(live["metadata"].get(MANAGED_FIELDS_KEY))
-        before = _comparable(live, resource)
-        if not managed.claims:  # the object was not tracked, so give its existing fields to "before-first-apply"
-            placeholder_manager = entries.identity(BEFORE_FIRST_APPLY, UPDATE, version_of(resource, request), request.subresource)
-            managed = self._record_update(resource, request, before, _comparable({}, resource), managed, placeholder_manager)
-        name = request.options.get("fieldManager", "")
-        manager = entries.identity(name, APPLY, version_of(resource, request), request.subresource)
+        before = _normalized(live, resource)
+        version = version_of(resource, request)
+        if not managed.claims:
+            placeholder_manager = entries.identity(BEFORE_FIRST_APPLY, UPDATE, version, request.subresource)
+            managed = self._record_update(resource, request, before, _normalized({}, resource), managed, placeholder_manager)
+
+        # Merge the configuration into the object.
+        manager_name = request.options.get("fieldManager", "")
+        manager = entries.identity(manager_name, APPLY, version, request.subresource)  # the key of its entry in ``Managed``
         if old is None:
             config = {**config, "metadata": {key: value for key, value in _metadata_of(config).items() if key != "resourceVersion"}}
-        new, managed = self._merge_config(resource, request, before, config, managed, manager)
-        if new is None:
+        merged, managed = self._merge_config(resource, request, before, config, managed, manager)
+        if merged is None:  # no value has changed, but the owners may have
             return _with_managers(live, managed)
+
+        # Bring the result into its stored form.
         check_types(resource, config)
-        result = _with_managers(unchanged_from(schema.clean(new, resource.kind.schema), live, resource.kind.schema), managed)
+        cleaned = schema.clean(merged, resource.kind.schema)  # drops unknown fields and nulls
+        new = unchanged_from(cleaned, live, resource.kind.schema)  # reuses each part of ``live`` that is semantically equal
+        result = _with_managers(new, managed)
         result.setdefault("metadata", {})
-        return _with_last_applied(result, config) if name == KUBECTL else result
+        return _with_last_applied(result, config) if manager_name == KUBECTL else result
 
     def _merge_config(
         self, resource: Resource, request: Request, before: Object, config: Object, managed: Managed, manager: str
     ) -> tuple[Object | None, Managed]:
         """Merge ``config`` into ``before``. Return the object, or None if it is unchanged, and its managers. Raises 409."""
-        type_, version = Field("@", ref=resource.kind.schema), version_of(resource, request)
+        type_ = _schema_of(resource)
+        version = version_of(resource, request)
         force = bool(request.options.get("force"))
         ignored = ignored_paths(resource, request.subresource)
         try:
@@ -289,10 +313,11 @@ class FieldTracker:
         except Conflicts as found:
             conflicts = found.conflicts
             if request.options.get("fieldManager") == KUBECTL:
-                conflicts = _not_from_last_applied(conflicts, before, type_)
+                conflicts = _without_last_applied_conflicts(conflicts, before, type_)
             if conflicts:
                 raise entries.conflict_error(conflicts) from None
-            new, claims = applied(before, config, type_, managed.claims, manager, version, True, ignored)
+            force = True  # kubectl conflicts only with its own client-side applies
+            new, claims = applied(before, config, type_, managed.claims, manager, version, force, ignored)
         result = _without_unowned(Managed(claims, dict(managed.times)), manager)
         if new is not None:
             result.times[manager] = self._now_text()
@@ -301,10 +326,10 @@ class FieldTracker:
     # -- scale --
 
     def track_scale(self, request: Request, old: Object, scale: Object, change: Callable[[Object], Object]) -> tuple[Object, list[Object]]:
-        """Return the Scale that ``change`` produces, and the new ``managedFields`` of the scaled object.
+        """Track a write to the /scale subresource of ``old``. Return ``change(scale)`` and the new ``managedFields`` of ``old``.
 
-        The managers of the object's ``spec.replicas`` become the managers of the Scale's. After the change, the Scale's managers become the
-        owners of that field in the object. Upstream: managedfields/scalehandler.go.
+        The ownership of ``spec.replicas`` is copied from the object to its Scale, updated there by the write, and copied back.
+        Upstream: managedfields/scalehandler.go.
         """
         object_managers = _decode_managers(old["metadata"].get(MANAGED_FIELDS_KEY))
         scale_claims = {
@@ -312,21 +337,27 @@ class FieldTracker:
             for name, claim in object_managers.claims.items()
             if _owns_replicas(claim)
         }
-        live = _with_managers(scale, Managed(scale_claims, object_managers.times))
-        new = change(live)
+        old_scale = _with_managers(scale, Managed(scale_claims, object_managers.times))
+        new_scale = change(old_scale)
         if MANAGED_FIELDS_KEY in old["metadata"] and request.options.get("patchType") != "apply":
-            managed = _initial_managers(new, live, request.subresource)
-            new = _with_managers(new, self._updated(SCALE, request, new, live, managed))
-        scale_owners = _decode_managers(new["metadata"].get(MANAGED_FIELDS_KEY)).claims
-        claims = {}
-        for name, claim in object_managers.claims.items():
-            paths = claim.paths if name in scale_owners else claim.paths - REPLICAS
-            scale_owners.pop(name, None)
-            if paths:
-                claims[name] = claim._replace(paths=paths)
-        version = old["apiVersion"]
-        claims |= {name: Claim(REPLICAS, version, claim.applied) for name, claim in scale_owners.items() if claim.paths == REPLICAS}
-        return new, entries.encode(Managed(claims, object_managers.times))
+            managed = _initial_managers(new_scale, old_scale, request.subresource)
+            new_scale = _with_managers(new_scale, self._updated(SCALE, request, new_scale, old_scale, managed))
+        new_scale_claims = _decode_managers(new_scale["metadata"].get(MANAGED_FIELDS_KEY)).claims
+        claims = _with_replica_owners(object_managers.claims, new_scale_claims, old["apiVersion"])
+        return new_scale, entries.encode(Managed(claims, object_managers.times))
+
+
+def _with_replica_owners(object_claims: Mapping[str, Claim], scale_claims: Mapping[str, Claim], version: str) -> dict[str, Claim]:
+    """Return an object's claims after a write to its Scale. Managers that the Scale has dropped lose ``spec.replicas``; new ones get it."""
+    claims = {}
+    for name, claim in object_claims.items():
+        paths = claim.paths if name in scale_claims else claim.paths - REPLICAS
+        if paths:
+            claims[name] = claim._replace(paths=paths)
+    for name, claim in scale_claims.items():
+        if name not in object_claims and claim.paths == REPLICAS:
+            claims[name] = Claim(REPLICAS, version, claim.applied)
+    return claims
 
 
 def _owns_replicas(claim: Claim) -> bool:
@@ -337,7 +368,7 @@ def _json_without_time(entry: Object) -> str:
     return orjson.dumps({key: value for key, value in entry.items() if key != "time"}, option=orjson.OPT_SORT_KEYS).decode()
 
 
-def _not_from_last_applied(conflicts: list[tuple[str, Path]], live: Object, type_: Field) -> list[tuple[str, Path]]:
+def _without_last_applied_conflicts(conflicts: list[tuple[str, Path]], live: Object, type_: Field) -> list[tuple[str, Path]]:
     """Return ``conflicts`` without those on fields that still have their value from the last-applied-configuration annotation.
 
     This lets kubectl move from client-side to server-side apply without conflicting with its own earlier writes.

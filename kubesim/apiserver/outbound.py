@@ -1,10 +1,13 @@
 """The apiserver's outbound HTTP calls, to admission webhooks, conversion webhooks and aggregated APIs.
 
-The apiserver's request handlers are generators and use no sockets. To make a call, a handler yields ``("ask", OutboundRequest)``, and the
-apiserver sends that request through its ``OutboundClient``. If the cluster is served over HTTP, this is a real HTTP client. Otherwise it is
-``FunctionWebhooks``, which calls Python functions that the user has registered, in virtual time.
+The apiserver's request handlers are generators and use no sockets, so a call takes three steps:
 
-If a response is not available at once, the handler is suspended, and ``ApiServer.call`` raises ``Suspended``.
+1. The handler yields an ``OutboundRequest``, or a list of them to be sent in parallel.
+2. The apiserver tries ``send_now``. If a reply takes time, it suspends the handler and uses ``send_async``.
+3. The apiserver resumes the handler with the ``Reply``, or the list of replies.
+
+An ``OutboundClient`` does the sending. If the cluster is served over HTTP, this is a real HTTP client. Otherwise it is
+``FunctionWebhooks``, which calls Python functions that the user has registered in place of webhook servers.
 
 Upstream: apiserver/pkg/util/webhook (client.go, serviceresolver.go).
 """
@@ -56,23 +59,23 @@ class Reply(NamedTuple):
     failure: str = ""
 
 
-Done = Callable[[Reply], object]
+Done = Callable[[Reply], object]  # a callback that receives a reply
 # The requests in a list are sent in parallel, and each is replaced by its reply when that arrives.
 RequestOrBatch = OutboundRequest | list[OutboundRequest | Reply]
-DEADLINE = "context deadline exceeded"
+DEADLINE = "context deadline exceeded"  # Go's error message for a timeout
 
 
 class OutboundClient(Protocol):
-    """The client through which the apiserver sends outbound requests. In each method, ``question`` is the request."""
+    """The interface through which the apiserver sends outbound requests: ``ask`` is synchronous, and ``ask_later`` asynchronous."""
 
     def ask(self, question: OutboundRequest) -> Reply | None:
-        """Send a request and return the reply, if that is possible synchronously. Otherwise return None; use ``ask_later`` then."""
+        """Send the request ``question`` and return its reply. Return None if the caller must use ``ask_later`` instead."""
 
     def ask_later(self, question: OutboundRequest, done: Done) -> None:
-        """Send a request. ``done`` gets the reply, always after this has returned."""
+        """Send the request ``question``, and call ``done`` with its reply. That call never happens before this method returns."""
 
     def knows(self, question: OutboundRequest) -> bool:
-        """Whether a Python function is registered for the request."""
+        """Return whether a registered Python function serves the request ``question``."""
 
     @property
     def functions(self) -> "FunctionWebhooks":
@@ -85,9 +88,13 @@ def is_skipped(client: OutboundClient, cluster: ClusterReader, request: Outbound
     That is the case if the webhook's Service is backed only by simulated Pods, which run no code, and the user has registered neither a
     Python function nor a local program to serve it.
     """
-    if request.service is None or client.functions.knows(request) or client.functions.simulated.has_program(request):
+    if request.service is None:
         return False
-    return client.functions.simulated.skips(cluster, *request.service[:2])
+    functions = client.functions
+    if functions.knows(request) or functions.simulated.has_program(request):
+        return False
+    namespace, name, _ = request.service
+    return functions.simulated.skips(cluster, namespace, name)
 
 
 def send_now(client: OutboundClient, requests: RequestOrBatch) -> Any:
@@ -133,18 +140,17 @@ class RegisteredFunction(NamedTuple):
 
 
 class FunctionWebhooks:
-    """Python functions as webhooks and aggregated APIs.
+    """An ``OutboundClient`` that calls Python functions in place of webhook servers and aggregated APIs. It is ``Cluster.webhooks``.
 
-    A webhook gets the posted document and returns the response. An ApiError that it raises becomes an HTTP error, and any other exception a
-    dropped connection. A function for an aggregated API gets each request as ``{"method", "path", "query", "user", "object"}``.
-
-    Users reach this object as ``Cluster.webhooks``. In its methods, ``question`` is the outbound request.
+    A webhook function gets the posted document, such as an AdmissionReview, and returns the response. A function for an aggregated API gets
+    ``{"method", "path", "query", "user", "object"}``. If a function raises an ApiError, the apiserver sees an HTTP error. If it raises any
+    other exception, the apiserver sees a dropped connection.
     """
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
-        self._handlers: dict[str, RegisteredFunction] = {}
-        self.simulated = SimulatedWebhooks()
+        self._handlers: dict[str, RegisteredFunction] = {}  # by the ``where`` argument of ``register``
+        self.simulated = SimulatedWebhooks()  # decides what happens to webhooks whose Service has only simulated Pods
 
     @property
     def functions(self) -> Self:
@@ -156,7 +162,7 @@ class FunctionWebhooks:
         return set(self._handlers)
 
     def knows(self, question: OutboundRequest) -> bool:
-        """Whether a function is registered for the request."""
+        """Return whether a registered function serves the request ``question``."""
         return self._find(question) is not None
 
     def register(self, where: str, function: Callable[[Object], Any], latency_ns: int = 0) -> None:
@@ -180,7 +186,8 @@ class FunctionWebhooks:
         """Return the function for the request's Service, or else the one with the longest matching URL or path prefix."""
         target = request.url
         if request.service is not None:
-            found = self._handlers.get("/".join(request.service[:2]))
+            namespace, name, _ = request.service
+            found = self._handlers.get(f"{namespace}/{name}")
             is_for_webhook = request.user is None  # only requests to aggregated APIs have a user
             if found is not None or is_for_webhook:
                 return found
@@ -189,13 +196,14 @@ class FunctionWebhooks:
         return self._handlers[max(prefixes, key=len)] if prefixes else None
 
     def ask(self, question: OutboundRequest) -> Reply:
-        """Call the function now, and return its reply."""
+        """Call the function that serves the request ``question``, and return its reply."""
         handler = self._find(question)
         if handler is None:
             return Reply(failure=connection_error(question))
         if handler.latency_ns >= question.timeout_ns:
             return Reply(failure=DEADLINE)
-        document = copy(question.body if question.user is None else forwarded_document(question))  # the function may edit it
+        is_for_webhook = question.user is None
+        document = copy(question.body if is_for_webhook else forwarded_document(question))  # a copy, because the function may edit it
         try:
             return Reply(body=orjson.dumps(handler.function(document)))
         except ApiError as error:
@@ -204,7 +212,7 @@ class FunctionWebhooks:
             return Reply(failure=f"EOF ({type(error).__name__}: {error})")
 
     def ask_later(self, question: OutboundRequest, done: Done) -> None:
-        """Reply after the function's latency, or at the timeout if that is earlier."""
+        """Call ``done`` with the reply after the function's latency, or with a failure at the request's timeout."""
         handler = self._find(question)
         latency_ns = 0 if handler is None else min(handler.latency_ns, question.timeout_ns)
         self._kernel.after(latency_ns, lambda: done(self.ask(question)))
@@ -218,11 +226,16 @@ def forwarded_document(request: OutboundRequest) -> Object:
 
 
 def connection_error(request: OutboundRequest) -> str:
-    """Go's error message for a request to an address without a server."""
-    if request.service is not None and request.user is None:
-        return f'service "{request.service[1]}" not found'
-    parts = urlsplit(request.url)
-    host, port = parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)
-    if host.replace(".", "").isdigit() or ":" in host:
-        return f"dial tcp {f'[{host}]' if ':' in host else host}:{port}: connect: connection refused"
+    """Return Go's error message for a request to an address without a server."""
+    is_for_webhook = request.user is None
+    if request.service is not None and is_for_webhook:
+        _, service_name, _ = request.service
+        return f'service "{service_name}" not found'
+    url = urlsplit(request.url)
+    host = url.hostname or ""
+    port = url.port or (80 if url.scheme == "http" else 443)
+    if ":" in host:  # an IPv6 address
+        return f"dial tcp [{host}]:{port}: connect: connection refused"
+    if host.replace(".", "").isdigit():  # an IPv4 address
+        return f"dial tcp {host}:{port}: connect: connection refused"
     return f"dial tcp: lookup {host}: no such host"

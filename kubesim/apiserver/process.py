@@ -8,13 +8,21 @@ etcd. That delays requests, but does not make their results stale:
 - A get or list first waits until the replica has reached etcd's current revision, like upstream's consistent reads from the cache.
 - A watch from a revision that the replica has not reached waits for it.
 
-A client sends ``("c", connection, ("open" | "more", frames))``, and the server sends ``("s", connection, frames)``. A *frame* is a tuple
-for one request, response, watch or ping. Its first item is its type, and the ``number`` in it identifies the client's request or watch.
+Clients send ``("c", connection, (phase, frames))``, where the phase is "open" in a connection's first message. The server replies with
+``("s", connection, frames)``. A message carries a batch of *frames*, in which ``number`` is the client's ID for a request or watch::
+
+    from the client                                     from the server
+    ("request", number, Request)                        ("answer", number, object or ApiError)
+    ("watch", number, resource, selection, revision)    ("list", number, objects, revision), first, if no revision was given
+                                                        ("events", number, frame count, events, revision of the last event)
+                                                        ("watch_failed", number, ApiError)
+    ("ping", messages sent)                             ("pong", whether all of them have arrived, messages sent)
 
 Upstream: apiserver/pkg/storage/etcd3/store.go (GuaranteedUpdate), cacher.go (ConsistentListFromCache, waitUntilFreshAndBlock).
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from kubesim._core.store.records import Change
@@ -60,10 +68,11 @@ class ApiProcess:
         self.server: ApiServer | None = None  # None: not ready
         self.is_running = False
         self.request_count = 0
-        self.read_leases: Callable[[Any], Any] = lambda outcome: outcome  # post-processes gets and lists of lazily renewed Leases
+        # Periodic Lease renewals may be skipped to save time. This hook updates the Leases in a response as if they had been written.
+        self.read_leases: Callable[[Any], Any] = lambda outcome: outcome
         self._network = network
         self._make_server = make_server
-        self._on_serve = on_serve  # called with the hosts that a request has passed through (its hops), each time its handler resumes
+        self._on_serve = on_serve  # see ``report_hops``
         self.epoch = 0  # incremented by each stop; callbacks from an earlier epoch are dropped
         self._replica: Replica
         self._feed: EtcdWatch | None = None  # the etcd watch that updates the replica
@@ -71,9 +80,8 @@ class ApiProcess:
         self._waiters: list[tuple[int, Callable[[], object]]] = []  # callbacks, each with the replica revision that it waits for
         self._message_counts: dict[ConnectionKey, tuple[int, int]] = {}  # messages received and sent
         self._outbox: dict[ConnectionKey, list[tuple[Any, ...]]] = {}  # the frames of the next message on each connection
-        self._flush = Wakeup(kernel, self._flush_outbox)
-        # None unless paused. Then it queues (source host, message), or ("", (function, *arguments)) for a callback.
-        self._paused: list[tuple[str, tuple[Any, ...]]] | None = None
+        self._flush = Wakeup(kernel, self._flush_outbox)  # ``set`` schedules one call, however often it is called
+        self._paused: list[Callable[[], object]] | None = None  # while the process is paused, the calls to make when it resumes
         network.add_host(host, self.receive)
 
     # -- starting and stopping
@@ -115,16 +123,13 @@ class ApiProcess:
     def resume(self) -> None:
         """Handle the queued messages and callbacks."""
         queued, self._paused = self._paused or [], None
-        for source, message in queued:
-            if source:
-                self.receive(source, message)
-            else:
-                self.enter(*message)
+        for call in queued:
+            self.enter(call)  # queues it again if an earlier call has paused the process
 
     def enter(self, function: Callable[..., object], *arguments: Any) -> None:
         """Run a callback now, or at ``resume`` if the process is paused. It is dropped if the process stops first."""
         if self._paused is not None:
-            self._paused.append(("", (function, *arguments)))
+            self._paused.append(partial(function, *arguments))
         else:
             function(*arguments)
 
@@ -215,7 +220,11 @@ class ApiProcess:
         return self._message_counts.get(key)
 
     def suspend_timers(self, written_revision: int) -> None:
-        """Stop its periodic requests to etcd. Compaction goes on until it has reached ``written_revision``."""
+        """Stop the periodic requests to etcd while the control plane is idle.
+
+        Periodic compaction is stopped only once it has reached ``written_revision``, the revision of the last write other than a Lease
+        renewal.
+        """
         self.etcd.suspend_timers()
         if self.server is not None and self._replica.store.compact_revision >= written_revision:
             self.server.compactor.timer.suspend()
@@ -231,42 +240,48 @@ class ApiProcess:
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
         """Handle a message from a client or the load balancer."""
         if self._paused is not None:
-            self._paused.append((source, message))
+            self._paused.append(partial(self.receive, source, message))
             return
         kind = message[0]
-        if kind == "health":  # ("health", number of the check)
+        if kind == "health":  # ("health", number of the load balancer's check)
             self._check_health(source, message[1])
         elif kind == "close":  # ("close", connection)
             self._close_connection((source, message[1]))
-        elif kind == "c":  # ("c", connection, ("open" | "more", frames))
-            key = (source, message[1])
+        elif kind == "c":
+            connection = message[1]
             phase, frames = message[2]
-            if self.server is None:
-                self._network.send(self.host, source, ("refused" if phase == "open" else "closed", message[1]))
-            elif phase != "open" and key not in self._watches:
-                self._network.send(self.host, source, ("closed", message[1]))
-            else:
-                self._watches.setdefault(key, {})
-                received, sent = self._message_counts.get(key, (0, 0))
-                self._message_counts[key] = (received + 1, sent)
-                connection = message[1]  # the load balancer passes it on as (client host, number)
-                client = connection[0] if isinstance(connection, tuple) else source
-                hops = (client, source, self.host) if client != source else (client, self.host)
-                for frame in frames:
-                    self._handle(key, frame, hops)
+            key = (source, connection)
+            is_opening = phase == "open"
+            if self.server is None:  # not ready to serve
+                self._network.send(self.host, source, ("refused" if is_opening else "closed", connection))
+                return
+            if not is_opening and key not in self._watches:  # an unknown connection, for example from before a restart
+                self._network.send(self.host, source, ("closed", connection))
+                return
+            self._watches.setdefault(key, {})
+            received, sent = self._message_counts.get(key, (0, 0))
+            self._message_counts[key] = (received + 1, sent)
+            # A connection through the load balancer is identified by (client host, number).
+            client = connection[0] if isinstance(connection, tuple) else source
+            hops = (client, source, self.host) if client != source else (client, self.host)  # the hosts on the request's route
+            for frame in frames:
+                self._handle_frame(key, frame, hops)
 
-    def _handle(self, key: ConnectionKey, frame: tuple[Any, ...], hops: Hops) -> None:
+    def _handle_frame(self, key: ConnectionKey, frame: tuple[Any, ...], hops: Hops) -> None:
         if self.server is None:
             return  # an earlier frame of this message has stopped the process
-        if frame[0] == "request":  # ("request", number, Request)
-            number = frame[1]
+        kind = frame[0]
+        if kind == "request":
+            _, number, request = frame
             self.request_count += 1
-            self._submit(frame[2], lambda outcome: self.respond(key, ("answer", number, outcome)), hops)
-        elif frame[0] == "watch":  # ("watch", number, resource, selection, revision)
-            self._open_watch(key, *frame[1:])
-        else:  # ("ping", the number of messages that the client has sent); the counts let both sides detect a lost message
+            self._submit(request, lambda outcome: self.respond(key, ("answer", number, outcome)), hops)
+        elif kind == "watch":
+            _, number, resource, selection, revision = frame
+            self._open_watch(key, number, resource, selection, revision)
+        else:  # a ping, whose counts let both sides detect a lost message
+            sent_by_client = frame[1]
             received, sent = self._message_counts[key]
-            self.respond(key, ("pong", received == frame[1], sent + 1))
+            self.respond(key, ("pong", received == sent_by_client, sent + 1))  # the pong's own message counts too
 
     def _submit(self, request: Request, done: Callable[[Any], object], hops: Hops = ()) -> None:
         assert self.server is not None
@@ -335,35 +350,37 @@ class ApiProcess:
             else:
                 self.when_at(response.revision, lambda: function(None))
 
-        self.etcd.submit(("range", b"\0", None, 0, 1), done)  # a minimal read, made only to learn etcd's current revision
+        # Read a single key, only to learn etcd's current revision from the response.
+        self.etcd.submit(("range", b"\0", None, 0, 1), done)
 
     # -- watches
 
     def _open_watch(self, key: ConnectionKey, number: int, resource: str, selection: dict[str, str], revision: int | None) -> None:
+        """Start a watch once the replica has reached ``revision``. ``selection`` has its namespace, label selector and field selector."""
         previous = self._watches[key].pop(number, None)
         if previous is not None:
             previous.watch.cancel()
         if revision is None:
-            self._list(key, number, resource, selection)
+            self._list_and_watch(key, number, resource, selection)
             return
         server = self.server
-        is_resolved = [False]  # a one-element cell, set by whichever comes first: the replica catching up or the timeout
+        has_caught_up = False
 
         def start_watch() -> None:
-            is_resolved[0] = True
+            nonlocal has_caught_up
+            has_caught_up = True
             if key in self._watches and self.server is server:
                 self._watch(key, number, resource, selection, revision)
 
+        def on_timeout() -> None:
+            if not has_caught_up:
+                self.respond(key, ("watch_failed", number, ApiError(504, "Timeout", "Too large resource version")))
+
         self.when_at(revision, start_watch)
-        if not is_resolved[0]:
-            self.kernel.after(CATCH_UP_NS_MAX, self._fail_if_still_ahead, key, number, is_resolved)
+        if not has_caught_up:
+            self.kernel.after(CATCH_UP_NS_MAX, on_timeout)
 
-    def _fail_if_still_ahead(self, key: ConnectionKey, number: int, is_resolved: list[bool]) -> None:
-        if not is_resolved[0]:
-            is_resolved[0] = True
-            self.respond(key, ("watch_failed", number, ApiError(504, "Timeout", "Too large resource version")))
-
-    def _list(self, key: ConnectionKey, number: int, resource: str, selection: dict[str, str]) -> None:
+    def _list_and_watch(self, key: ConnectionKey, number: int, resource: str, selection: dict[str, str]) -> None:
         """Send the client a list, and then watch from the list's revision."""
         options = {"labelSelector": selection["label_selector"], "fieldSelector": selection["field_selector"]}
         request = Request("list", resource, selection["namespace"], options={name: text for name, text in options.items() if text})
@@ -404,7 +421,7 @@ class ApiProcess:
         return self._replica.store.revision
 
     def report_hops(self, hops: Hops) -> None:
-        """Pass a request's hops to ``on_serve``. This is called just before the request's handler resumes."""
+        """Tell ``on_serve`` which hosts a request has passed through. This is called just before the request's handler resumes."""
         self._on_serve(hops)
 
 

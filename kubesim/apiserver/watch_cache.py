@@ -1,16 +1,13 @@
-"""The apiserver's watch cache, which turns etcd's change log into watch events. One pass over the log serves all watches.
+"""The apiserver's watch cache, which turns etcd's change log into watch events.
 
-Watches with the same resource, namespace and selectors share a ``Selection``, which is a list of events. Each change is matched once per
-selection and yields at most one ``WatchEvent``. A ``Watch`` is a cursor into that list. The watch's ``on_ready`` callback is called when
-new events arrive, and then not again until the client has fetched them with ``take``. All writes of one simulated instant are handled in
-one pass.
+Watches with the same resource, namespace and selectors share one list of events, a ``Selection``. An event travels in three steps:
 
-Events are kept until the slowest watch has taken them, up to ``EVENTS_MAX``. A watch that falls further behind gets 410, as upstream.
+1. After a write, ``WatchCache.drain`` reads the new changes from the store, and appends an event to each selection that a change matches.
+2. Each ``Watch`` of such a selection calls its client's ``on_ready`` callback.
+3. The client calls ``Watch.take``, which returns the new events and moves the watch's cursor past them.
 
-A watch from an older revision is served from etcd's log, back to the last compaction. Beyond that, the cache keeps the last
-``history_events_max`` compacted changes.
-
-To save work, the watch of an empty resource can be *deferred*: it is opened only when the resource is first used (see ``defer``).
+Events are kept until the slowest watch has taken them, up to ``EVENTS_MAX``. A watch that falls further behind gets 410, as upstream. A
+watch that starts at an older revision first gets the missed events from etcd's log, or from a short history that outlives compaction.
 
 Upstream: storage/cacher/{cacher,watch_cache,cache_watcher}.go.
 """
@@ -34,6 +31,7 @@ from kubesim.kernel.wake import Wakeup
 from kubesim.types import Object
 
 OnReady = Callable[[], object]
+SelectionKey = tuple[str, str, str]  # (namespace, label selector, field selector); "" means no restriction
 EVENTS_MAX = 1_000_000
 TRIM_EVENTS_MIN = 1_024
 TYPE_FIELDS = ("apiVersion", "kind")
@@ -45,13 +43,13 @@ class Selection:
 
     __slots__ = ("base", "events", "key", "matches", "resource", "trim_count", "waiting", "watches")
 
-    def __init__(self, resource: Resource, key: tuple[str, str, str], matches: Matches | None) -> None:
+    def __init__(self, resource: Resource, key: SelectionKey, matches: Matches | None) -> None:
         self.resource = resource
-        self.key = key  # (namespace, label selector, field selector)
-        self.matches = matches
+        self.key = key
+        self.matches = matches  # tests whether an object is selected; None selects all
         self.events: list[WatchEvent] = []
         self.base = 0  # how many earlier events were trimmed; a watch's ``position`` counts them too
-        self.watches: dict[Watch, None] = {}
+        self.watches: dict[Watch, None] = {}  # an ordered set
         self.waiting: list[Watch] = []  # the watches to wake at the next event
         self.trim_count = TRIM_EVENTS_MIN  # the length of ``events`` at which ``trim`` is called next
 
@@ -72,7 +70,7 @@ class Watch:
 
     def __init__(self, cache: "WatchCache", selection: Selection, on_ready: OnReady, backlog: list[WatchEvent]) -> None:
         self.on_ready = on_ready
-        self.position = selection.base + len(selection.events)
+        self.position = selection.base + len(selection.events)  # the number of the selection's next event to take
         self._cache = cache
         self._selection = selection
         self._backlog = backlog  # the events between the requested revision and the opening of the watch
@@ -131,28 +129,34 @@ class WatchCache:
         history_events_max: int = 0,
     ) -> None:
         self.revision = store.revision
-        # Compacted changes from which a watch can still resume, as in upstream's cache: (revision, resource, new, old).
+        self._store = store
+        self._by_type = registry.by_type  # (apiVersion, kind) -> resource
+
+        # The history from which a watch can resume after a compaction. Each item is (revision, resource, new object, old object).
         self._retained: deque[tuple[int, Resource, Object | None, Object | None]] = deque()
         self._retained_max = history_events_max
         # ``_retained`` has every change with ``_retained_after < revision <= _retained_until``.
         self._retained_after = self._retained_until = max(store.compact_revision, 0)
-        self._store = store
-        self._by_type = registry.by_type
-        self._selections: dict[Resource, dict[tuple[str, str, str], Selection]] = {}
-        policies = filter(attrgetter("is_policy"), registry.by_name.values())  # the resources that admission reads, such as LimitRanges
-        self._policies: dict[Resource, Callable[[Any], object]] = {
+
+        # Each selection is in ``_by_key``, and also in one of the next two. A selection for one object name or one node is indexed by that
+        # name, so that a Pod's change is not tested against the watch of every kubelet. The others are tested one by one.
+        self._by_key: dict[tuple[Resource, SelectionKey], Selection] = {}
+        self._indexed: dict[Resource, IndexedSelections] = {}
+        self._selections: dict[Resource, dict[SelectionKey, Selection]] = {}
+        self._woken: dict[Selection, None] = {}  # the selections that have got events in the current ``drain``
+        self._deferred: dict[Resource, list[Callable[[str], object]]] = {}  # the ``on_needed`` callbacks; see ``defer``
+
+        # Admission caches the "policy" resources, such as LimitRanges, so ``on_policy_change`` is called when one of them changes.
+        policies = filter(attrgetter("is_policy"), registry.by_name.values())
+        self._policy_hooks: dict[Resource, Callable[[Any], object]] = {
             each: partial(_notify_policy_change, on_policy_change, each) for each in policies
         }
-        # Per resource, a callback for each change. It invalidates admission caches, ends a deferral, or updates ``_indexed`` selections.
-        self._on_change: dict[Resource, Callable[[Any], object]] = dict(self._policies)
-        self._by_key: dict[tuple[Resource, tuple[str, str, str]], Selection] = {}
-        self._indexed: dict[Resource, IndexedSelections] = {}  # selections by name or node; ``_selections`` has the others
-        self._deferred: dict[Resource, list[Callable[[str], object]]] = {}  # the ``on_needed`` callbacks; see ``defer``
-        self._woken: dict[Selection, None] = {}  # the selections that have got events in the current ``drain``
+        # ``drain`` passes each change to its resource's hook, if there is one: a policy hook, ``_on_first_change`` or ``_feed_indexed``.
+        self._change_hooks: dict[Resource, Callable[[Any], object]] = dict(self._policy_hooks)
         self._wakeup = Wakeup(kernel, self.drain)
         # The store notifies listeners before the writer has set the object's resourceVersion, so ``drain`` is scheduled, not called.
         self._listener = store.on_change(self._wakeup.set)
-        # Event objects are stored unbuilt and are built on first read. Skip them until the resource "events" is watched.
+        # Kubernetes Event objects are stored lazily, and built only when they are read. Skip them until a client watches "events".
         self._listener.skips_lazy_values = True
         self._listener.arm()  # a listener fires once, and must then be armed again
         store.before_compact(self._before_compact)
@@ -180,10 +184,11 @@ class WatchCache:
         return watch
 
     def defer(self, resources: Iterable[Resource], on_needed: Callable[[str], object]) -> list[str]:
-        """Defer the watches of the resources that are empty and not watched yet, and return their names.
+        """Postpone opening a client's watches of the resources that are empty and not watched yet, and return the names of those resources.
 
-        ``on_needed(resource name)`` is called before the first change of such a resource is distributed, or when another watch of it opens.
-        It should call ``watch_deferred``, which opens the watch without missing any change.
+        This saves work, because most resources are never used. ``on_needed(resource name)`` is called before the first change of such a
+        resource is distributed, or when another watch of it opens. It should call ``watch_deferred``, which opens the watch without missing
+        any change.
         """
         self.drain()
         names = []
@@ -193,7 +198,7 @@ class WatchCache:
                 is_watched = resource in self._selections or resource in self._indexed or resource.name == EVENTS
                 if is_watched or self._store.range(*resource.whole_range, limit=1).kvs:
                     continue
-                self._on_change[resource] = first_change
+                self._change_hooks[resource] = first_change
                 deferred[resource] = []
             deferred[resource].append(on_needed)
             names.append(resource.name)
@@ -204,20 +209,22 @@ class WatchCache:
         return Watch(self, self._selection(resource, ("", "", "")), on_ready, [])
 
     def _on_first_change(self, change: Any) -> None:
+        """End the deferral of the changed resource, and pass the change to the hook that the resource has afterwards, if any."""
         resource = self._resource_of(change)
         assert resource is not None
         self._end_deferral(resource)
-        if resource in self._on_change:
-            self._on_change[resource](change)
+        if resource in self._change_hooks:
+            self._change_hooks[resource](change)
 
     def _end_deferral(self, resource: Resource) -> None:
-        del self._on_change[resource]
-        if resource in self._policies:
-            self._on_change[resource] = self._policies[resource]
+        del self._change_hooks[resource]
+        if resource in self._policy_hooks:
+            self._change_hooks[resource] = self._policy_hooks[resource]
         for on_needed in self._deferred.pop(resource):
             on_needed(resource.name)
 
-    def _selection(self, resource: Resource, key: tuple[str, str, str]) -> Selection:
+    def _selection(self, resource: Resource, key: SelectionKey) -> Selection:
+        """Return the selection for this key, creating it if necessary."""
         if resource in self._deferred:
             self._end_deferral(resource)
         if (resource, key) not in self._by_key:
@@ -249,7 +256,7 @@ class WatchCache:
             return
         if resource not in self._indexed:
             self._indexed[resource] = IndexedSelections()
-            self._on_change[resource] = partial(self._feed_indexed, resource, self._policies.get(resource))
+            self._change_hooks[resource] = partial(self._feed_indexed, resource, self._policy_hooks.get(resource))
         self._indexed[resource].add(term, selection)
 
     def _feed_indexed(self, resource: Resource, on_policy: Callable[[Any], object] | None, change: Any) -> None:
@@ -275,12 +282,15 @@ class WatchCache:
                 self._retained.append((change.revision, resource, change.value, old))
         self._retained_until = self._store.revision
         while len(self._retained) > self._retained_max:
-            self._retained_after = self._retained.popleft()[0]
+            dropped_revision, _, _, _ = self._retained.popleft()
+            self._retained_after = dropped_revision
 
     def _reaches_back_to(self, revision: int) -> bool:
+        """Return whether the retained history is complete from ``revision`` on."""
         return bool(self._retained_max) and self._retained_after <= revision
 
     def _history(self, resource: Resource, matches: Matches | None, revision: int) -> list[WatchEvent]:
+        """Return the past events after ``revision``: first the compacted ones from the retained history, then those in etcd's log."""
         events: list[WatchEvent] = []
         if revision < self._store.compact_revision:
             for kept_revision, kept_resource, new, old in self._retained:
@@ -312,9 +322,11 @@ class WatchCache:
             self._listener.arm()
             return
         woken = self._woken = {}
-        changes, skips_lazy_values = self._store.changes(self.revision), self._listener.skips_lazy_values
+        changes = self._store.changes(self.revision)
+        skips_lazy_values = self._listener.skips_lazy_values
+        # This compiled loop calls each change's hook, appends its event to the matching selections, and adds those to ``woken``.
         distribute(
-            changes, self._by_type, TYPE_FIELDS, self._selections, _event_of, stored_object, self._on_change, woken, skips_lazy_values
+            changes, self._by_type, TYPE_FIELDS, self._selections, _event_of, stored_object, self._change_hooks, woken, skips_lazy_values
         )
         self.revision = self._store.revision
         self._listener.arm()

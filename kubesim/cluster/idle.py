@@ -1,12 +1,13 @@
-"""Speed up a highly available control plane by skipping its periodic work while it is idle.
+"""Speed up the simulation of a highly available control plane by skipping its periodic work while it is idle.
 
-Lease renewals, leader election polls, health checks, VRRP advertisements and pings repeat forever, but change nothing in a healthy cluster.
-Once each has succeeded, ``IdlePlane`` suspends their timers ("sleeps"). It wakes just before any other message is sent or a fault is
-injected. Each timer then resumes at its next due time, so fail-overs take exactly as long as without skipping. Skipped renewals are not
-written to etcd, but readers see a Lease as if they had been.
+Lease renewals, leader election polls, health checks and pings repeat forever, but change nothing in a healthy cluster. So ``IdlePlane``:
 
-A *candidate* is a component that takes part in a leader election. A ``NetworkLink`` is a component's API client, whereas a ``Link`` is the
-network path between two hosts.
+1. checks periodically whether leader elections, the network, the servers and their clients are all idle;
+2. then suspends their periodic timers ("sleeps"), so that virtual time can jump ahead;
+3. resumes the timers ("wakes") just before any message is sent or any fault is injected.
+
+Each timer resumes at its next regular due time, so a fail-over takes exactly as long as without skipping. Skipped renewals are not written
+to etcd, but readers see a Lease as if they had been.
 
 Skipping also works while hosts or processes are down. It is off during a network fault, a disk fault or a pause, and while a client other
 than the controller manager watches the leader election Leases.
@@ -40,9 +41,9 @@ class IdlePlane:
         self.is_asleep = False
         self._plane = plane
         self._timer = Timer(plane.kernel)
-        self._checked_revision = 0
+        self._checked_revision = 0  # the store's revision at the last check
         self._written_revision = 0  # the store's revision when a write other than a Lease renewal was last noticed
-        self._active_ns = 0  # when such a write, or a fault, was last noticed
+        self._last_activity_ns = 0  # when such a write, or a fault, was last noticed
         self._holders: dict[str, LeaderElector] = {}  # Lease name -> its holder when the timers were last suspended
 
     def start(self) -> None:
@@ -64,7 +65,7 @@ class IdlePlane:
 
     def _before_fault(self) -> None:
         self._wake()
-        self._active_ns = self._plane.kernel.now_ns
+        self._last_activity_ns = self._plane.kernel.now_ns
 
     # -- deciding whether the control plane is idle
 
@@ -85,74 +86,91 @@ class IdlePlane:
         may_be_only_renewals = store.compact_revision <= previous and 0 <= store.revision - previous <= len(lease_keys)
         if not may_be_only_renewals or any(change.key not in lease_keys for change in store.changes(previous)):
             self._written_revision = store.revision
-            self._active_ns = self._plane.kernel.now_ns
+            self._last_activity_ns = self._plane.kernel.now_ns
 
     def _are_elections_steady(self) -> bool:
-        """Return whether all candidates agree on each Lease's holder, and have polled successfully since the last activity."""
+        """Return whether every leader election has a leader that all its participants agree on."""
         electors = self._electors()
-        if not all(elector.has_succeeded_since(self._active_ns) for elector in electors):
-            return False
-        holders = {elector.name: elector for elector in electors if elector.is_leader}
-        if any(elector.name not in holders or elector.holder != holders[elector.name].identity for elector in electors):
-            return False
-        stored = {name: self._plane.store.get(LEASE_PREFIX + name.encode()) for name in holders}
-        return all(record is not None and record.mod_revision == holders[name].known_revision for name, record in stored.items())
+        leaders = {elector.name: elector for elector in electors if elector.is_leader}  # by the name of the Lease
+        for elector in electors:
+            if not elector.has_succeeded_since(self._last_activity_ns):
+                return False  # it has not polled or renewed its Lease since the last write or fault
+            leader = leaders.get(elector.name)
+            if leader is None or elector.holder != leader.identity:
+                return False
+        for lease_name, leader in leaders.items():
+            stored_lease = self._plane.store.get(LEASE_PREFIX + lease_name.encode())
+            if stored_lease is None or stored_lease.mod_revision != leader.known_revision:
+                return False  # the leader has not seen the latest version of its Lease
+        return True
 
     def _is_network_idle(self) -> bool:
+        """Return whether the network is free of partitions, added latency and loss, and no message is in flight."""
         plane = self._plane
         if not (plane.network.is_connected and plane.etcd_cluster.idle.is_steady()):
             return False
         latency_ns_max = max(plane.link_profile.latency_ns, INTRA_HOST_LINK.latency_ns)
         if any(link.profile.latency_ns > latency_ns_max or link.profile.loss for link in plane.network.links.values()):
             return False
-        return not any(link.in_flight for link in self._network_links())
+        return not any(link.in_flight for link in self._host_links())
 
     def _are_servers_idle(self) -> bool:
+        """Return whether the etcd members, the load balancers and the apiservers are idle, and no disk has a fault."""
         plane, etcd = self._plane, self._plane.etcd_cluster
         members = [machine.member for machine in etcd.machines.values()]
         if any(member.disk.is_stalled or member.disk.profile != etcd.disk_profile for member in members):
             return False
-        etcd_clients = {process.etcd.host for process in plane.apiservers.values()}
-        if any(machine.streams.clients - etcd_clients for machine in etcd.machines.values()):
+        apiserver_etcd_clients = {process.etcd.host for process in plane.apiservers.values()}
+        if any(machine.streams.clients - apiserver_etcd_clients for machine in etcd.machines.values()):
             return False  # another client watches etcd, and would miss the renewals
-        serving = {process.host for process in plane.apiservers.values() if process.is_running}
+        running_apiserver_hosts = {process.host for process in plane.apiservers.values() if process.is_running}
         balancers = self._balancers()
+        # The load balancers use VRRP to give the virtual IP to the running one with the highest priority.
         vrrp_master = max(balancers, key=lambda balancer: balancer.settings.priority, default=None)
-        if vrrp_master is None or not all(balancer.is_steady(serving, vrrp_master.host) for balancer in balancers):
+        if vrrp_master is None or not all(balancer.is_steady(running_apiserver_hosts, vrrp_master.host) for balancer in balancers):
             return False
         return all(map(self._is_apiserver_idle, plane.apiservers.values()))
 
     def _is_apiserver_idle(self, process: ApiProcess) -> bool:
-        """Whether an apiserver has no work, has seen all of etcd's changes, and avoids exactly the etcd members that are down."""
-        client, etcd, network = process.etcd, self._plane.etcd_cluster, self._plane.network
-        usable = {host for host in client.endpoints if etcd.member(host).is_running and network.is_up(client.host)}
-        if client.is_waiting or usable & client.avoided:
-            return False
+        """Return whether an apiserver has no work, has seen all of etcd's changes, and knows which etcd members are down."""
+        etcd_client = process.etcd
+        etcd, network = self._plane.etcd_cluster, self._plane.network
+        reachable = {host for host in etcd_client.endpoints if etcd.member(host).is_running and network.is_up(etcd_client.host)}
+        believed_down = etcd_client.avoided
+        if etcd_client.is_waiting or reachable & believed_down:
+            return False  # a request is pending, or the client has yet to notice that a member is back
         if not process.is_running:
             return True
-        if not process.is_idle or process.revision != self._plane.store.revision or len(usable | client.avoided) != len(client.endpoints):
+        if not process.is_idle or process.revision != self._plane.store.revision:
             return False
-        return all(etcd.machines[watch.endpoint].streams.has_sent(client.host, watch.stream, watch.number) for watch in client.watches)
+        if len(reachable | believed_down) != len(etcd_client.endpoints):
+            return False  # the client has yet to notice that a member is down
+        # Each of its watches must have received every message that etcd has sent on it.
+        return all(
+            etcd.machines[watch.endpoint].streams.has_sent(etcd_client.host, watch.stream, watch.number) for watch in etcd_client.watches
+        )
 
     def _are_clients_idle(self) -> bool:
-        candidates = {candidate.link for candidate in self._plane.candidates}
-        for link in self._open_clients():
-            if not link.is_idle or not self._is_connection_intact(link):
+        """Return whether every API client is idle, and none would notice the skipped renewals and pings."""
+        election_clients = {candidate.link for candidate in self._plane.candidates}  # those of the components that elect a leader
+        for client in self._api_clients():
+            if not client.is_idle or not self._is_connection_intact(client):
                 return False
-            if link not in candidates and (link.pings_soon or link.watches(LEASES, NAMESPACE)):
+            if client not in election_clients and (client.pings_soon or client.watches(LEASES, NAMESPACE)):
                 return False
         return True
 
-    def _is_connection_intact(self, link: NetworkLink) -> bool:
-        """Whether the link's next ping would succeed, or it has no connection."""
+    def _is_connection_intact(self, client: NetworkLink) -> bool:
+        """Return whether an API client's next ping would succeed. This is also true if the client has no connection."""
         plane = self._plane
-        if link.connection is None:
+        if client.connection is None:
             return True
         balancer = next(each for each in plane.balancers if each.host == plane.address.holder)  # the one that has the virtual IP
-        backend = balancer.connections.get(link.connection)
-        # The apiserver at the other end must have counted the same messages as the client.
-        counts = [each.message_counts((balancer.host, link.connection)) for each in plane.apiservers.values() if each.host == backend]
-        return counts == [link.message_counts] and plane.network.is_up(link.host)
+        apiserver_host = balancer.connections.get(client.connection)
+        connection_key = (balancer.host, client.connection)
+        # If no message was lost, the apiserver at the other end has counted the same messages as the client.
+        server_counts = [each.message_counts(connection_key) for each in plane.apiservers.values() if each.host == apiserver_host]
+        return server_counts == [client.message_counts] and plane.network.is_up(client.host)
 
     # -- sleeping and waking
 
@@ -161,9 +179,9 @@ class IdlePlane:
         self.is_asleep = True
         self._timer.cancel()
         self._holders |= {elector.name: elector for elector in self._electors() if elector.is_leader}
-        for link in self._network_links():
+        for link in self._host_links():
             link.before_send = self._wake
-        for components in (self._electors(), self._open_clients(), self._balancers()):
+        for components in (self._electors(), self._api_clients(), self._balancers()):
             for component in components:
                 component.suspend_timers()
         for machine in plane.etcd_cluster.machines.values():
@@ -177,11 +195,14 @@ class IdlePlane:
         plane = self._plane
         self.is_asleep = False
         self._timer.start(CHECK_NS, self._check)
-        for link in self._network_links():
+        for link in self._host_links():
             link.before_send = None
-        # A candidate's requests keep its connection alive, so its next ping is postponed by the time that its skipped requests cover.
-        skipped_ns = {candidate.link: candidate.elector.resume_timers() for candidate in plane.candidates if candidate.elector is not None}
-        for client in self._open_clients():
+        # A client pings only after a silence. The skipped leader election requests would have broken that silence, so they delay the ping.
+        skipped_ns = {}  # API client -> the time that its skipped requests cover
+        for candidate in plane.candidates:
+            if candidate.elector is not None:
+                skipped_ns[candidate.link] = candidate.elector.resume_timers()
+        for client in self._api_clients():
             client.resume_timers(skipped_ns.get(client))
         for balancer in self._balancers():
             balancer.resume_timers()
@@ -196,10 +217,10 @@ class IdlePlane:
     def _balancers(self) -> list[LoadBalancer]:
         return [balancer for balancer in self._plane.balancers if balancer.is_running]
 
-    def _open_clients(self) -> list[NetworkLink]:
+    def _api_clients(self) -> list[NetworkLink]:
         return [link for link in self._plane.links if not link.is_closed]
 
-    def _network_links(self) -> list[Link]:
+    def _host_links(self) -> list[Link]:
         """Return the network's host-to-host links, except those between etcd members, which ``kubesim.etcd.idle`` handles."""
         members = self._plane.etcd_cluster.machines
         return [link for (source, target), link in self._plane.network.links.items() if source not in members or target not in members]

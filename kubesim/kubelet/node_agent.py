@@ -1,11 +1,11 @@
-"""``NodeAgent``, the simulated kubelet of one node. It owns the node's Pod workers, resources, runtime and images, and its Node and Lease.
+"""``NodeAgent``, the simulated kubelet of one node.
 
-A node that is not ``alive`` is powered off. One that is not ``connected`` keeps running its containers, but cannot reach the apiserver. In
-both states, Pod events are kept in ``inbox`` and handled when the node is back. A Pod's "behaviour" is the script that says when its
-simulated containers exit, become ready and so on.
+It registers the Node and keeps its status and Lease up to date. When a Pod is bound to the node, it admits or rejects the Pod, and gives it
+to a ``PodWorker``, the state machine that runs that Pod. No real containers run: each Pod has a *behaviour*, a script that says when its
+containers become ready, exit and so on.
 
-Each Pod is run by a ``PodWorker``, a state machine whose ``handle`` method takes events as tuples, such as ``(GONE,)``. ``kubelets`` is
-the state that all kubelets of the cluster share, ``link`` is their API client, and ``kernel`` is the simulation's event loop.
+A node can fail in two ways. If it is not ``alive``, it is powered off. If it is not ``connected``, it keeps running its containers, but
+cannot reach the apiserver. In both states, Pod events are kept in ``inbox`` and handled when the node is back.
 
 Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_node_status.go.
 """
@@ -58,8 +58,8 @@ def _has_unknown_readiness(conditions: Sequence[Object]) -> bool:
     return any(condition["type"] == "Ready" and condition["status"] == "Unknown" for condition in conditions)
 
 
-# The same function, cached by the identity of its argument. Nodes that register together share one list of conditions.
-_is_marked_unknown: IdentityMemo[bool] = IdentityMemo(_has_unknown_readiness)
+# The function above, cached by the identity of its argument. This pays off because nodes that register together share their conditions.
+_has_unknown_readiness_cached: IdentityMemo[bool] = IdentityMemo(_has_unknown_readiness)
 
 
 class NodeAgent:
@@ -72,11 +72,11 @@ class NodeAgent:
     )  # fmt: skip
 
     def __init__(self, kubelets: SharedState, node: Object) -> None:
-        self.kubelets = kubelets
-        self.kernel = kubelets.kernel
-        self.link = kubelets.link
+        self.kubelets = kubelets  # the configuration and state that all kubelets of the cluster share
+        self.kernel = kubelets.kernel  # the simulation's event loop and clock
+        self.link = kubelets.link  # the API client
         self.model = kubelets.model  # decides the behaviour of Pods
-        self.node = node
+        self.node = node  # the latest known version of the Node object
         self.name: str = node["metadata"]["name"]
         self.user = f"system:node:{self.name}"
         self.stream = kubelets.kernel.rng(f"kubelet/{self.name}")  # this node's random numbers
@@ -87,21 +87,21 @@ class NodeAgent:
         self.images = SimulatedImages(self.model, self.stream, kubelets.image_refs, serialize, kubelets.image_errors)
         self.runtime = SimulatedRuntime(self.model, self.stream, self.network, self.host.ip)
         self.recorder = EventRecorder(kubelets.link, "kubelet", self.name)
-        self.workers: dict[str, PodWorker] = {}
-        self.inbox: dict[str, Object | None] = {}  # by uid, while it is down or disconnected: the latest Pod, or None if deleted
-        self.awaited_images: dict[str, list[Callable[[], None]]] = {}  # by image: what to call once it is present
-        self.resizes: dict[str, PodContext] = {}  # by uid: the Pods with a deferred resize
+        self.workers: dict[str, PodWorker] = {}  # by Pod uid
+        self.inbox: dict[str, Object | None] = {}  # Pod uid -> the latest version that the node has missed, or None if the Pod was deleted
+        self.awaited_images: dict[str, list[Callable[[], None]]] = {}  # image -> the callbacks to run once it is present
+        self.resizes: dict[str, PodContext] = {}  # the Pods whose in-place resize is deferred, by uid
         self.alive = self.connected = True
         # To save time, Lease renewals are not sent one by one. The Lease counts as renewed periodically until this handle is cancelled.
         self.lease: LazyLeaseHandle | None = None
         self.is_lease_stopped = False
         self.report_is_due = False  # whether a node status update is already scheduled
-        self.reported_images: list[Object] = []
+        self.reported_images: list[Object] = []  # the last ``status.images`` that was sent
         self.registered_ns = self.kernel.now_ns
-        self.static: dict[tuple[str, str], StaticPodWorker] = {}  # by (namespace, name)
-        self.mirrors: dict[str, StaticPodWorker] = {}  # by the mirror's uid
-        self.shutdown: Shutdown | None = None
-        self.monitor: NodeMonitor | None = None  # created once anything uses memory or disk
+        self.static: dict[tuple[str, str], StaticPodWorker] = {}  # the workers of static Pods, by (namespace, name)
+        self.mirrors: dict[str, StaticPodWorker] = {}  # the same workers, by the uid of their mirror Pod
+        self.shutdown: Shutdown | None = None  # the graceful node shutdown in progress
+        self.monitor: NodeMonitor | None = None  # the eviction manager; created once anything uses memory or disk
 
     # Pods
 
@@ -113,7 +113,7 @@ class NodeAgent:
         worker = self.workers.get(uid)
         if worker is not None:
             if new is None:
-                worker.handle((GONE,))
+                worker.handle((GONE,))  # a worker's events are tuples of a type and its arguments
             else:
                 worker.observe(new)
         elif uid in self.mirrors:
@@ -134,27 +134,29 @@ class NodeAgent:
         is_deleted = "deletionTimestamp" in metadata
         if (pod.get("status") or {}).get("phase") in TERMINAL and not is_deleted:
             return
-        if self.kubelets.stages_run_pods():  # kwok's Stages drive the Pods instead of this kubelet
+        if self.kubelets.stages_run_pods():  # the cluster has Stage objects of the kwok simulator, which set the Pods' status instead
             return
         parsed = self.kubelets.spec_cache.of(spec)
         behaviour = self.resolve_behaviour(pod)
         worker = self.workers[uid] = PodWorker(self, pod, parsed, behaviour)
         for problem in behaviour.problems:
             worker.record("Warning", "InvalidBehaviour", problem)
-        if is_deleted:
+        if is_deleted:  # skip admission; the worker only has to terminate the Pod
             worker.handle((UPDATE, pod, parsed))
             return
         self._admit(worker, parsed, spec)
 
     def _admit(self, worker: PodWorker, parsed: ParsedPodSpec, spec: Object) -> None:
+        """Allocate the Pod's resources and start it. Reject it if the node is under pressure, does not fit it, or is shutting down."""
         rejection = None if self.monitor is None else self._pressure_rejection(self.monitor.conditions, parsed, worker)
         if rejection is None:
             rejection = admit(parsed, spec, self.resources)
         if rejection is None and self.shutdown is not None:
             rejection = SHUTDOWN_REJECTION
         if rejection is not None:
-            worker.handle((REJECT, *rejection))
-            self.kubelets.rejections.count(worker.pod, ": ".join(rejection), self._has_terminating_pods)
+            reason, message = rejection
+            worker.handle((REJECT, reason, message))
+            self.kubelets.rejections.count(worker.pod, f"{reason}: {message}", self._has_terminating_pods)
             return
         self.resources.allocate(parsed)
         worker.allocated = parsed
@@ -165,13 +167,13 @@ class NodeAgent:
 
     def add_static(self, pod: Object) -> None:
         """Run a static Pod. Raises ValueError if it is invalid, or the node has it already."""
-        full = static_pod(pod, self.name, self.kernel.now_ns)
-        metadata, spec = full["metadata"], full["spec"]
+        completed_pod = static_pod(pod, self.name, self.kernel.now_ns)
+        metadata, spec = completed_pod["metadata"], completed_pod["spec"]
         key = (metadata["namespace"], metadata["name"])
         if key in self.static:
             raise ValueError(f"static Pod {key[1]!r}: node {self.name!r} has it already")
         parsed = self.kubelets.spec_cache.of(spec)
-        worker = StaticPodWorker(self, full, parsed, self.resolve_behaviour(full), self.mirrors)
+        worker = StaticPodWorker(self, completed_pod, parsed, self.resolve_behaviour(completed_pod), self.mirrors)
         self.workers[worker.uid] = self.static[key] = worker
         self._admit(worker, parsed, spec)
 
@@ -183,11 +185,12 @@ class NodeAgent:
         self.static.pop(key).remove()
 
     def _pressure_rejection(self, conditions: tuple[str, ...], parsed: ParsedPodSpec, worker: PodWorker) -> Rejection | None:
+        """Return the (reason, message) if the node's pressure ``conditions``, such as MemoryPressure, keep the Pod out."""
         if not conditions:
             return None
         spec = worker.pod["spec"]
-        tolerant = tolerates(spec, {"key": "node.kubernetes.io/memory-pressure", "effect": "NoSchedule"})
-        message = pressure_rejection_message(conditions, parsed.qos, spec.get("priority") or 0, worker.is_static, tolerant)
+        tolerates_memory = tolerates(spec, {"key": "node.kubernetes.io/memory-pressure", "effect": "NoSchedule"})
+        message = pressure_rejection_message(conditions, parsed.qos, spec.get("priority") or 0, worker.is_static, tolerates_memory)
         return ("Evicted", message) if message else None
 
     def ensure_monitor(self) -> NodeMonitor:
@@ -202,15 +205,15 @@ class NodeAgent:
             self.recorder.event(self.node, type_, reason, message)
 
     def resolve_behaviour(self, pod: Object) -> PodBehaviour:
-        """Determine a Pod's behaviour from the model, the Behavior objects and active faults, and pass it to the runtime."""
+        """Determine how a Pod's simulated containers will behave, and pass that to the container runtime."""
         if self.kubelets.behaviors is not None:
-            pod = self.kubelets.behaviors.annotated(pod)
+            pod = self.kubelets.behaviors.annotated(pod)  # adds the settings of matching Behavior objects (a kubesim CRD) as annotations
         behaviour = self.model.behaviour(pod)
         if not behaviour.is_default:
-            behaviour = behaviour.sample(self.stream)
-        for override in self.kubelets.behaviour_overrides:
+            behaviour = behaviour.sample(self.stream)  # draws the random values
+        for override in self.kubelets.behaviour_overrides:  # injected faults
             behaviour = override(pod, behaviour)
-        if self.runtime.behaviours or not behaviour.is_default:
+        if self.runtime.behaviours or not behaviour.is_default:  # otherwise there is nothing to set or to clear
             self.runtime.set_behaviour(pod["metadata"]["uid"], behaviour)
         return behaviour
 
@@ -247,8 +250,8 @@ class NodeAgent:
         """Start pulling an image. The first node status update after the pull will list it."""
         outcome = self.images.pull_image(image, self.kernel.now_ns)
         if self.images.changed:
-            _, _, waited_ns, duration_ns = outcome
-            done_ns = self.kernel.now_ns + waited_ns + duration_ns
+            _error, _size_bytes, queued_ns, duration_ns = outcome
+            done_ns = self.kernel.now_ns + queued_ns + duration_ns
             if image in self.awaited_images:
                 self.kernel.at(done_ns, self._image_arrived, image)
             self.images_changed(done_ns)
@@ -275,24 +278,29 @@ class NodeAgent:
                 function()
 
     def _report_at_next_tick(self, after_ns: int) -> None:
+        """Schedule a status update for the first tick after ``after_ns``. Ticks occur once per status period, from registration on."""
         self.report_is_due = True
         period_ns = self.kubelets.config.node_status_period_ns
         ticks = (after_ns - self.registered_ns) // period_ns + 1
         self.kernel.at(self.registered_ns + ticks * period_ns, self._report_status)
 
     def _report_status(self) -> None:
+        """Write the node's conditions and its list of images, if they are outdated."""
         self.report_is_due = False
-        if self.alive and self.connected:
-            if self._is_status_outdated() and self.shutdown is None:
-                self._write_status(self._ready_status())
-            if not self.kubelets.config.report_images:
-                return
-            images = reported_images(self.images, self.kernel.now_ns, self.kubelets.config.node_status_images_max)
-            if images != self.reported_images:
-                self.reported_images = images
-                self._write_status({**self.node["status"], "images": images})
-            if len(images) < min(self.images.image_count, self.kubelets.config.node_status_images_max):
-                self.images_changed(self.kernel.now_ns)  # some are still being pulled
+        if not (self.alive and self.connected):
+            return
+        if self._is_status_outdated() and self.shutdown is None:
+            self._write_status(self._ready_status())
+        config = self.kubelets.config
+        if not config.report_images:
+            return
+        images = reported_images(self.images, self.kernel.now_ns, config.node_status_images_max)
+        if images != self.reported_images:
+            self.reported_images = images
+            self._write_status({**self.node["status"], "images": images})
+        are_pulls_pending = len(images) < min(self.images.image_count, config.node_status_images_max)
+        if are_pulls_pending:
+            self.images_changed(self.kernel.now_ns)
 
     # The Node object
 
@@ -303,16 +311,16 @@ class NodeAgent:
         metadata = {key: given[key] for key in ("name", "labels", "annotations") if key in given}
         body = {**self.node, "metadata": metadata}
         if is_stored:  # a create in flight could arrive after a delete, and bring the Node back
-            self._take_over(body, REGISTER_RETRY_MAX)
+            self._adopt_existing_node(body, REGISTER_RETRY_MAX)
         else:
             self.link.send(Request("create", "nodes", "", self.name, body, user=self.user), partial(self._on_created, body))
 
-    def _on_created(self, wanted: Object, outcome: Object | ApiError) -> None:
+    def _on_created(self, desired_node: Object, outcome: Object | ApiError) -> None:
         if not isinstance(outcome, ApiError):
             self.observe_node(outcome)
             self._start_lease()
         elif outcome.reason == "AlreadyExists":
-            self._take_over(wanted, REGISTER_RETRY_MAX)
+            self._adopt_existing_node(desired_node, REGISTER_RETRY_MAX)
         else:
             raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
 
@@ -320,26 +328,26 @@ class NodeAgent:
         """Whether this kubelet or its Node was removed while a request was in flight."""
         return self.kubelets.nodes.get(self.name) is not self or (isinstance(outcome, ApiError) and outcome.reason == "NotFound")
 
-    def _take_over(self, wanted: Object, tries: int) -> None:
-        """Read the existing Node, merge ``wanted`` into it, and update it. Retry a conflict up to ``tries`` times."""
+    def _adopt_existing_node(self, desired_node: Object, retries_left: int) -> None:
+        """Read the existing Node, merge ``desired_node`` into it, and update it. Retry after a conflict."""
         request = get("nodes", "", self.name)
         request.user = self.user
-        status = wanted["status"]  # the informer may replace ``self.node`` meanwhile
+        status = desired_node["status"]  # the informer may replace ``self.node`` meanwhile
 
         def on_read(outcome: Object | ApiError) -> None:
             if self._is_removed(outcome):
                 return
             if isinstance(outcome, ApiError):
                 raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
-            merged = merge_registration(outcome, wanted)
+            merged = merge_registration(outcome, desired_node)
             self.link.send(Request("update", "nodes", "", self.name, merged, user=self.user), on_updated)
 
         def on_updated(outcome: Object | ApiError) -> None:
             if self._is_removed(outcome):
                 return
             if isinstance(outcome, ApiError):
-                if tries and outcome.reason == "Conflict":
-                    self._take_over(wanted, tries - 1)
+                if retries_left and outcome.reason == "Conflict":
+                    self._adopt_existing_node(desired_node, retries_left - 1)
                     return
                 raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
             self.observe_node(outcome)
@@ -364,7 +372,7 @@ class NodeAgent:
 
     def _is_status_outdated(self) -> bool:
         """Whether the stored Node has Ready=Unknown, or pressure conditions that differ from the actual ones."""
-        if _is_marked_unknown((self.node.get("status") or {}).get("conditions") or ()):
+        if _has_unknown_readiness_cached((self.node.get("status") or {}).get("conditions") or ()):
             return True
         monitor = self.monitor
         if monitor is None:
@@ -376,20 +384,22 @@ class NodeAgent:
         capacity = (self.node["status"].get("capacity") or {}).get(EPHEMERAL_STORAGE)
         if capacity is None:
             return 1 << 62  # never reached
-        return amount_of(EPHEMERAL_STORAGE, capacity) * self.kubelets.config.image_gc_low_percent // 200
+        gc_threshold_bytes = amount_of(EPHEMERAL_STORAGE, capacity) * self.kubelets.config.image_gc_low_percent // 100
+        return gc_threshold_bytes // 2
 
     def write_conditions(self, changed: dict[str, Object]) -> None:
         """Update some of the node's conditions, by type."""
         conditions = [changed.get(each["type"], each) for each in self.node["status"]["conditions"]]
         self._write_status({**self.node["status"], "conditions": conditions})
 
-    def _write_status(self, status: Object, tries: int = REGISTER_RETRY_MAX) -> None:
+    def _write_status(self, status: Object, retries_left: int = REGISTER_RETRY_MAX) -> None:
+        """Update the Node's status. After a conflict, read the Node again and retry. After another error, schedule a status update."""
         body = {**self.node, "status": with_stored_volumes(status, self.node["status"])}
 
         def on_written(outcome: Object | ApiError) -> None:
             if not isinstance(outcome, ApiError):
                 self.observe_node(outcome)
-            elif outcome.reason == "Conflict" and tries:
+            elif outcome.reason == "Conflict" and retries_left:
                 request = get("nodes", "", self.name)
                 request.user = self.user
                 self.link.send(request, on_read_again)
@@ -403,7 +413,7 @@ class NodeAgent:
         def on_read_again(current: Object | ApiError) -> None:
             if not isinstance(current, ApiError):
                 self.observe_node(current)
-                self._write_status(status, tries - 1)
+                self._write_status(status, retries_left - 1)
             else:
                 on_failed(current)
 
@@ -463,8 +473,8 @@ class NodeAgent:
             self.monitor.reset()
         for worker in self.workers.values():
             worker.sync_id += 1  # cancels a Pod sync in progress
-            for index in range(len(worker.state.containers)):
-                worker.close_files(index, now_ns)
+            for container_index in range(len(worker.state.containers)):
+                worker.close_files(container_index, now_ns)
         self.kubelets.reachability_changed(self.name)
 
     def restore(self) -> None:
@@ -480,16 +490,17 @@ class NodeAgent:
         self.recorder.event(self.node, "Normal", "NodeReady", f"Node {self.name} status is now: NodeReady")
         inbox, self.inbox = self.inbox, {}
         for uid, worker in list(self.workers.items()):
-            latest = inbox.pop(uid, worker.pod)
-            if latest is None:
+            latest_pod = inbox.pop(uid, worker.pod)
+            if latest_pod is None:  # it was deleted while the node was off
                 worker.state.gone = True
-            elif latest is not worker.pod:
-                worker.observe(latest)
-            worker.handle((REBOOT,))
-            if latest is None:
+                worker.handle((REBOOT,))
                 worker.handle((GONE,))
+            else:
+                if latest_pod is not worker.pod:
+                    worker.observe(latest_pod)
+                worker.handle((REBOOT,))
             worker.reconnect()
-        self._handle_inbox(inbox)
+        self._handle_inbox(inbox)  # what remains are the events of Pods without a worker
         if self.monitor is not None:
             self.monitor.reschedule()
         self.kubelets.reachability_changed(self.name)

@@ -1,8 +1,13 @@
-"""The cooperative thread scheduler of a simulated process (user code that runs on the simulation's virtual clock).
+"""The cooperative thread scheduler of a simulated process, which is user code (such as an operator) that runs on the virtual clock.
 
-A ``Runtime`` lasts from one start of the process until its exit or kill. It owns the process's threads and the resources that must be
-released with them. The simulation kernel's thread calls ``run_round``, which resumes one thread at a time and waits until that thread
-blocks again. So the threads and the simulation normally never run concurrently, which keeps runs deterministic.
+The process's threads are real threads, but only one of them runs at a time, and the simulation waits while it does. That keeps runs
+deterministic. The simulation calls ``run_round``, which alternates between two steps until every thread is blocked:
+
+1. Resume each runnable thread, oldest first, and wait until it blocks again, for example in ``time.sleep`` or on a lock.
+2. Run the simulated servers, such as the apiserver's HTTP endpoint, so that they answer the threads' requests.
+
+A thread can also block in *real* time, in C code or on a subprocess. It may then be waiting for a simulated server, so in this one case the
+servers run concurrently with it.
 """
 
 import os
@@ -26,54 +31,56 @@ ASSUME_BLOCKED_SECONDS = 0.25
 EXIT_SECONDS = 1.0  # how long to wait for a killed thread to unwind, and again after interrupting it
 
 
+def _do_nothing(*_arguments: object) -> None:
+    pass
+
+
 class Hang(ProcessError):
     """A round has exceeded its real-time limit. The message is the stack of the thread that was running."""
 
 
 class Runtime:
-    """Runs a process's threads in rounds. A round resumes each runnable thread, oldest first, until all are blocked.
+    """Owns the threads and resources of a process, from one start until it exits or is killed."""
 
-    Attributes:
-        on_wake: Called when a thread may be able to run again; the owner then schedules a round.
-        on_connect: Called with the port before the process connects to a loopback address.
-        on_real_wait: Called periodically while a thread waits in real time, for example for a subprocess.
-        servers: The event loops of simulated servers. They run whenever the threads are blocked.
-        async_ports: The local ports of the connections that the process's event loops have made.
-        listeners: The protocol factory and TLS context of each asyncio server of the process, by port.
-        cleanups: The callbacks that end the process's subprocesses, servers and connections.
-        after_close: The callbacks that run once the threads have ended.
-        unmanaged_threads: The threads that the process has started, but that run unscheduled on the real clock.
-        has_real_time_helpers: The process has started or waited for a subprocess or an unmanaged thread.
-        entropy: The seeded source of ``uuid4`` and ``secrets``.
-        is_dead: The process has failed or was killed.
-        is_suspended: The process is paused, so no thread is resumed.
-        error: The first exception that has ended one of its threads.
-    """
-
-    adopts_threads = True  # threads that the process starts are scheduled too, and its locks and new event loops wait in virtual time
+    # Whether the threads that the process starts are scheduled here too, and its locks and new event loops wait in virtual time.
+    adopts_threads = True
     poll_seconds = 0.05  # the real time between two calls of ``should_stop_waiting``
 
     def __init__(self, kernel: Kernel, name: str, clock: Clock, seed: int, on_wake: Callable[[], object]) -> None:
-        self.kernel = kernel
+        self.kernel = kernel  # the simulation's event loop
         self.name = name
         self.clock = clock
-        self.on_wake = on_wake
-        self.on_connect: Callable[[int], object] = bool  # ``bool`` serves as a callback that does nothing
-        self.on_real_wait: Callable[[], object] = bool
-        self.pid = os.getpid()
-        self.servers: list[SteppedLoop] = []
-        self.async_ports: set[int] = set()
-        self.listeners: dict[int, tuple[Any, Any]] = {}
-        self.cleanups = ExitStack()
+        self.pid = os.getpid()  # to detect a fork
+
+        # Callbacks for the owner of this runtime.
+        self.on_wake = on_wake  # a thread may be able to run again, so the owner should schedule a round
+        self.on_connect: Callable[[int], object] = _do_nothing  # the process is about to connect to this loopback port
+        self.on_real_wait: Callable[[], object] = _do_nothing  # called periodically while a thread waits in real time
+
+        # Threads and connections.
         self.threads: list[ProcessThread] = []
-        self.unmanaged_threads: list[threading.Thread] = []
-        self.entropy = random.Random(seed)
-        self.error: BaseException | None = None
-        self.is_dead = self.is_suspended = self.is_in_round = self.has_real_time_helpers = False
-        self._random_state = random.Random(seed + 1).getstate()
-        self._signals: SimpleQueue[None] = SimpleQueue()
-        self._is_serving_concurrently = self._must_close = False
-        self.after_close = ExitStack()
+        self.unmanaged_threads: list[threading.Thread] = []  # started by the process, but running freely on the real clock
+        self.has_real_time_helpers = False  # the process has started or waited for a subprocess or an unmanaged thread
+        self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers
+        self.async_ports: set[int] = set()  # the local ports of the connections that the process's event loops have made
+        self.listeners: dict[int, tuple[Any, Any]] = {}  # the process's asyncio servers: port -> (protocol factory, TLS context)
+
+        # Seeded randomness.
+        self.entropy = random.Random(seed)  # for ``uuid4`` and ``secrets``
+        self._random_state = random.Random(seed + 1).getstate()  # the process's own state of the ``random`` module
+
+        # Scheduling state.
+        self.error: BaseException | None = None  # the first exception that has ended one of the threads
+        self.is_dead = False  # the process has failed or was killed
+        self.is_suspended = False  # the process is paused, so no thread is resumed
+        self.is_in_round = False
+        self._signals: SimpleQueue[None] = SimpleQueue()  # ``notify`` puts an item here to wake ``_wait``
+        self._is_serving_concurrently = False
+        self._must_close = False  # ``close`` was called during the current round
+
+        # What ``close`` releases.
+        self.cleanups = ExitStack()  # ends the process's subprocesses, servers and connections
+        self.after_close = ExitStack()  # runs once the threads have ended
         self.after_close.enter_context(patched())  # patches the standard library to use virtual time, until the process is closed
         open_runtimes.append(self)
         self.after_close.callback(open_runtimes.remove, self)
@@ -99,16 +106,18 @@ class Runtime:
 
     def wake(self) -> None:
         """Request a round. Does nothing if called by a thread of this process, because the current round checks all threads again."""
-        if not self.is_dead and (current.thread is None or current.thread.runtime is not self):
+        caller = current.thread  # None unless the calling thread belongs to a simulated process
+        is_own_thread = caller is not None and caller.runtime is self
+        if not self.is_dead and not is_own_thread:
             self.on_wake()
 
     def notify(self, thread: ProcessThread) -> None:
-        """Signal the kernel's thread that ``thread`` has blocked, has finished, or has begun to wait in real time."""
+        """Wake the scheduler, because ``thread`` has blocked, has finished, or has begun to wait in real time."""
         self._signals.put(None)
         if self._is_serving_concurrently:
             for server in self.servers:
                 with suppress(RuntimeError):  # a thread that hung may outlive the loop
-                    server.call_soon_threadsafe(bool)  # a no-op callback, which wakes the loop
+                    server.call_soon_threadsafe(_do_nothing)  # wakes the server's loop
         elif not self.is_in_round and not self.is_dead:
             self.on_wake()
 
@@ -117,9 +126,10 @@ class Runtime:
         return min((each.deadline_ns for each in self.threads if each.deadline_ns is not None), default=None)
 
     def timers_ns(self) -> list[int]:
-        """When all pending timers are due. The timers of an event loop that is stuck in a blocking call are left out."""
-        due = [each.deadline_ns for each in self.threads if each.loop is None and each.deadline_ns is not None]
-        return due + [time_ns for each in self.threads if each.loop is not None for time_ns in each.loop.timers_ns()]
+        """Return when all pending timers are due. The timers of an event loop that is stuck in a blocking call are left out."""
+        thread_timeouts = [each.deadline_ns for each in self.threads if each.loop is None and each.deadline_ns is not None]
+        loop_timers = [time_ns for each in self.threads if each.loop is not None for time_ns in each.loop.timers_ns()]
+        return thread_timeouts + loop_timers
 
     # -- rounds
 
@@ -179,7 +189,7 @@ class Runtime:
     def _run_thread(self, thread: ProcessThread, deadline: float) -> None:
         if real_seconds() > deadline:
             raise Hang(thread.stack())
-        self.clock.read_count = 0
+        self.clock.read_count = 0  # the clock counts its reads to detect a thread that busy-waits on it
         thread.resume()
         self._wait_for_yield(thread, deadline)
 
@@ -191,6 +201,7 @@ class Runtime:
     def _wait_for_yield(self, thread: ProcessThread, deadline: float) -> None:
         """Wait until the thread blocks or finishes, or ``should_stop_waiting`` is true. Raises Hang at ``deadline``."""
         self._wait(thread, min(ASSUME_BLOCKED_SECONDS, deadline - real_seconds()), until_real_wait=True)
+        # If the thread is still running now, it may be waiting in real time for a simulated server.
         while thread.is_running and not self.is_dead:
             if real_seconds() > deadline:
                 raise Hang(thread.stack())
@@ -247,8 +258,10 @@ class Runtime:
             while self.threads:
                 self._unwind(self.threads[-1])
             self.cleanups.close()
-            for server in [each for each in self.unmanaged_threads if serves_forever(each)]:  # they end, since their sockets are closed
-                server.join(EXIT_SECONDS)
+            # A thread in ``serve_forever`` ends by itself now, because its socket is closed.
+            server_threads = [each for each in self.unmanaged_threads if serves_forever(each)]
+            for server_thread in server_threads:
+                server_thread.join(EXIT_SECONDS)
 
     def _unwind(self, thread: ProcessThread) -> None:
         """End one thread of a killed process: resume it so that it can exit, and interrupt it if it does not."""

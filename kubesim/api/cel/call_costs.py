@@ -1,11 +1,10 @@
-"""Estimate the cost of one CEL call, and the size of its result, from the size bounds of its arguments.
+"""Estimate the cost of one CEL function call, and the size of its result, from the sizes of its arguments.
 
-``cost.py`` calls this for each overload that a call may resolve to, and adds the cost of evaluating the arguments. The constants come from
-``charges.py``, which computes the actual cost at run time. A helper returns None if it has no formula for the call.
+The apiserver rejects validation rules that could be too expensive. ``cost.py`` estimates a whole rule, and uses this table of upstream's
+formulas for each call in it. Costs and sizes are ranges, ``Range(least, most)``. For example, reading a string costs TRAVERSAL per
+character, so ``s.trim()`` on a string of 0 to 100 characters is ``Estimate(cost=Range(0, 100).scaled(TRAVERSAL), size=Range(0, 100))``.
 
-Costs and sizes are a ``Range`` from ``least`` to ``most``: FREE is exactly 0, ONE is exactly 1, and LIMIT (2**64 - 1) stands for no bound.
-``Estimate(cost, size)`` pairs a call's cost with the size of its result, which is None if unknown. TRAVERSAL is the cost of reading one
-character of a string, REGEX the cost per character of a pattern, and LIST_BASE the cost of creating a list.
+Each ``_..._cost(call)`` helper covers one family of functions, and returns None for a call outside its family.
 
 Upstream: cel-go checker/cost.go, ext/lists.go, ext/sets.go; apiserver/pkg/cel/library/cost.go.
 """
@@ -14,12 +13,23 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kubesim.api.cel.charges import CHECK, LIST_BASE, REGEX, REQUIREMENT, SETS, TRAVERSAL
+from kubesim.api.cel.charges import (
+    CHECK,  # the cost of an authorizer check
+    LIST_BASE,  # the cost of creating a list
+    REGEX,  # the cost per character of a pattern
+    REQUIREMENT,  # the cost per requirement of a label or field selector
+    SETS,  # the name of each ``sets.*`` function -> its cost per pair of items
+    TRAVERSAL,  # the cost of reading one character of a string
+)
 from kubesim.api.cel.parser import Node
-from kubesim.api.cel.sizes import FREE, LIMIT, ONE, Estimate, Range, exactly
+from kubesim.api.cel.sizes import LIMIT, ONE, Estimate, Range, exactly
 from kubesim.api.cel.types import BYTES, STRING, Type
 
-FORMAT_SIZE_MAX, FORMAT_PATTERN_SIZE_MAX = 64, 128  # the sizes that upstream assumes for a named format and for its regex
+FORMAT_SIZE_MAX = 64  # the size that upstream assumes for a named format, such as ``format.dns1123Label()``
+FORMAT_PATTERN_SIZE_MAX = 128  # the size that upstream assumes for the regex of a named format
+IP_ADDRESS_SIZE = Range(4, 16)  # the bytes of an IPv4 or IPv6 address
+UTF8_BYTES_MAX = 4  # per character
+UINT64_MODULUS = 2**64  # upstream computes in uint64, where a negative number wraps around
 INCLUDES_ARGUMENT_COST = frozenset(("logical_and", "logical_or", "conditional"))  # overloads whose cost already includes their arguments
 COMPARISON_OVERLOADS = frozenset((
     "equals", "not_equals", "less_string", "greater_string", "less_equals_string", "greater_equals_string", "less_bytes", "greater_bytes",
@@ -31,17 +41,17 @@ CONSTANT_TIME_EQUALITY = ("net.", "kubernetes.Quantity", "kubernetes.Semver", "k
 
 
 class Call(NamedTuple):
-    """One overload of a call, with what is known about its operands."""
+    """A call to estimate, with what is known about its receiver and arguments."""
 
-    function: str
-    overload: str
+    function: str  # such as "startsWith"
+    overload: str  # cel-go's ID for the function with these argument types, such as "starts_with_string"
     target: Estimate | None  # the estimate for the receiver of a method; None for a global function
     operands: Sequence[Estimate]  # the estimate for each argument
-    arguments: Sequence[Node]
+    arguments: Sequence[Node]  # the syntax tree of each argument
     types: Sequence[Type]  # the type of each argument
     item: tuple[Type, Range] | None  # the element type and element size of the receiver, if it is a container
 
-    def literal(self, index: int, default: int) -> int:
+    def int_literal(self, index: int, default: int) -> int:
         """Return argument ``index`` if it is an integer literal (0 if negative), and ``default`` otherwise."""
         node = self.arguments[index]
         # The value of a literal is ``parts[0]``.
@@ -49,52 +59,65 @@ class Call(NamedTuple):
 
 
 def call_cost(call: Call) -> Estimate:
-    """The estimated cost of a call by upstream's formula, or 1 if there is none."""
-    library = _function_cost(call) if call.target is None else _method_cost(call, call.target.size_bounds)
-    return _list_extension_cost(call) or library or _standard_cost(call) or Estimate(ONE, None)
+    """Return the estimate for a call, which costs 1 if upstream has no formula for it."""
+    if call.target is None:
+        kubernetes_estimate = _function_cost(call)
+    else:
+        kubernetes_estimate = _method_cost(call, call.target.size_bounds)
+    return _list_extension_cost(call) or kubernetes_estimate or _standard_cost(call) or Estimate(ONE, None)
 
 
 def _list_extension_cost(call: Call) -> Estimate | None:
-    size = call.target.size_bounds if call.target is not None else FREE
+    """Estimate a function of cel-go's list extension. It costs ``factor`` per item, plus the call and the creation of the new list."""
+    size = call.target.size_bounds if call.target is not None else exactly(0)
     factor = 1.0
     if call.function == "lists.range":
-        size = exactly(call.literal(0, LIMIT))
+        size = exactly(call.int_literal(0, default=LIMIT))  # LIMIT means unbounded
     elif call.function == "slice":
-        size = exactly((call.literal(1, size.most) - call.literal(0, 0)) % 2**64)  # end - start, wrapping like Go's uint64
+        start = call.int_literal(0, default=0)
+        end = call.int_literal(1, default=size.most)
+        size = exactly((end - start) % UINT64_MODULUS)
     elif call.function == "flatten":
-        factor = call.literal(0, LIMIT) if call.arguments else 1
+        factor = call.int_literal(0, default=LIMIT) if call.arguments else 1  # the depth to flatten
     elif call.function in ("distinct", "sort", "@sortByAssociatedKeys"):
-        size = call.operands[0].size_bounds if call.operands else size
-        size = size.times(size)  # every pair of items is compared
-        factor = 2 + TRAVERSAL if call.overload.startswith(("list_string_", "list_bytes_")) else 2.0
+        item_count = call.operands[0].size_bounds if call.operands else size
+        size = item_count.times(item_count)  # every pair of items is compared
+        compares_text = call.overload.startswith(("list_string_", "list_bytes_"))
+        factor = 2 + TRAVERSAL if compares_text else 2.0
     elif call.overload != "list_reverse":
         return None
     return Estimate(size.scaled(factor).plus(exactly(1 + LIST_BASE)), size)
 
 
 def _function_cost(call: Call) -> Estimate | None:
+    """Estimate a global function of the Kubernetes libraries or of the sets extension."""
     function = call.function
-    size = call.operands[0].size_bounds if call.operands else FREE
+    size = call.operands[0].size_bounds if call.operands else exactly(0)
     if function in ("url", "jsonpatch.escapeKey"):
         return Estimate(size.scaled(TRAVERSAL), size)
-    if function in PARSING_FUNCTIONS or function == "ip.isCanonical":
-        return Estimate(size.scaled(TRAVERSAL if function in PARSING_FUNCTIONS else 2 * TRAVERSAL), None)
+    if function in PARSING_FUNCTIONS:
+        return Estimate(size.scaled(TRAVERSAL), None)
+    if function == "ip.isCanonical":
+        return Estimate(size.scaled(2 * TRAVERSAL), None)
     if function in SETS:
-        return Estimate(size.times(call.operands[1].size_bounds).scaled(SETS[function]).plus(ONE), None)
+        pair_count = size.times(call.operands[1].size_bounds)
+        return Estimate(pair_count.scaled(SETS[function]).plus(ONE), None)
     if function == "==" and call.types[0] == call.types[1]:
-        name = call.types[0].name
-        if name.startswith(CONSTANT_TIME_EQUALITY):
+        type_name = call.types[0].name
+        if type_name.startswith(CONSTANT_TIME_EQUALITY):
             return Estimate(ONE, None)
-        if name in ("kubernetes.NamedFormat", "kubernetes.URL"):
-            most = FORMAT_SIZE_MAX if name == "kubernetes.NamedFormat" else (call.operands[1].size or ONE).most
-            return Estimate(Range(1, most).scaled(TRAVERSAL), None)
+        if type_name == "kubernetes.NamedFormat":
+            return Estimate(Range(1, FORMAT_SIZE_MAX).scaled(TRAVERSAL), None)
+        if type_name == "kubernetes.URL":
+            url_size = call.operands[1].size or ONE
+            return Estimate(Range(1, url_size.most).scaled(TRAVERSAL), None)
     return None
 
 
 def _method_cost(call: Call, size: Range) -> Estimate | None:
     """Estimate a method of the Kubernetes libraries. ``size`` is the size of the receiver."""
     function = call.function
-    argument_size = call.operands[0].size_bounds if call.operands else FREE
+    argument_size = call.operands[0].size_bounds if call.operands else exactly(0)
     if function in ("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"):
         if call.item is None:  # a string
             return Estimate(size.scaled(TRAVERSAL), None)
@@ -103,31 +126,42 @@ def _method_cost(call: Call, size: Range) -> Estimate | None:
         return Estimate(size.times(item_cost), None)
     if function == "check":  # an authorizer check
         return Estimate(exactly(CHECK), None)
-    if function in ("fieldSelector", "labelSelector"):  # a selector is assumed to have one requirement per two characters
-        return Estimate(exactly(LIST_BASE).plus(argument_size.scaled(TRAVERSAL)).plus(argument_size.scaled(0.5).scaled(REQUIREMENT)), None)
+    if function in ("fieldSelector", "labelSelector"):
+        parse_cost = argument_size.scaled(TRAVERSAL)
+        requirement_count = argument_size.scaled(0.5)  # upstream assumes one requirement per two characters
+        return Estimate(exactly(LIST_BASE).plus(parse_cost).plus(requirement_count.scaled(REQUIREMENT)), None)
     if function == "validate":
         return Estimate(argument_size.scaled(TRAVERSAL).scaled(FORMAT_PATTERN_SIZE_MAX * REGEX), None)
     if function in ("containsIP", "containsCIDR"):
-        address = Range(4, 16)  # bytes of an IPv4 or IPv6 address
-        cost = address.plus(address).scaled(TRAVERSAL).plus(argument_size.scaled(TRAVERSAL) if call.overload.endswith("_string") else FREE)
-        return Estimate(cost.plus(address.scaled(TRAVERSAL)).plus(ONE) if function == "containsCIDR" else cost, None)
+        cost = IP_ADDRESS_SIZE.plus(IP_ADDRESS_SIZE).scaled(TRAVERSAL)  # compare two addresses
+        if call.overload.endswith("_string"):
+            cost = cost.plus(argument_size.scaled(TRAVERSAL))  # parse the argument
+        if function == "containsCIDR":
+            cost = cost.plus(IP_ADDRESS_SIZE.scaled(TRAVERSAL)).plus(ONE)  # mask an address, and compare the prefix lengths
+        return Estimate(cost, None)
     return _string_method_cost(call, size, argument_size)
 
 
 def _string_method_cost(call: Call, size: Range, argument_size: Range) -> Estimate | None:
+    """Estimate a string method. ``size`` is the size of the receiver, and ``argument_size`` that of the first argument."""
     function = call.function
     if function in ("lowerAscii", "upperAscii", "substring", "trim"):
         return Estimate(size.scaled(TRAVERSAL), size)
     if function == "replace":
         return Estimate(size.scaled(2 * TRAVERSAL), _size_after_replace(size, argument_size, call.operands[1].size_bounds))
     if function == "split":
-        limit = call.arguments[1] if len(call.arguments) > 1 else None
-        count_max = limit.parts[0] % 2**64 if limit and limit.kind == "literal" else size.most  # a negative limit wraps to a uint64
+        count_max = size.most
+        if len(call.arguments) > 1 and call.arguments[1].kind == "literal":  # split(separator, limit)
+            (limit,) = call.arguments[1].parts
+            count_max = limit % UINT64_MODULUS
         return Estimate(size.scaled(2 * TRAVERSAL), Range(0, count_max))
     if function == "join":
-        joined = size.times(call.item[1]) if call.item is not None else FREE
-        joined = joined.plus(argument_size.times(Range(max(size.least - 1, 0), max(size.most - 1, 0))))
-        return Estimate(joined.scaled(TRAVERSAL), joined)
+        separator_count = Range(max(size.least - 1, 0), max(size.most - 1, 0))
+        joined_size = argument_size.times(separator_count)
+        if call.item is not None:
+            _, item_size = call.item
+            joined_size = joined_size.plus(size.times(item_size))
+        return Estimate(joined_size.scaled(TRAVERSAL), joined_size)
     if function in ("find", "findAll"):
         return Estimate(_regex_cost(size, argument_size), Range(0, size.most))
     return None
@@ -141,27 +175,34 @@ def _union_of_entries(one: Estimate, other: Estimate) -> tuple[Range, Range] | N
     """Return the key and value size ranges that cover the entries of two containers, or None if either is unknown."""
     if one.entries is None or other.entries is None:
         return None
-    return one.entries[0].union(other.entries[0]), one.entries[1].union(other.entries[1])
+    key_size, value_size = one.entries
+    other_key_size, other_value_size = other.entries
+    return key_size.union(other_key_size), value_size.union(other_value_size)
 
 
 def _standard_cost(call: Call) -> Estimate | None:
-    """cel-go's cost for the standard functions that cost more than 1."""
+    """Estimate one of CEL's standard functions and operators that cost more than 1."""
     overload, target, operands = call.overload, call.target, call.operands
     if overload in COMPARISON_OVERLOADS:
-        most = min(operands[0].size_bounds.most, operands[1].size_bounds.most)
-        return Estimate(Range(1 if most else 0, most).scaled(TRAVERSAL), None)
+        shorter_size = min(operands[0].size_bounds.most, operands[1].size_bounds.most)
+        return Estimate(Range(1 if shorter_size else 0, shorter_size).scaled(TRAVERSAL), None)
     if overload in ("add_string", "add_bytes"):
         size = operands[0].size_bounds.plus(operands[1].size_bounds)
         return Estimate(size.scaled(TRAVERSAL), size)
     if overload == "add_list":
-        return Estimate(ONE, operands[0].size_bounds.plus(operands[1].size_bounds), None, _union_of_entries(*operands))
+        left, right = operands
+        return Estimate(ONE, left.size_bounds.plus(right.size_bounds), entries=_union_of_entries(left, right))
     if overload in ("logical_and", "logical_or"):
-        return Estimate(Range(operands[0].cost.least, operands[0].cost.plus(operands[1].cost).most), None)
+        left, right = operands[:2]
+        return Estimate(Range(left.cost.least, left.cost.plus(right.cost).most), None)  # at best, ``right`` is not evaluated
     if overload == "conditional":
-        size = operands[1].size_bounds.union(operands[2].size_bounds)
-        return Estimate(operands[0].cost.plus(operands[1].cost.union(operands[2].cost)), size, None, _union_of_entries(*operands[1:]))
+        condition, if_true, if_false = operands
+        cost = condition.cost.plus(if_true.cost.union(if_false.cost))
+        size = if_true.size_bounds.union(if_false.size_bounds)
+        return Estimate(cost, size, entries=_union_of_entries(if_true, if_false))
     if overload == "in_list":
-        return Estimate(operands[1].size_bounds, None)
+        list_size = operands[1].size_bounds
+        return Estimate(list_size, None)  # one comparison per item
     if overload in ("starts_with_string", "ends_with_string"):
         return Estimate(operands[0].size_bounds.scaled(TRAVERSAL), None)
     if overload == "contains_string" and target is not None:
@@ -172,31 +213,29 @@ def _standard_cost(call: Call) -> Estimate | None:
         return Estimate(target.size_bounds.scaled(TRAVERSAL), None)
     if overload == "string_to_bytes":
         size = operands[0].size_bounds
-        return Estimate(size.scaled(TRAVERSAL), Range(size.least, min(size.most * 4, LIMIT)))
+        return Estimate(size.scaled(TRAVERSAL), Range(size.least, min(size.most * UTF8_BYTES_MAX, LIMIT)))
     if overload == "bytes_to_string":
         size = operands[0].size_bounds
-        return Estimate(size.scaled(TRAVERSAL), Range(size.least // 4, size.most))
-    if overload == "strings_quote":
+        return Estimate(size.scaled(TRAVERSAL), Range(size.least // UTF8_BYTES_MAX, size.most))
+    if overload == "strings_quote":  # adds two quotes, and at worst escapes every character
         size = operands[0].size_bounds
         return Estimate(size.scaled(TRAVERSAL), Range(size.least + 2, min(size.most * 2 + 2, LIMIT)))
     return None
 
 
 def _size_after_replace(size: Range, old: Range, new: Range) -> Range:
-    """Return the size of a string after ``replace``: the number of replacements times the size of ``new``, plus the text kept.
-
-    The upper and the lower bound each have three cases. An empty ``old`` matches between all characters. A replacement that cannot move
-    the size towards that bound is assumed not to happen. Otherwise the whole string is assumed to consist of matches.
-    """
-    if old.least == 0:
+    """Return the size of ``text.replace(old, new)``: the number of matches times the size of ``new``, plus the text that is kept."""
+    # The longest possible result:
+    if old.least == 0:  # an empty ``old`` matches between all characters
         matches_most, kept_most = min(size.most + 1, LIMIT), size.most
-    elif new.most <= old.least:
+    elif new.most <= old.least:  # a match cannot lengthen the text, so assume none
         matches_most, kept_most = 0, size.most
-    else:
+    else:  # assume that the whole text consists of matches
         matches_most, kept_most = math.ceil(size.most / old.least), 0
+    # The shortest possible result:
     if old.most == 0:
         matches_least, kept_least = min(size.least + 1, LIMIT), size.least
-    elif old.most <= new.least:
+    elif old.most <= new.least:  # a match cannot shorten the text, so assume none
         matches_least, kept_least = 0, size.least
     else:
         matches_least, kept_least = math.ceil(size.least / old.most), 0

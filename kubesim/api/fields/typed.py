@@ -1,18 +1,19 @@
-"""Schema-aware operations for server-side apply: field sets, comparison, merge and removal.
+"""The operations on JSON values that server-side apply is built from: list a value's fields, compare, merge, remove fields, and validate.
 
-The schema decides how a value is merged. A list is keyed (``x-kubernetes-list-type: map``), a set, or atomic (replaced as a whole). A map
-is granular (merged entry by entry) or atomic. Without a schema, maps are granular and lists are atomic. Callers first add the empty fields
-that Go always serializes (see ``api/always.py``), because upstream counts those fields as present.
+Each operation walks a value together with its schema (a ``Field``). At each level, ``shape_of`` says how to treat the value. An *atomic*
+list or map is one indivisible value. Otherwise a map is handled entry by entry, and a list item by item, where an item is identified by its
+key fields (a keyed list) or by its value (a set). Without a schema, only lists are atomic.
 
-A ``Field`` is the schema of a value. Its ``code`` is the type: "@" a named struct, "a" a list, "m" a map, "o" any object, "*" anything, and
-other letters for scalars (see ``api/schema.py``).
+Fields are named by paths, as in ``managedFields``. The image of container "c" is ``("f:spec", "f:containers", 'k:{"name":"c"}',
+"f:image")``. Each string is a path *element*: ``f:`` selects a field, ``k:`` an item by its keys, ``v:`` an item of a set, and ``i:`` an
+item by index.
 
-A path is a tuple of *elements*, spelled as in ``managedFields``: ``f:spec`` is a field, ``k:{"name":"c"}`` an item of a keyed list,
-``v:"x"`` an item of a set, and ``i:0`` a list item by index.
+Callers first add the empty fields that Go always serializes (see ``api/always.py``), because upstream counts those fields as present.
 
 Upstream: structured-merge-diff/v6/typed.
 """
 
+from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
@@ -23,12 +24,21 @@ from kubesim.api.patch.go_text import go_text
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
-ANY = Field("*")
+# The values of ``Field.code``, which is the type of a field as one character.
+_STRUCT = "@"  # a named definition; ``Field.ref`` is its name
+_LIST = "a"
+_MAP = "m"
+_BOOLEAN = "b"
+_ANYTHING = "*"
+_SCHEMALESS_CODES = "*o"  # anything, or any object
+_NUMBER_CODES = "iln"  # int32, int64 and number
+_ANY_SCALAR_CODES = "xq"  # int-or-string and quantity, which accept any scalar
+
+ANY = Field(_ANYTHING)
 RAW_EXTENSION = "io.k8s.apimachinery.pkg.runtime.RawExtension"
 MISSING: Any = object()  # an absent value, as opposed to null
 KEY_DEFAULTS = {"protocol": "TCP", "name": ""}  # the defaults that upstream's schema gives to list keys
-_NUMBERS = "iln"  # the type codes of int32, int64 and number
-_UNTYPED = "xq"  # the type codes of int-or-string and quantity, which accept any scalar
+_END_OF_PATH = ""  # the key that marks the end of a path in a trie
 _INVALID_SET_ITEMS: dict[type, str] = {
     dict: "associative list without keys has an element that's a map type",
     list: "not supported: associative list with lists as elements",
@@ -66,24 +76,28 @@ class Invalid(ValueError):
 
 
 def shape_of(schema: Field, value: Any) -> Shape:
-    """The shape of a field, deduced from its value if it has no schema."""
-    code, map_type = schema.code, schema.map_type
-    if code == "@":
+    """Return how to merge a value. The schema decides, or the value's own type if the schema allows anything."""
+    code = schema.code
+    is_atomic_map = schema.map_type == "atomic"
+    if code == _STRUCT:
         struct = definition(schema.ref)
         if struct is not None and struct.fields:
-            return Shape("map", "atomic" in (map_type, struct.map_type), struct.fields, is_open=struct.is_open or struct.is_below_open)
+            is_open = struct.is_open or struct.is_below_open
+            return Shape("map", is_atomic_map or struct.map_type == "atomic", struct.fields, is_open=is_open)
         if schema.ref == RAW_EXTENSION:
-            return Shape("scalar", code="*")
-        code = struct.code if struct is not None and struct.code != "@" else "*"
-    if code == "a":
+            return Shape("scalar", code=_ANYTHING)
+        # A definition without fields is an alias for another type, or else it accepts anything.
+        code = struct.code if struct is not None and struct.code != _STRUCT else _ANYTHING
+    if code == _LIST:
+        is_atomic_list = schema.list_type not in ("map", "set")
         keys = schema.list_keys if schema.list_type == "map" else ()
-        return Shape("list", schema.list_type not in ("map", "set"), item=schema.item or ANY, keys=keys, key_defaults=schema.key_defaults)
-    if code == "m":
-        return Shape("map", map_type == "atomic", item=schema.item or ANY)
-    if code in "*o":
+        return Shape("list", is_atomic_list, item=schema.item or ANY, keys=keys, key_defaults=schema.key_defaults)
+    if code == _MAP:
+        return Shape("map", is_atomic_map, item=schema.item or ANY)
+    if code in _SCHEMALESS_CODES:
         if isinstance(value, dict):
-            return Shape("map", map_type == "atomic")
-        return Shape("list") if isinstance(value, list) else Shape("scalar", code="*")
+            return Shape("map", is_atomic_map)
+        return Shape("list") if isinstance(value, list) else Shape("scalar", code=_ANYTHING)
     return Shape("scalar", code=code)
 
 
@@ -103,7 +117,7 @@ def element_of(shape: Shape, item: Any) -> str:
         raise ValueError("associative list with keys may not have non-map elements")
     keys = dict(shape.key_defaults) | {name: item[name] for name in shape.keys if item.get(name) is not None}
     for name in shape.keys:
-        if name not in keys and name in KEY_DEFAULTS and (name != "name" or "name" in _keys_with_default(shape)):
+        if name not in keys and _has_built_in_default(shape, name):
             keys[name] = KEY_DEFAULTS[name]
     if not keys:
         names = "[" + " ".join(f'"{name}"' for name in shape.keys) + "]"
@@ -112,16 +126,18 @@ def element_of(shape: Shape, item: Any) -> str:
     return key_element(keys)
 
 
-def _keys_with_default(shape: Shape) -> tuple[str, ...]:
-    """Return ("name",) if the list's items are LocalObjectReferences, the only type whose key ``name`` defaults to ""."""
-    return ("name",) if shape.item.ref.endswith("core.v1.LocalObjectReference") else ()
+def _has_built_in_default(shape: Shape, key_name: str) -> bool:
+    """Return whether ``KEY_DEFAULTS`` applies to this key field. ``name`` has a default only in a LocalObjectReference."""
+    if key_name == "name":
+        return shape.item.ref.endswith("core.v1.LocalObjectReference")
+    return key_name in KEY_DEFAULTS
 
 
 # -- the fields of a value ---------------------------------------------------------------------------------------------------------
 
 
 def field_set(value: Any, schema: Field) -> Paths:
-    """Every field of a value: leaves, items of lists, entries of maps."""
+    """Return the paths of a value's leaves, list items and map entries."""
     found: set[Path] = set()
     _collect_paths(value, schema, (), found)
     return frozenset(found)
@@ -140,7 +156,9 @@ def _collect_paths(value: Any, schema: Field, path: Path, found: set[Path]) -> N
         for name, item in (value or {}).items():
             child_path = (*path, field(name))
             _collect_paths(item, _child_schema(shape, name), child_path, found)
-            if item is None or item == {} or shape.fields is None or name not in shape.fields:
+            # A struct's declared field is represented by the paths below it, unless it is empty. A map entry always has its own path.
+            is_map_entry = shape.fields is None or name not in shape.fields
+            if is_map_entry or item is None or item == {}:
                 found.add(child_path)
 
 
@@ -164,9 +182,11 @@ def compare(old: Any, new: Any, schema: Field) -> Comparison:
 def _compare(old: Any, new: Any, schema: Field, path: Path, result: Comparison) -> None:
     if old is new:
         return
-    if schema.code in "*o" and schema.map_type != "atomic" and _changes_type(old, new):
+    if schema.code in _SCHEMALESS_CODES and schema.map_type != "atomic" and _changes_type(old, new):
         result.modified.add(path)
-        old, new = (each if isinstance(each, dict) else {} for each in (old, new))
+        # Go on with {} for the side that is not a map, so that the entries of the other side count as added or removed.
+        old = old if isinstance(old, dict) else {}
+        new = new if isinstance(new, dict) else {}
     shape = shape_of(schema, new if new is not MISSING and new is not None else old)
     if shape.kind == "scalar" or shape.atomic or (_is_empty(old) and _is_empty(new)):
         if old is MISSING:
@@ -189,29 +209,34 @@ def _compare(old: Any, new: Any, schema: Field, path: Path, result: Comparison) 
 
 
 def _changes_type(old: Any, new: Any) -> bool:
-    """Whether a value without a schema becomes a map, or stops being one."""
-    return isinstance(old, dict) != isinstance(new, dict) and all(each is not MISSING and each is not None for each in (old, new))
+    """Return whether both values are present and not null, and exactly one of them is a map."""
+    if old is MISSING or old is None or new is MISSING or new is None:
+        return False
+    return isinstance(old, dict) != isinstance(new, dict)
 
 
 def _compare_lists(shape: Shape, old: Any, new: Any, path: Path, result: Comparison) -> None:
+    """Compare two lists item by item. Several items with the same key (duplicates) are treated as one atomic value."""
     before, after = _group_by_element(shape, old), _group_by_element(shape, new)
     for element in {**before, **after}:
         old_items, new_items = before.get(element, []), after.get(element, [])
         child_path = (*path, element)
-        old_item, new_item = old_items[0] if old_items else MISSING, new_items[0] if new_items else MISSING
-        if len(old_items) <= 1 and len(new_items) <= 1:
-            _compare(old_item, new_item, shape.item, child_path, result)
-        elif len(old_items) > 1 and len(new_items) > 1:
+        old_item = old_items[0] if old_items else MISSING
+        new_item = new_items[0] if new_items else MISSING
+        had_duplicates, has_duplicates = len(old_items) > 1, len(new_items) > 1
+        if had_duplicates and has_duplicates:
             if not equal(old_items, new_items):
                 result.modified.add(child_path)
-        elif len(old_items) > 1:  # items with duplicate keys are treated as one atomic value, which is removed here and added below
+        elif had_duplicates:  # the duplicates count as removed, and a single item that replaces them as added
             if new_items:
                 _compare(MISSING, new_item, shape.item, child_path, result)
             result.removed.add(child_path)
-        else:
+        elif has_duplicates:  # the reverse
             if old_items:
                 _compare(old_item, MISSING, shape.item, child_path, result)
             result.added.add(child_path)
+        else:
+            _compare(old_item, new_item, shape.item, child_path, result)
 
 
 def _group_by_element(shape: Shape, value: Any) -> dict[str, list[Any]]:
@@ -241,7 +266,9 @@ def equal(left: Any, right: Any) -> bool:
         return False
     if isinstance(left, dict):
         return all(equal(item, right[key]) for key, item in left.items())
-    return all(map(equal, left, right)) if isinstance(left, list) else isinstance(left, bool) is isinstance(right, bool)
+    if isinstance(left, list):
+        return all(map(equal, left, right))
+    return isinstance(left, bool) is isinstance(right, bool)
 
 
 # -- merge -------------------------------------------------------------------------------------------------------------------------
@@ -265,41 +292,43 @@ def merge(live: Any, applied: Any, schema: Field) -> Any:
 
 
 def _merge_lists(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]:
-    """Merge two keyed lists or sets. Where their orders conflict, the order of ``applied`` wins."""
+    """Merge two keyed lists or sets, by walking through both at once.
+
+    Items that only ``live`` has keep their relative order, and the others follow the order of ``applied``. For example, live [a, x, b] and
+    applied [b, a] give [x, b, a].
+    """
     live_elements = [element_of(shape, item) for item in live]
     applied_elements = [element_of(shape, item) for item in applied]
-    live_items = {element: item for element, item in zip(live_elements, live) if live_elements.count(element) == 1}
+    live_items = {element: item for element, item in zip(live_elements, live) if live_elements.count(element) == 1}  # no duplicates
     applied_items = dict(zip(applied_elements, applied))
-    shared = [element for element in applied_elements if element in set(live_elements)]
+    shared = deque(element for element in applied_elements if element in live_elements)  # in both lists, and still to be merged
     merged: list[Any] = []
     merged_elements: set[str] = set()
-    live_index = applied_index = next_shared = 0  # positions in ``live``, ``applied`` and ``shared``
-    while live_index < len(live_elements) or applied_index < len(applied_elements):
-        if live_index < len(live_elements) and applied_index < len(applied_elements):
+    live_index = applied_index = 0
+    while live_index < len(live) or applied_index < len(applied):
+        has_applied_left = applied_index < len(applied)
+        # First, the next live item is copied, skipped or left for a later iteration.
+        if live_index < len(live):
             element = live_elements[live_index]
-            if element == applied_elements[applied_index]:
-                merged_elements.add(element)
-                merged.append(merge(live_items.get(element, MISSING), applied_items[element], shape.item))
-                live_index, applied_index, next_shared = live_index + 1, applied_index + 1, next_shared + 1
-                continue
-            if element in applied_items and next_shared < len(shared) and shared[next_shared] != element:
-                live_index += 1  # in both lists, but ``applied`` places it later
-                continue
-        if live_index < len(live_elements):
-            element = live_elements[live_index]
-            if element not in applied_items:
+            if element not in applied_items:  # only ``live`` has it
                 merged.append(live[live_index])
                 live_index += 1
                 continue
-            if element in merged_elements:
+            if has_applied_left and element == applied_elements[applied_index]:  # it is next in both lists, and is merged below
                 live_index += 1
-        if applied_index < len(applied_elements):
+            elif has_applied_left and shared and shared[0] != element:  # ``applied`` has it at another position
+                live_index += 1
+                continue
+            elif element in merged_elements:
+                live_index += 1
+        # Then the next applied item is merged with its live counterpart, if there is one.
+        if has_applied_left:
             element = applied_elements[applied_index]
             merged_elements.add(element)
             merged.append(merge(live_items.get(element, MISSING), applied_items[element], shape.item))
             applied_index += 1
-            if next_shared < len(shared) and shared[next_shared] == element:
-                next_shared += 1
+            if shared and shared[0] == element:
+                shared.popleft()
     return merged
 
 
@@ -307,18 +336,18 @@ def _merge_lists(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]
 
 
 def remove(value: Any, paths: Paths, schema: Field) -> Any:
-    """``value`` without the fields at ``paths``. A map or list that becomes empty is kept (since v1.36)."""
+    """Return ``value`` without the fields at ``paths``. As in Kubernetes since v1.36, a map or list that becomes empty is kept."""
     return _remove(value, _trie(paths), schema)
 
 
 def _trie(paths: Paths) -> Object:
-    """Arrange paths as nested dicts keyed by element. The key "" marks the end of a path."""
+    """Arrange paths as a trie: nested dicts keyed by path element."""
     root: Object = {}
     for path in paths:
         node = root
         for element in path:
             node = node.setdefault(element, {})
-        node[""] = True
+        node[_END_OF_PATH] = True
     return root
 
 
@@ -332,7 +361,7 @@ def _remove(value: Any, unwanted: Object, schema: Field) -> Any:
             subtrie = unwanted.get(element)
             if subtrie is None:
                 items.append(item)
-            elif "" not in subtrie:
+            elif _END_OF_PATH not in subtrie:  # only something inside the item is removed
                 items.append(_remove(item, subtrie, shape.item))
         return items
     kept: Object = {}
@@ -340,21 +369,23 @@ def _remove(value: Any, unwanted: Object, schema: Field) -> Any:
         subtrie = unwanted.get(field(name))
         if subtrie is None:
             kept[name] = item
-        elif "" not in subtrie:
+        elif _END_OF_PATH not in subtrie:
             kept[name] = _remove(item, subtrie, _child_schema(shape, name))
     return kept
 
 
 def with_named_fields(paths: Paths, schema: Field) -> Paths:
-    """Extend a set with every struct field that is an ancestor of one of its paths."""
+    """Return ``paths`` plus each of their ancestors that is a declared field of a struct, such as ``spec`` for ``spec.replicas``."""
     found = set(paths)
     for path in paths:
         current = schema
         for depth, element in enumerate(path):
-            shape = shape_of(current, {} if element[:2] == "f:" else [])
-            if element[:2] == "f:":
-                name = element[2:]
-                if depth + 1 < len(path) and shape.fields is not None and name in shape.fields:
+            is_field = element.startswith("f:")
+            shape = shape_of(current, {} if is_field else [])  # the empty value only says whether to expect a map or a list
+            if is_field:
+                name = element.removeprefix("f:")
+                is_ancestor = depth + 1 < len(path)
+                if is_ancestor and shape.fields is not None and name in shape.fields:
                     found.add(path[: depth + 1])
                 current = _child_schema(shape, name)
             else:
@@ -414,14 +445,15 @@ def _check_list(value: Any, shape: Shape, path: Path, where: str) -> Iterator[st
 
 
 def _scalar_error(code: str, value: Any) -> str:
-    if code == "*":
+    """Return upstream's error message if a value does not have the scalar type ``code``, and "" if it does."""
+    if code == _ANYTHING:
         return ""
-    if code in _UNTYPED:
+    if code in _ANY_SCALAR_CODES:
         return f"expected any scalar, got {_go_value(value)}" if isinstance(value, (dict, list)) else ""
-    if code in _NUMBERS:
+    if code in _NUMBER_CODES:
         is_number = isinstance(value, (int, float)) and not isinstance(value, bool)
         return "" if is_number else f"expected numeric (int or float), got {_go_type(value)}"
-    if code == "b":
+    if code == _BOOLEAN:
         return "" if isinstance(value, bool) else f"expected boolean, got {_go_value(value)}"
     return "" if isinstance(value, str) else f"expected string, got &value.valueUnstructured{{Value:{_go_syntax(value)}}}"
 

@@ -1,11 +1,10 @@
-"""Patch: apply the body to the current object, and continue as an update.
+"""The apiserver's handler for PATCH requests.
 
-After a concurrent write the patch is applied again, unless it names a resourceVersion. The changed parts of the result are decoded again:
-types are checked, and unknown fields and nulls are dropped. A server-side apply creates the object if it does not exist.
+A patch is handled as an update whose new object is computed from the stored one, by ``patched`` (JSON, merge and strategic merge patches)
+or by ``applied`` (server-side apply). After a concurrent write it is computed again, unless the patch names a resourceVersion.
 
-The patch formats are in ``kubesim.api.patch``, and server-side apply in ``kubesim.apiserver.managed_fields``.
-
-The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+Upstream then decodes the whole result into a Go struct, which checks types and drops unknown fields and nulls. ``patched`` does the same,
+but to save time only for the parts that the patch has changed.
 
 Upstream: apiserver/pkg/endpoints/handlers/patch.go.
 """
@@ -39,14 +38,19 @@ from kubesim.types import Object
 
 
 def patch(strategy: Strategy, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
-    """Patch an object; return it as stored. Raises ApiError 400, 404, 409, 415, 422 or 500."""
+    """Patch an object and return it as stored. Raises ApiError 400, 404, 409, 415, 422 or 500.
+
+    Like all request handlers, this generator yields etcd requests, and the apiserver resumes it with each response.
+    """
     is_apply = request.options.get("patchType") == "apply"
-    if is_apply and strategy.is_main_resource and (yield ("get", resource.key(request.namespace, request.name))) is None:
-        new_object = applied(api, resource, request, None)
-        create_request = Request("create", request.resource, request.namespace, request.name, new_object, "", request.options, request.user)
-        return (yield from create(api, resource, create_request))
+    if is_apply and strategy.is_main_resource:  # unless it is for a subresource, an apply creates a missing object
+        stored = yield ("get", resource.key(request.namespace, request.name))
+        if stored is None:
+            new = applied(api, resource, request, None)
+            create_request = Request("create", request.resource, request.namespace, request.name, new, "", request.options, request.user)
+            return (yield from create(api, resource, create_request))
     change = partial(applied, api, resource, request) if is_apply else partial(patched, resource, request)
-    return (yield from transform(api, resource, request, change, strategy, is_patch=True))
+    return (yield from transform(api, resource, request, change, strategy, is_patch=True))  # reads, calls ``change(old)``, and updates
 
 
 def applied(api: Pipeline, resource: Resource, request: Request, old: Object | None) -> Object:
@@ -70,38 +74,55 @@ def _report_duplicate_keys(request: Request, lines: Sequence[str]) -> None:
 
 
 def patched(resource: Resource, request: Request, old: Object) -> Object:
-    """The result of applying the patch to ``old``. It shares the untouched parts with ``old``."""
+    """Return the result of applying the patch to ``old``. It shares the untouched parts with ``old``."""
     kind = resource.kind
+    patch_type = request.options.get("patchType")
     # A JSON patch may refer to zero values, which responses show but storage omits. ``complete`` adds them.
-    is_json_patch = request.options.get("patchType") == "json"
-    new = apply_patch(request, complete(old, kind.schema) if is_json_patch else old, kind.schema)
+    new = apply_patch(request, complete(old, kind.schema) if patch_type == "json" else old, kind.schema)
     if new is old and not request.options.get("duplicates"):  # "duplicates" has a message for each repeated key in the body
         return old
-    if request.options.get("patchType") == "strategic":
+    if patch_type == "strategic":
         check_request(resource, request, new)
     if (new.get("apiVersion"), new.get("kind")) != (kind.api_version, kind.kind):
-        if kind.is_custom and new.get("apiVersion") and new.get("kind"):
-            raise meta.custom_type_error(resource, new)
-        if request.options.get("patchType") != "strategic":
-            raise _invalid_patch(resource, request, old, _kind_change_message(new, kind))
-        new = {**new, "apiVersion": kind.api_version, "kind": kind.kind}  # upstream merges into a Go struct, whose type cannot change
-    changed = _difference(new, old)  # the top-level fields that the patch has touched
-    touched = {key: _difference(value, old.get(key)) for key, value in changed.items()}  # only the touched entries of those fields
-    only_removes = all(value and not touched[key] for key, value in changed.items())  # then there is nothing new to decode
-    problems = [] if only_removes else schema.check(touched, kind.schema)
+        new = _undo_or_reject_kind_change(resource, request, old, new)
+    decoded = _decode_changes(resource, request, old, new)
+    return unchanged_from(decoded, old, kind.schema)  # reuses each part of ``old`` that is semantically equal
+
+
+def _undo_or_reject_kind_change(resource: Resource, request: Request, old: Object, new: Object) -> Object:
+    """Handle a patch that changes ``apiVersion`` or ``kind``. Restore them after a strategic merge, and otherwise raise ApiError."""
+    kind = resource.kind
+    if kind.is_custom and new.get("apiVersion") and new.get("kind"):
+        raise meta.custom_type_error(resource, new)
+    if request.options.get("patchType") != "strategic":
+        raise _invalid_patch(resource, request, old, _kind_change_message(new, kind))
+    return {**new, "apiVersion": kind.api_version, "kind": kind.kind}  # upstream merges into a Go struct, whose type cannot change
+
+
+def _decode_changes(resource: Resource, request: Request, old: Object, new: Object) -> Object:
+    """Check the parts of ``new`` that differ from ``old`` against the schema, and return ``new`` without unknown fields and nulls."""
+    kind = resource.kind
+    # If a patch sets spec.replicas to 3, ``changed_fields`` is {"spec": the whole spec} and ``changed_entries`` {"spec": {"replicas": 3}}.
+    changed_fields = _difference(new, old)
+    changed_entries = {key: _difference(value, old.get(key)) for key, value in changed_fields.items()}
+    # A patch that only removes entries brings nothing new to decode.
+    only_removes = all(value and not changed_entries[key] for key, value in changed_fields.items())
+
+    problems = [] if only_removes else schema.check(changed_entries, kind.schema)
+    is_strategic = request.options.get("patchType") == "strategic"
     for problem in problems:
         if problem.kind == "type":
-            why = restore_message(problem) if request.options.get("patchType") == "strategic" else problem.message
+            why = restore_message(problem) if is_strategic else problem.message  # upstream words the error differently for each
             raise _invalid_patch(resource, request, old, why)
     unknown = [problem.message for problem in problems if problem.kind == "unknown"]
-    _report_strict_errors(resource, request, old, sorted(unknown) if request.options.get("patchType") == "strategic" else unknown)
+    _report_strict_errors(resource, request, old, sorted(unknown) if is_strategic else unknown)
     check_request(resource, request, new)
-    kept = {key: value for key, value in new.items() if key not in changed}
-    cleaned = changed if only_removes else _cleaned(changed, touched, kind.schema)
-    if cleaned is not changed and isinstance(request.options, dict):
-        request.options["decoded"] = changed  # validation errors show the values as they were before cleaning
-    result = {**without_raw_json(kept, kind.verbatim_fields), **cleaned}
-    return unchanged_from(result, old, kind.schema)  # reuses each part of ``old`` that is semantically equal
+
+    cleaned_fields = changed_fields if only_removes else _cleaned(changed_fields, changed_entries, kind.schema)
+    if cleaned_fields is not changed_fields and isinstance(request.options, dict):
+        request.options["decoded"] = changed_fields  # validation errors show the values as they were before cleaning
+    unchanged_fields = {key: value for key, value in new.items() if key not in changed_fields}
+    return {**without_raw_json(unchanged_fields, kind.verbatim_fields), **cleaned_fields}
 
 
 def _difference(new: Any, old: Any) -> Any:
@@ -111,21 +132,21 @@ def _difference(new: Any, old: Any) -> Any:
     return {key: value for key, value in new.items() if value is not old.get(key)}
 
 
-def _cleaned(changed: Object, touched: Object, schema_name: str) -> Object:
-    """Return ``changed`` without unknown fields and nulls. Only the entries in ``touched`` are examined; the rest was stored before."""
-    clean = schema.clean(touched, schema_name)
-    if clean is touched:
-        return changed
-    kept = {}
-    for key, value in changed.items():
-        touched_entries = touched[key]
-        if touched_entries is value or not value:  # the whole field was examined
-            if key in clean:
-                kept[key] = clean[key]
-        else:  # keep the untouched entries, and the touched ones that survived cleaning
-            valid = clean.get(key) or {}
-            kept[key] = {name: valid.get(name, item) for name, item in value.items() if name in valid or name not in touched_entries}
-    return kept
+def _cleaned(changed_fields: Object, changed_entries: Object, schema_name: str) -> Object:
+    """Return ``changed_fields`` without unknown fields and nulls. Only ``changed_entries`` need cleaning; the rest was stored before."""
+    clean_entries = schema.clean(changed_entries, schema_name)
+    if clean_entries is changed_entries:
+        return changed_fields
+    result = {}
+    for key, value in changed_fields.items():
+        examined = changed_entries[key]
+        if examined is value or not value:  # the whole field was examined
+            if key in clean_entries:
+                result[key] = clean_entries[key]
+        else:  # keep the entries that have survived cleaning, and those that were not examined
+            survivors = clean_entries.get(key) or {}
+            result[key] = {name: survivors.get(name, item) for name, item in value.items() if name in survivors or name not in examined}
+    return result
 
 
 def apply_patch(request: Request, obj: Object, schema_name: str) -> Object:
@@ -169,7 +190,8 @@ def _invalid_patch(resource: Resource, request: Request, old: Object, why: str) 
 
 def patched_text(resource: Resource, request: Request, old: Object) -> str:
     """The patched object as JSON. Upstream's patch library sorts the keys of the maps that it has changed, and no others."""
-    original = in_go_order(complete(old, resource.kind.schema), Field("@", ref=resource.kind.schema))
+    object_schema = Field("@", ref=resource.kind.schema)  # "@" means a reference to a named definition
+    original = in_go_order(complete(old, resource.kind.schema), object_schema)  # ``old`` as Go would serialize it
     new = apply_patch(request, original, resource.kind.schema)
     return orjson.dumps({key: _sorted_where_changed(new[key], original.get(key)) for key in sorted(new)}).decode()
 

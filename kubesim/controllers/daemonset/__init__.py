@@ -12,16 +12,8 @@ Each reconcile performs only the first of these steps that has work to do:
 A reconcile reads the informer caches through ``view``, and returns actions (API requests and Events) for the controller manager to carry
 out. Failed Pods are deleted with a per-node back-off of one second to fifteen minutes.
 
-``state.py`` caches the DaemonSet's state on each node, and marks a node *dirty* when that state must be recomputed. In a rolling update, an
-"old" Pod has an outdated template and a "new" Pod has the current one. Each node is then in one of these states:
-
-- NONE: there is nothing to update.
-- UNAVAILABLE: the node counts against maxUnavailable.
-- FORCED: the old Pod is unavailable, so it is replaced regardless of maxUnavailable and maxSurge.
-- CANDIDATE: the old Pod is available, so it is replaced when maxUnavailable or maxSurge allows.
-- SURGED: a new Pod runs beside the old one, and is not available yet.
-- REPLACED: the old Pod of a surge can be deleted now.
-- MISPLACED: the node should run no Pod, but during a surge its old Pod is kept until enough others are available.
+Upstream examines every node in every sync. Here, the result for each node (a ``NodeState``) is cached, and is recomputed only when the node
+is marked *dirty* because it or one of its Pods has changed. Steps 3 to 5 read those cached results.
 
 Upstream: pkg/controller/daemon (daemon_controller.go, update.go).
 """
@@ -83,8 +75,9 @@ from kubesim.kernel.time import MINUTE, SECOND, parse_time
 from kubesim.types import Object
 
 RESOURCE = "daemonsets.apps"
-BURST_REPLICAS = 250
+BURST_REPLICAS = 250  # the most Pods that one sync creates, and the most that it deletes
 BACKOFF_NS, BACKOFF_NS_MAX = SECOND, 15 * MINUTE
+CACHED_TEMPLATES_MAX = 1024
 
 
 def selector_of(daemon_set: Object) -> Selector:
@@ -147,17 +140,21 @@ class DaemonSetController(ControllerBase):
     def template(self, daemon_set: Object, hash_: str) -> Template:
         """Return the parsed current template, cached per DaemonSet."""
         uid, template = daemon_set["metadata"]["uid"], daemon_set["spec"]["template"]
-        cached = self._templates.get(uid)  # (spec.template, its parsed form)
-        if cached is None or cached[0] is not template or cached[1].hash != hash_:
-            cached = self._templates[uid] = (template, Template(daemon_set, hash_))
-            if len(self._templates) > 1024:
-                del self._templates[next(iter(self._templates))]
-        return cached[1]
+        if uid in self._templates:
+            cached_template, parsed = self._templates[uid]
+            if cached_template is template and parsed.hash == hash_:
+                return parsed
+        parsed = Template(daemon_set, hash_)
+        self._templates[uid] = (template, parsed)
+        if len(self._templates) > CACHED_TEMPLATES_MAX:
+            oldest_uid = next(iter(self._templates))
+            del self._templates[oldest_uid]
+        return parsed
 
     def next_retry_ns(self, uid: str, node: str, now_ns: int) -> int:
         """Return when a failed Pod on the node may be deleted. If that is now, increase the back-off and return 0."""
         wait_ns, since_ns = self.backoff.get((uid, node), (0, 0))
-        if wait_ns and now_ns - since_ns > 2 * BACKOFF_NS_MAX:
+        if wait_ns and now_ns - since_ns > 2 * BACKOFF_NS_MAX:  # the last failure was long ago, so start over
             wait_ns = 0
         if wait_ns and now_ns - since_ns < wait_ns:
             return since_ns + wait_ns
@@ -207,13 +204,16 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
     uid, namespace = metadata["uid"], metadata["namespace"]
     selector = selector_of(daemon_set)
     owned = view.derived(OwnedPods)
-    group = owned.group(uid)  # the Pods that the DaemonSet owns: ``labels_all`` has their label sets, and ``states`` their keys
+    own_pods = owned.group(uid)  # ``labels_all`` has the distinct label sets of the DaemonSet's Pods, and ``states`` their keys
     candidates = owned.orphans_matching(namespace, selector.matches)
-    if group is not None and any(not selector.matches(dict(labels)) for labels in group.labels_all):
-        candidates += [pod for key in group.states if (pod := view.get("pods", key)) is not None]
-    claim_result = claim(daemon_set, candidates, selector.matches) if candidates else None
-    actions: list[Action] = [release_request(daemon_set, "pods", pod) for pod in claim_result.release] if claim_result is not None else []
-    adoptions = [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt] if claim_result is not None else []
+    if own_pods is not None and any(not selector.matches(dict(labels)) for labels in own_pods.labels_all):
+        candidates += _existing_pods(view, own_pods.states)  # some of them no longer match, and must be released
+    actions: list[Action] = []
+    adoptions: list[Request] = []
+    if candidates:
+        claim_result = claim(daemon_set, candidates, selector.matches)
+        actions += [release_request(daemon_set, "pods", pod) for pod in claim_result.release]
+        adoptions += [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt]
     for revision in view.indexed(REVISIONS, "orphan", namespace).values():
         if selector.matches(revision["metadata"].get("labels") or {}) and not revision["metadata"].get("deletionTimestamp"):
             adoptions.append(adopt_request(daemon_set, REVISIONS, revision))
@@ -244,20 +244,23 @@ class _Sync:
         self.state: DaemonState = view.derived(DaemonPods).of(self.uid)
         strategy = daemon_set["spec"].get("updateStrategy") or {}
         is_rolling = strategy.get("type", "RollingUpdate") == "RollingUpdate"
-        self.rolling = (strategy.get("rollingUpdate") or {}) if is_rolling else None  # the strategy's parameters; None for OnDelete
-        self.has_surge = bool(self.rolling) and _resolve_int_or_percent((self.rolling or {}).get("maxSurge", 0), 100) > 0
+        self.rolling: Object | None = None  # the parameters of the rolling update; None for the OnDelete strategy
+        self.has_surge = False  # whether maxSurge is above zero, so that a new Pod starts before the old one is deleted
+        if is_rolling:
+            parameters = self.rolling = strategy.get("rollingUpdate") or {}
+            self.has_surge = _resolve_int_or_percent(parameters.get("maxSurge", 0), total=100) > 0
 
     def result(self) -> Result:
         """Refresh the per-node states and return the actions that they require."""
         self.refresh()
         state = self.state
-        nodes = list(islice(state.create, BURST_REPLICAS))
+        nodes_needing_pod = list(islice(state.create, BURST_REPLICAS))
         keys_to_delete = [key for keys in state.delete.values() for key in keys][:BURST_REPLICAS]
-        if not nodes and not keys_to_delete and self.rolling is not None:
-            nodes, keys_to_delete = self.plan_rolling_update()
+        if not nodes_needing_pod and not keys_to_delete and self.rolling is not None:
+            nodes_needing_pod, keys_to_delete = self.plan_rolling_update()
         requeue_ns = min(state.recheck_times.values(), default=0) - self.now_ns if state.recheck_times else None
-        if nodes or keys_to_delete:
-            return Result([*self.events, *self.create_and_delete_pods(nodes, keys_to_delete)], requeue_ns)
+        if nodes_needing_pod or keys_to_delete:
+            return Result([*self.events, *self.create_and_delete_pods(nodes_needing_pod, keys_to_delete)], requeue_ns)
         status = self.status_update()
         return Result([*self.events, *(status or self.trim_history())], requeue_ns)
 
@@ -267,20 +270,23 @@ class _Sync:
         signature = (self.template, self.min_ready_seconds, self.has_surge)
         if state.signature is None or state.signature != signature:
             state.signature = signature
+            # ``dirty`` is a dict used as an ordered set of node names.
             state.dirty.update(dict.fromkeys(state.node_states))
             state.dirty.update(dict.fromkeys(state.pods_on))
             state.dirty.update((node["metadata"]["name"], None) for node in self.view.list("nodes"))
         due = [node for node, time_ns in state.recheck_times.items() if time_ns <= self.now_ns]
-        dirty, state.dirty = {**state.dirty, **dict.fromkeys(due)}, {}
+        dirty = {**state.dirty, **dict.fromkeys(due)}
+        state.dirty = {}
         for node in dirty:
             state.set(node, self.compute_node_state(node))
 
     def compute_node_state(self, name: str) -> NodeState:
         """Compute the DaemonSet's state on one node."""
         node = self.view.get("nodes", name) if name else None
-        pods = [pod for key in self.state.pods_on.get(name, ()) if (pod := self.view.get("pods", key)) is not None]
+        pods = _existing_pods(self.view, self.state.pods_on.get(name, ()))
+        # Ignore the Pods that have finished and are already being deleted.
         pods = [pod for pod in pods if not (_phase(pod) in ("Succeeded", "Failed") and pod["metadata"].get("deletionTimestamp"))]
-        if node is None:
+        if node is None:  # Pods that wait for a node that does not exist can never be scheduled
             unscheduled_keys = tuple(
                 key_of(pod) for pod in pods if not pod["spec"].get("nodeName") and not pod["metadata"].get("deletionTimestamp")
             )
@@ -293,20 +299,22 @@ class _Sync:
         if len(pods) == 1 and should_run and self.is_decided_by_readiness(pods[0]):
             return READY if is_ready(pods[0]) else STARTING
         pods.sort(key=_oldest_bound_first)
-        keys_to_delete, recheck_ns = self.pods_to_delete(name, pods, should_keep_running)
-        rolling, old_pod, next_check_ns = self.rolling_update_state(pods, should_run)
+        keys_to_delete, backoff_end_ns = self.pods_to_delete(name, pods, should_keep_running)
+        rolling, old_pod, rolling_check_ns = self.rolling_update_state(pods, should_run)
+        check_times = [time_ns for time_ns in (backoff_end_ns, rolling_check_ns) if time_ns]  # 0 means never
         if not should_run:
-            next_check_ns = min(filter(None, (recheck_ns, next_check_ns)), default=0)
-            return NodeState(misscheduled=True, delete=keys_to_delete, rolling=rolling, old_pod=old_pod, recheck_ns=next_check_ns)
-        first = pods[0]
-        ready, available_ns = is_ready(first), self.available_ns(first)
-        check_times = [time_ns for time_ns in (recheck_ns, next_check_ns, available_ns if available_ns > self.now_ns else 0) if time_ns]
+            recheck_ns = min(check_times, default=0)
+            return NodeState(misscheduled=True, delete=keys_to_delete, rolling=rolling, old_pod=old_pod, recheck_ns=recheck_ns)
+        oldest_pod = pods[0]  # as upstream, only this Pod counts in the status
+        available_ns = self.available_ns(oldest_pod)
+        if available_ns > self.now_ns:
+            check_times.append(available_ns)
         return NodeState(
             desired=True,
             scheduled=True,
-            ready=ready,
+            ready=is_ready(oldest_pod),
             available=0 <= available_ns <= self.now_ns,
-            updated=self.is_updated(first),
+            updated=self.is_updated(oldest_pod),
             create=self.has_surge and not any(map(_is_active, pods)),
             delete=keys_to_delete,
             rolling=rolling,
@@ -344,7 +352,8 @@ class _Sync:
             else:
                 running.append(pod)
         if len(running) > 1:
-            keys_to_delete += [key_of(pod) for pod in (self.excess_surge_pods(running) if self.has_surge else running[1:])]
+            excess = self.excess_surge_pods(running) if self.has_surge else running[1:]  # without a surge, keep only the oldest
+            keys_to_delete += [key_of(pod) for pod in excess]
         return tuple(keys_to_delete), recheck_ns
 
     def excess_surge_pods(self, running: Sequence[Object]) -> list[Object]:
@@ -352,20 +361,32 @@ class _Sync:
         new = next((pod for pod in running if self.is_updated(pod)), None)
         old = next((pod for pod in running if not self.is_updated(pod)), None)
         surplus = [pod for pod in running if pod is not new and pod is not old]
-        if new is not None and old is not None and (not is_ready(old) or 0 <= self.available_ns(new) <= self.now_ns):
+        if new is not None and old is not None and (not is_ready(old) or self.is_available(new)):
             surplus.append(old)
         return surplus
 
     def rolling_update_state(self, pods: Sequence[Object], should_run: bool) -> tuple[int, str, int]:
-        """Return (the node's rolling update state, the old Pod's key, when to recheck)."""
+        """Classify a node for the rolling update. Return (its state, the old Pod's key, when to recheck or 0 for never).
+
+        An "old" Pod has an outdated template, and a "new" Pod has the current one. The states are:
+
+        - NONE: there is nothing to update.
+        - UNAVAILABLE: the node counts against maxUnavailable.
+        - FORCED: the old Pod is unavailable, so it is replaced regardless of maxUnavailable and maxSurge.
+        - CANDIDATE: the old Pod is available, so it is replaced when maxUnavailable or maxSurge allows.
+        - SURGED: a new Pod runs beside the old one, and is not available yet.
+        - REPLACED: the old Pod of a surge can be deleted now.
+        - MISPLACED: the node should run no Pod, but during a surge its old Pod is kept until enough others are available.
+        """
         alive = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
         new = [pod for pod in alive if self.is_updated(pod)]
         old = [pod for pod in alive if not self.is_updated(pod)]
-        if len(new) > 1 or len(old) > 1:
+        if len(new) > 1 or len(old) > 1:  # the duplicates must be deleted first
             return (SURGED if self.has_surge else UNAVAILABLE), "", 0
-        next_check_ns = next((time_ns for pod in alive if (time_ns := self.available_ns(pod)) > self.now_ns), 0)
-        new_available = bool(new) and 0 <= self.available_ns(new[0]) <= self.now_ns
-        old_available = bool(old) and 0 <= self.available_ns(old[0]) <= self.now_ns
+        # Recheck when a Pod that is waiting out minReadySeconds becomes available.
+        next_check_ns = next((time_ns for time_ns in map(self.available_ns, alive) if time_ns > self.now_ns), 0)
+        new_available = bool(new) and self.is_available(new[0])
+        old_available = bool(old) and self.is_available(old[0])
         old_key = key_of(old[0]) if old else ""
         if self.has_surge:
             if not old:
@@ -391,10 +412,11 @@ class _Sync:
         if not max_surge and not max_unavailable:
             max_unavailable = 1
         forced, candidates = list(state.by_rolling[FORCED]), list(state.by_rolling[CANDIDATE])
-        if not max_surge:
+        if not max_surge:  # delete old Pods; a later sync creates the new ones
             allowed_count = max(max_unavailable - len(state.by_rolling[UNAVAILABLE]) - len(forced), 0)
             nodes = forced + candidates[:allowed_count]
             return [], [state.node_states[node].old_pod for node in nodes][:BURST_REPLICAS]
+        # With a surge, create the new Pods first, and delete only the old Pods that are no longer needed.
         allowed_count = max(max_surge - len(state.by_rolling[SURGED]), 0)
         misplaced = list(state.by_rolling[MISPLACED])
         excess_available = max(available + len(misplaced) - desired, 0)
@@ -404,6 +426,10 @@ class _Sync:
     def is_updated(self, pod: Object) -> bool:
         """Whether a Pod has the current revision hash."""
         return (pod["metadata"].get("labels") or {}).get(POD_LABEL) == self.hash
+
+    def is_available(self, pod: Object) -> bool:
+        """Whether a Pod has been ready for minReadySeconds."""
+        return 0 <= self.available_ns(pod) <= self.now_ns
 
     def available_ns(self, pod: Object) -> int:
         """Return when a Pod became or will become available, or -1 if it is not ready."""
@@ -423,11 +449,8 @@ class _Sync:
 
         if nodes:
             requests = [create("pods", self.namespace, self.template.pod_for(node)) for node in nodes]
-            actions.append(
-                RequestBatch(
-                    requests, None, self.failure_callback("Create", "creating"), after, event=self.success_event("Create", "Created")
-                )
-            )
+            on_failure = self.failure_callback("Create", "creating")
+            actions.append(RequestBatch(requests, on_failure=on_failure, after=after, event=self.success_event("Create", "Created")))
         if keys_to_delete:
             deletes: list[Request] = []
             for key in keys_to_delete:
@@ -435,11 +458,8 @@ class _Sync:
                 pod = self.view.get("pods", key)
                 options = {"preconditions": {"uid": pod["metadata"]["uid"]}} if pod is not None else {}
                 deletes.append(delete("pods", namespace, name, **options))
-            actions.append(
-                RequestBatch(
-                    deletes, None, self.failure_callback("Delete", "deleting"), after, event=self.success_event("Delete", "Deleted")
-                )
-            )
+            on_failure = self.failure_callback("Delete", "deleting")
+            actions.append(RequestBatch(deletes, on_failure=on_failure, after=after, event=self.success_event("Delete", "Deleted")))
         return actions
 
     def success_event(self, verb: str, past_tense: str) -> RecordEvent:
@@ -475,6 +495,11 @@ class _Sync:
         return [delete(REVISIONS, self.namespace, revision["metadata"]["name"]) for revision in unused[:surplus]]
 
 
+def _existing_pods(view: View, keys: Iterable[str]) -> list[Object]:
+    """Return the Pods with these keys that are in the informer cache."""
+    return [pod for key in keys if (pod := view.get("pods", key)) is not None]
+
+
 def _phase(pod: Object) -> str:
     phase: str = (pod.get("status") or {}).get("phase", "")
     return phase
@@ -493,7 +518,10 @@ def _oldest_bound_first(pod: Object) -> tuple[bool, int, str]:
 
 def _resolve_int_or_percent(value: Any, total: int) -> int:
     """Resolve an IntOrString: return an int unchanged, or a percentage of ``total`` rounded up."""
-    return value if isinstance(value, int) else -(-int(value.rstrip("%")) * total // 100)
+    if isinstance(value, int):
+        return value
+    percent = int(value.rstrip("%"))
+    return (percent * total + 99) // 100
 
 
 CONTROLLER = DaemonSetController

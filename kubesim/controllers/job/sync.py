@@ -1,17 +1,19 @@
-"""One sync of a Job: creates and deletes Pods, removes their finalizers and updates the status.
+"""One sync of a Job: decide whether it has succeeded or failed, create or delete its Pods, and count the finished Pods in its status.
 
-The order of writes counts each Pod exactly once, even across a controller crash. First the uids of finished Pods are written to
-``status.uncountedTerminatedPods``, then their finalizers are removed, then the uids move into the counters. The interim condition
-(SuccessCriteriaMet, FailureTarget) is followed by the terminal one (Complete, Failed) only when no Pod is uncounted or terminating.
+A sync does no I/O. It returns *actions*: the API requests and Events that the controller manager then carries out. A ``RequestBatch`` is an
+action whose callbacks return follow-up actions.
 
-A sync does no I/O: it returns *actions*, the API requests and Events that the controller manager then carries out. A ``RequestBatch`` is an
-action whose callbacks return follow-up actions. A Pod is *tracked* while it has the Job's tracking finalizer.
+Each Pod must be counted exactly once, even if the controller crashes. So a Pod has a finalizer (is *tracked*) until it is accounted for,
+which takes three writes: its uid is added to ``status.uncountedTerminatedPods``, its finalizer is removed, and the uid is replaced by an
+increment of ``status.succeeded`` or ``status.failed``.
+
+A Job ends in two stages. It gets an *interim* condition (SuccessCriteriaMet or FailureTarget) as soon as its outcome is decided, and the
+*final* one (Complete or Failed) once no Pod is uncounted or terminating.
 
 Upstream: pkg/controller/job/job_controller.go (syncJob, manageJob, trackJobStatusAndRemoveFinalizers, enactJobFinished).
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, create, delete, patch, update
@@ -41,13 +43,15 @@ from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
 
 RESOURCE = "jobs.batch"
-UNCOUNTED_MAX = 500
+UNCOUNTED_MAX = 500  # a sync stops collecting finished Pods when this many are waiting to be counted
 PODS_PER_SYNC_MAX = 500
 STATUS_ORDER = (
     "conditions", "startTime", "completionTime", "active", "succeeded", "failed", "terminating", "completedIndexes", "failedIndexes",
     "uncountedTerminatedPods", "ready",
 )  # fmt: skip
+OMITTED_IF_EMPTY = ("active", "succeeded", "failed", "completedIndexes", "conditions", "startTime", "completionTime")  # status fields
 BackoffState = tuple[int, int]  # (consecutive Pod failures, finish time in ns of the last failed Pod)
+NO_BACKOFF: BackoffState = (0, 0)
 
 
 def find_true_condition(conditions: Iterable[Object] | None, type_: str) -> Object | None:
@@ -65,6 +69,11 @@ def finished_type(job: Object) -> str:
             name: str = condition["type"]
             return name
     return ""
+
+
+def _attempt_order(pod: Object) -> tuple[int, int]:
+    """Sort key for the failed Pods of one index: by the number of earlier failures, and then by finish time."""
+    return absolute_failure_count(pod), finished_ns(pod)
 
 
 class Sync:
@@ -97,12 +106,13 @@ class Sync:
         self.has_per_index_backoff = self.spec.get("backoffLimitPerIndex") is not None
         self.suspended = bool(self.spec.get("suspend"))
         uncounted = self.status.get("uncountedTerminatedPods") or {}
-        self.uncounted = {field: list(uncounted.get(field) or ()) for field in ("succeeded", "failed")}
+        self.uncounted = {field: list(uncounted.get(field) or ()) for field in ("succeeded", "failed")}  # Pod uids
         # The terminating Pods, and the terminal ones that still have the tracking finalizer.
         self.ended: list[Object] = list(pod_index.ended.values())
+        # The Pod counts for the status. They are adjusted as this sync creates and deletes Pods.
         self.active_count = len(pod_index.active)
-        self.ready = pod_index.ready
-        self.terminating = sum(1 for pod in self.ended if is_terminating(pod))
+        self.ready_count = pod_index.ready
+        self.terminating_count = sum(1 for pod in self.ended if is_terminating(pod))
         self.requeue_ns: int | None = None
         self.interim_condition: Object | None = None  # SuccessCriteriaMet or FailureTarget, once the Job's outcome is decided
         self.needs_flush = False  # whether the status has changed and must be written
@@ -110,11 +120,12 @@ class Sync:
         self.pending_events: list[Action] = []  # Events recorded after those requests
         self.pending_creations = 0  # Pod creations that have not succeeded yet
         self.pods_to_release: list[Object] = []  # the Pods whose finalizer is to be removed
+        self.error: ApiError | None = None
+        # For an Indexed Job only:
         self.succeeded_before: set[int] = set()  # the indexes that were in ``status.completedIndexes`` before this sync
         self.succeeded_indexes: set[int] = set()
         self.failed_indexes: set[int] = set()
         self.last_failed_pods: dict[int, Object] = {}  # index -> its last failed Pod, kept until it is replaced
-        self.error: ApiError | None = None
 
     # -- the sync --
 
@@ -122,32 +133,37 @@ class Sync:
         """Run the sync and return its actions."""
         if "startTime" not in self.status and not self.suspended:
             self.status["startTime"] = self.now
+
+        # Count the finished Pods: those already in the counters, those listed as uncounted, and those seen for the first time.
         new_succeeded = self.new_finished_pods("succeeded", lambda pod: phase_of(pod) == "Succeeded")
         new_failed = self.new_finished_pods("failed", lambda pod: is_failed(pod, self.job))
-        succeeded = self.status.get("succeeded", 0) + len(new_succeeded) + len(self.uncounted["succeeded"])
-        failed = self.status.get("failed", 0) + self.count_failures(new_failed) + len(self.uncounted["failed"])
+        succeeded = self.status.get("succeeded", 0) + len(self.uncounted["succeeded"]) + len(new_succeeded)
+        failed = self.status.get("failed", 0) + len(self.uncounted["failed"]) + self.count_failures(new_failed)
         self.update_backoff(new_succeeded, new_failed)
+
+        # Decide whether the Job is over, and create or delete Pods accordingly.
         self.check_outcome(failed)
         if self.indexed:
             self.sync_indexes()
             succeeded = len(self.succeeded_indexes)
-        old_counts = {field: self.status.get(field) for field in ("active", "ready", "terminating")}
         if self.interim_condition is not None:
             self.delete_active_pods()
         else:
             self.manage_pods(succeeded)
-        counts = {"active": self.active_count, "ready": self.ready, "terminating": self.terminating}
-        # The status omits an ``active`` of zero, but always has the other two counts.
-        if (
-            self.ready != old_counts["ready"]
-            or self.terminating != old_counts["terminating"]
-            or self.active_count != (old_counts["active"] or 0)
-        ):
-            self.needs_flush = True
-        self.status |= counts
+        self.update_pod_counts()
+
         # The actions' callbacks refer to this object, so it must not keep the actions, which would be a reference cycle.
         pod_actions, self.pod_actions = self.pod_actions, []
         return Result([*pod_actions, *self.pending_events, *self.track_status_and_remove_finalizers()], self.requeue_ns)
+
+    def update_pod_counts(self) -> None:
+        """Put the numbers of active, ready and terminating Pods into the status."""
+        status = self.status
+        old_active = status.get("active") or 0  # the status omits an ``active`` of zero, but always has the other two counts
+        old_counts = (old_active, status.get("ready"), status.get("terminating"))
+        if old_counts != (self.active_count, self.ready_count, self.terminating_count):
+            self.needs_flush = True
+        status.update(active=self.active_count, ready=self.ready_count, terminating=self.terminating_count)
 
     def new_finished_pods(self, field: str, predicate: Callable[[Object], bool]) -> list[Object]:
         """Return the finished Pods that satisfy ``predicate`` and are neither counted nor listed in ``uncountedTerminatedPods[field]``."""
@@ -170,15 +186,14 @@ class Sync:
         """Update the back-off state, which counts the failures since the last success."""
         if not succeeded and not failed:
             return
-        count, last_ns = self.backoff
-        times = sorted(finished_ns(pod) for pod in failed)
+        failure_times_ns = [finished_ns(pod) for pod in failed]
         if succeeded:
-            success_ns = max(finished_ns(pod) for pod in succeeded)
-            times = [time_ns for time_ns in times if time_ns >= success_ns]
-            count, last_ns = 0, 0
-        if times:
-            count, last_ns = count + len(times), times[-1]
-        self.backoff = (count, last_ns)
+            last_success_ns = max(finished_ns(pod) for pod in succeeded)
+            failure_times_ns = [time_ns for time_ns in failure_times_ns if time_ns >= last_success_ns]
+            self.backoff = NO_BACKOFF
+        if failure_times_ns:
+            earlier_failures, _ = self.backoff
+            self.backoff = (earlier_failures + len(failure_times_ns), max(failure_times_ns))
 
     def check_outcome(self, failed: int) -> None:
         """Set ``interim_condition`` if the Job's outcome was decided earlier, or if the Job has failed now."""
@@ -259,12 +274,7 @@ class Sync:
             index = index_of(pod)
             if index in active or index in self.succeeded_indexes or index in self.failed_indexes or not is_failed(pod, self.job):
                 continue
-            # Keep the Pod with the highest failure count, and among those the one that finished last.
-            existing = kept.get(index)
-            if existing is None or (absolute_failure_count(existing), finished_ns(existing)) <= (
-                absolute_failure_count(pod),
-                finished_ns(pod),
-            ):
+            if index not in kept or _attempt_order(pod) >= _attempt_order(kept[index]):
                 kept[index] = pod
         return kept
 
@@ -275,12 +285,10 @@ class Sync:
     def manage_pods(self, succeeded: int) -> None:
         """Create or delete Pods. Then check whether the Job is complete, or has been suspended or resumed."""
         is_live = not self.job["metadata"].get("deletionTimestamp")
-        active = self.active_count
         if is_live:
             self.scale(succeeded)
-            active = self.active_count
         has_enough_successes = succeeded > 0 if self.completions is None else succeeded >= self.completions
-        if has_enough_successes and active == 0:
+        if has_enough_successes and self.active_count == 0:
             self.interim_condition = self.new_condition(
                 "SuccessCriteriaMet", "CompletionsReached", "Reached expected number of succeeded pods"
             )
@@ -307,7 +315,7 @@ class Sync:
             self.delete_pods(list(self.pod_index.active.values()), remove_finalizers=True)
             return
         parallelism = self.spec.get("parallelism", 1)
-        if self.completions is None:
+        if self.completions is None:  # a work queue Job: after the first success, the other Pods finish but are not replaced
             desired_active = self.active_count if succeeded else parallelism
         else:
             desired_active = max(min(self.completions - succeeded, parallelism), 0)
@@ -315,15 +323,19 @@ class Sync:
         if surplus:
             self.delete_pods(surplus[:PODS_PER_SYNC_MAX], remove_finalizers=True)
             return
-        missing = desired_active - self.active_count - (self.terminating if replaces_only_failed(self.job) else 0)
+        missing = desired_active - self.active_count
+        if replaces_only_failed(self.job):  # a terminating Pod is not replaced until it has failed
+            missing -= self.terminating_count
         if missing > 0:
             self.create_pods(min(missing, PODS_PER_SYNC_MAX))
 
     def excess_pods(self, at_least: int) -> list[Object]:
         """Choose at least ``at_least`` Pods to delete: those with a duplicate or invalid index, then others in deletion order."""
         excess: list[Object] = []
-        candidates: Sequence[Object] = list(self.pod_index.active.values()) if at_least or self.has_duplicate_or_invalid_index() else ()
-        if self.indexed and candidates:
+        if not at_least and not self.has_duplicate_or_invalid_index():
+            return excess
+        candidates = list(self.pod_index.active.values())
+        if self.indexed:
             by_index: dict[int, list[Object]] = {}
             for pod in candidates:
                 by_index.setdefault(index_of(pod), []).append(pod)
@@ -332,6 +344,7 @@ class Sync:
                 if not 0 <= index < (self.completions or 0):
                     excess += pods
                     continue
+                # Keep one Pod per index. ``pods_to_delete(pods, count, ...)`` returns the ``count`` Pods that are best deleted first.
                 duplicates = pods_to_delete(pods, len(pods) - 1, {}, self.now_ns) if len(pods) > 1 else []
                 excess += duplicates
                 candidates += [pod for pod in pods if not any(pod is other for other in duplicates)]
@@ -346,18 +359,18 @@ class Sync:
 
     def create_pods(self, count: int) -> None:
         """Create Pods, after the back-off of the Job or of each index."""
-        chosen: Sequence[int] = [UNKNOWN] * count  # the completion index of each new Pod; UNKNOWN if the Job is not indexed
+        indexes: Sequence[int] = [UNKNOWN] * count  # the completion index of each new Pod; UNKNOWN if the Job is not indexed
         if not self.has_per_index_backoff:
             wait_ns = backoff_left_ns(*self.backoff, self.now_ns)
             if wait_ns:
                 self.requeue_after(wait_ns)
                 return
         if self.indexed:
-            taken = self.succeeded_indexes | self.pod_index.active_of_index.keys() | self.failed_indexes
+            unavailable_indexes = self.succeeded_indexes | self.pod_index.active_of_index.keys() | self.failed_indexes
             if replaces_only_failed(self.job):
-                taken |= {index_of(pod) for pod in self.ended if is_terminating(pod)}
-            chosen = self.indexes_past_backoff(index_sets.first_missing(taken, count, self.completions or 0))
-        requests = [create("pods", self.namespace, self.build_pod(index)) for index in chosen]
+                unavailable_indexes |= {index_of(pod) for pod in self.ended if is_terminating(pod)}
+            indexes = self.indexes_past_backoff(index_sets.first_missing(unavailable_indexes, count, self.completions or 0))
+        requests = [create("pods", self.namespace, self.build_pod(index)) for index in indexes]
         if not requests:
             return
         self.active_count += len(requests)
@@ -404,8 +417,8 @@ class Sync:
             return
         deletes = [delete("pods", self.namespace, pod["metadata"]["name"]) for pod in pods]
         self.active_count -= len(pods)
-        self.terminating += len(pods)
-        self.ready -= sum(1 for pod in pods if is_ready(pod))
+        self.terminating_count += len(pods)
+        self.ready_count -= sum(1 for pod in pods if is_ready(pod))
 
         def deleted(outcome: Object) -> Sequence[Action]:
             name = outcome["metadata"].get("name") or outcome.get("details", {}).get("name", "")
@@ -441,16 +454,16 @@ class Sync:
 
         They record the Pods as uncounted, remove their finalizers, move their uids into the counters, and finish the Job if it is over.
         """
-        if not (
-            self.needs_flush or self.ended or self.indexed or self.interim_condition or any(self.uncounted.values()) or any(self.backoff)
-        ):
-            return []  # nothing to count or write
-        self.move_to_counters(self.status, ())
+        may_have_pods_to_count = self.ended or self.indexed or any(self.uncounted.values())
+        has_state_to_save = self.needs_flush or self.interim_condition or self.backoff != NO_BACKOFF
+        if not may_have_pods_to_count and not has_state_to_save:
+            return []
+        self.move_to_counters(self.status, removed=())
         self.pods_to_release, reached_limit = self.collect_finished_pods()
         self.status["uncountedTerminatedPods"] = self.uncounted_field()
         final = self.add_interim_condition()
         self.update_index_fields()
-        if self.backoff != (0, 0) or self.needs_flush:
+        if self.backoff != NO_BACKOFF or self.needs_flush:
             self.save_backoff(self.backoff)
         if not self.needs_flush and not self.pods_to_release and final is None:
             return []
@@ -496,7 +509,7 @@ class Sync:
         pods_to_release: list[Object] = []
         newly_succeeded: set[int] = set()
         policy = self.spec.get("podFailurePolicy")
-        failing = self.interim_condition is not None and self.interim_condition["type"] == "FailureTarget"
+        is_job_failing = self.interim_condition is not None and self.interim_condition["type"] == "FailureTarget"
         is_over = self.interim_condition is not None or bool(self.job["metadata"].get("deletionTimestamp"))
         pods = list(self.pod_index.all()) if is_over else self.ended  # active Pods lose their finalizer only when the Job ends
         pods = sorted(pods, key=index_of) if self.indexed else pods
@@ -516,14 +529,11 @@ class Sync:
                 elif uid not in self.uncounted["succeeded"]:
                     self.uncounted["succeeded"].append(uid)
                     self.needs_flush = True
-            elif (
-                (failed or failing)
-                and uid not in self.uncounted["failed"]
-                and self.has_valid_index(pod)
-                and match_failure_policy(policy, pod).counts
-            ):
-                self.uncounted["failed"].append(uid)
-                self.needs_flush = True
+            elif failed or is_job_failing:  # when the Job fails, its unfinished Pods count as failed too
+                is_listed = uid in self.uncounted["failed"]
+                if not is_listed and self.has_valid_index(pod) and match_failure_policy(policy, pod).counts:
+                    self.uncounted["failed"].append(uid)
+                    self.needs_flush = True
             if len(newly_succeeded) + len(self.uncounted["succeeded"]) + len(self.uncounted["failed"]) >= UNCOUNTED_MAX:
                 return pods_to_release, True
         return pods_to_release, False
@@ -532,6 +542,7 @@ class Sync:
         """Whether a Pod's tracking finalizer may be removed."""
         if self.job["metadata"].get("deletionTimestamp") or self.interim_condition is not None or phase_of(pod) == "Succeeded":
             return True
+        # The last failed Pod of an index is kept until it is replaced, because it carries the index's failure count.
         return failed and self.last_failed_pods.get(index_of(pod)) is not pod
 
     def add_interim_condition(self) -> Object | None:
@@ -613,5 +624,9 @@ class Sync:
     @staticmethod
     def canonical_status(status: Object) -> Object:
         """Return the status with its fields in upstream's order, omitting the empty values that upstream omits."""
-        omitted: tuple[Any, ...] = ("active", "succeeded", "failed", "completedIndexes", "conditions", "startTime", "completionTime")
-        return {field: status[field] for field in STATUS_ORDER if status.get(field) is not None and (status[field] or field not in omitted)}
+        canonical = {}
+        for field in STATUS_ORDER:
+            value = status.get(field)
+            if value or (value is not None and field not in OMITTED_IF_EMPTY):
+                canonical[field] = value
+        return canonical

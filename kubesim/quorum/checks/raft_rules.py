@@ -20,7 +20,7 @@ same predecessor and content, which takes one look-up per new entry. ``check_log
 """
 
 from itertools import permutations
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import (
@@ -39,6 +39,8 @@ from kubesim.etcd.raft import (
 )
 from kubesim.quorum.checks.rules import require
 
+UNKNOWN_TERM = -1
+
 
 def has_entry(log: RaftLog | MemoryStorage, index: int, term: int) -> bool:
     """Whether a log has this entry, or a snapshot that covers it."""
@@ -56,6 +58,13 @@ def _has_stale_config(raft: Raft) -> bool:
         return raft.has_unapplied_change()
     except Compacted:
         return True  # it has received a snapshot and has not applied it yet
+
+
+class _Commit(NamedTuple):
+    """What is recorded about a committed entry."""
+
+    entry_term: int  # the term in which the entry was created
+    commit_term: int  # the term of the first member that was seen to commit it
 
 
 class _LastStep:
@@ -78,8 +87,7 @@ class RaftRules:
     def __init__(self) -> None:
         self.members: dict[int, Member] = {}
         self.entries: dict[tuple[int, int], tuple[int, Any]] = {}  # (index, term) -> (the previous entry's term, (type, data))
-        # For the committed entry ``index``, item ``index - 1`` is (the entry's term, the term in which it was seen to be committed).
-        self.committed: list[tuple[int, int]] = []
+        self.committed: list[_Commit] = []  # in log order; Raft's indexes start at 1, so entry ``index`` is item ``index - 1``
         self.leaders: dict[int, int] = {}  # term -> leader
         self.votes: dict[tuple[int, int], int] = {}  # (voter, term) -> candidate
         self.last_index_of_term: dict[int, int] = {}
@@ -96,8 +104,8 @@ class RaftRules:
         log = member.node.raft.log
         self._last_steps[member.member_id] = _LastStep(member.epoch, log.committed)
         self._check_recovered_state(member)
-        if not self.committed:
-            self.committed = [(log.term(index), log.term(index)) for index in range(1, log.committed + 1)]  # the first configuration
+        if not self.committed:  # the first member starts with the entries of the initial configuration already committed
+            self.committed = [_Commit(log.term(index), log.term(index)) for index in range(1, log.committed + 1)]
         self._check_entries(member)
         for other in self.members.values():
             if other.is_running:
@@ -133,13 +141,13 @@ class RaftRules:
         """Check everything that this step can have broken."""
         self.step_count += 1
         previous = self._last_steps[member.member_id]
-        if not member.is_running or member.epoch != previous.epoch:
+        if not member.is_running or member.epoch != previous.epoch:  # it has stopped or restarted during the step
             return
         raft = member.node.raft
         log = raft.log
         log_position = (log.last_index, log.unstable_offset)
         changed = log_position != previous.log_position
-        if changed or log.unstable_entries:
+        if changed or log.unstable_entries:  # "unstable" is etcd's word for not yet durable
             previous.log_position = log_position
             self._check_entries(member)
         if raft.role != previous.role or raft.term != previous.term:
@@ -169,7 +177,7 @@ class RaftRules:
         leader was elected by a quorum that never had the entry and that now rejects the older term.
         """
         index, log, storage = message.index, member.node.raft.log, member.disk.storage
-        term = self.appended.get((message.term, index))
+        term = self.appended.get((message.term, index))  # the acknowledged entry's term; None if this leader has not sent the entry
         is_in_log = log.last_index >= index if term is None else has_entry(log, index, term)
         if message.term < member.node.raft.term and not is_in_log:
             return
@@ -196,20 +204,21 @@ class RaftRules:
         try:
             previous_term = log.term(unstable[0].index - 1)
         except Compacted:
-            previous_term = -1  # unknown
+            previous_term = UNKNOWN_TERM
         for entry in unstable:
+            observed = (previous_term, (entry.type, entry.data))
             first_seen = entries.get((entry.index, entry.term))
             if first_seen is None:
-                entries[entry.index, entry.term] = (previous_term, (entry.type, entry.data))
+                entries[entry.index, entry.term] = observed
                 if entry.index > self.last_index_of_term.get(entry.term, 0):
                     self.last_index_of_term[entry.term] = entry.index
-            elif previous_term != -1:
+            elif previous_term != UNKNOWN_TERM:
                 text = f"{member.name} has entry {entry.index} of term {entry.term} after term {previous_term}"
-                require(first_seen == (previous_term, (entry.type, entry.data)), "S4", f"{text}, which was seen elsewhere as {first_seen}")
+                require(first_seen == observed, "S4", f"{text}, which was seen elsewhere as {first_seen}")
             previous_term = entry.term
 
     def _check_role(self, member: Member) -> None:
-        """Check a member whose role or term has changed: S13, and for a leader also S2, S3 and S7."""
+        """Check a member whose role or term has changed. A leader must be the only one of its term, with a complete log."""
         raft = member.node.raft
         if raft.role in (LEADER, CANDIDATE):
             require(not raft.learner, "S13", f"{member.name} is a learner and a {raft.role}")
@@ -221,12 +230,13 @@ class RaftRules:
         own_last = raft.log.last_index if raft.log.last_term == raft.term else 0
         highest_seen = self.last_index_of_term.get(raft.term, 0)
         require(own_last >= highest_seen, "S3", f"{member.name} leads term {raft.term} and lacks entries of it")
-        # The highest index that was committed in an earlier term, or 0.
-        earlier = next((index for index in range(len(self.committed), 0, -1) if self.committed[index - 1][1] < raft.term), 0)
-        if earlier:
-            term = self.committed[earlier - 1][0]
-            is_in_log = has_entry(raft.log, earlier, term)
-            require(is_in_log, "S7", f"{member.name} leads term {raft.term} without the committed {earlier} ({term})")
+        # The leader must have the last entry that was committed in an earlier term. By log matching, it then has all before it too.
+        for index in range(len(self.committed), 0, -1):
+            entry_term, commit_term = self.committed[index - 1]
+            if commit_term < raft.term:
+                is_in_log = has_entry(raft.log, index, entry_term)
+                require(is_in_log, "S7", f"{member.name} leads term {raft.term} without the committed {index} ({entry_term})")
+                break
 
     def _record_vote(self, member: Member, term: int, candidate: int) -> None:
         """Record a vote, and check that the member has not voted for another candidate in this term (S9)."""
@@ -234,11 +244,10 @@ class RaftRules:
         require(vote == candidate, "S9", f"{member.name} votes for {vote:x} and for {candidate:x} in term {term}")
 
     def _check_commit(self, member: Member, previous: _LastStep) -> None:
-        """Check S1, S12, S8, S5 and S7 after a member's commit index has advanced."""
+        """Check a member whose commit index has advanced: the new entries agree with other commits, and cannot be lost."""
         raft = member.node.raft
         log = raft.log
-        committed = self.committed
-        first = max(previous.commit + 1, log.first_index - 1, 1)
+        first = max(previous.commit + 1, log.first_index - 1, 1)  # the first newly committed index whose term the log still has
         for index in range(first, log.committed + 1):
             try:
                 term = log.term(index)
@@ -250,9 +259,10 @@ class RaftRules:
             require(last_term == raft.term, "S12", f"{member.name} commits {log.committed} of term {last_term} as leader of {raft.term}")
             self._check_durable(member, previous.voters)
         self._check_quorum_log(member)
+        # A leader of a later term may exist already, and must have the newly committed entry.
         for other in self.members.values():
             if other.is_running and other.node.raft.role == LEADER and other.node.raft.term > raft.term:
-                term = committed[log.committed - 1][0]
+                term = self.committed[log.committed - 1].entry_term
                 text = f"{other.name} leads term {other.node.raft.term} without {log.committed}, committed in {raft.term}"
                 require(has_entry(other.node.raft.log, log.committed, term), "S7", text)
 
@@ -260,12 +270,12 @@ class RaftRules:
         """Record that an entry is committed, or check that it agrees with the entry committed at that index (S1)."""
         committed = self.committed
         if index <= len(committed):
-            committed_term = committed[index - 1][0]
+            committed_term = committed[index - 1].entry_term
             text = f"{member.name} commits entry {index} of term {term}, which was committed with term {committed_term}"
             require(committed_term == term, "S1", text)
         else:
             require(index == len(committed) + 1, "S1", f"{member.name} commits {index}, and no member has committed {len(committed) + 1}")
-            committed.append((term, member.node.raft.term))
+            committed.append(_Commit(entry_term=term, commit_term=member.node.raft.term))
 
     def _voters(self, member: Member) -> quorum.Voters:
         config = member.node.raft.tracker.config
@@ -277,7 +287,7 @@ class RaftRules:
         A quorum of the voters before or after this step suffices, since the step may have both committed and applied a membership change.
         """
         index = member.node.raft.log.committed
-        term = self.committed[index - 1][0]
+        term = self.committed[index - 1].entry_term
         durable = {other: has_entry(disk, index, term) for other, disk in self._disks()}
         results = [quorum.vote_result(voters, durable) for voters in (voters_before, self._voters(member))]
         text = f"{member.name} commits {index}, which is durable on {sum(durable.values())} of {len(durable)} only"
@@ -292,7 +302,7 @@ class RaftRules:
         raft = member.node.raft
         if not 0 < index <= len(self.committed) or not raft.tracker.config.incoming or _has_stale_config(raft):
             return  # the member has not yet applied the configuration under which this entry was committed
-        term = self.committed[index - 1][0]
+        term = self.committed[index - 1].entry_term
         # Count this like an election in which the members that lack the entry vote yes.
         missing = {other: True for other, peer in self.members.items() if not has_entry(self._log_of(peer), index, term)}
         if not missing:
@@ -312,8 +322,9 @@ class RaftRules:
         committed = min(other.node.raft.log.committed, len(self.committed))
         log, other_log = self._log_of(member), self._log_of(other)
         last_entry = (log.term(log.last_index), log.last_index)
+        # Raft compares two logs by the (term, index) of their last entries.
         if committed and last_entry >= (other_log.term(other_log.last_index), other_log.last_index):
-            term = self.committed[committed - 1][0]
+            term = self.committed[committed - 1].entry_term
             text = f"{member.name} is as up to date as {other.name} and lacks its committed entry {committed} ({term})"
             require(has_entry(log, committed, term), "S6", text)
 
@@ -325,6 +336,12 @@ class RaftRules:
             require(0 <= progress.match < progress.next, "S13", f"{target:x} matches {progress.match}, next is {progress.next}")
 
 
+class _EntryContent(NamedTuple):
+    term: int
+    type: str
+    data: Any
+
+
 def check_logs(running: list[Member]) -> None:
     """Check S1 to S4 by their definitions, over the whole logs of running members. O(members² · entries)."""
     logs = {member: whole_log(member) for member in running}
@@ -333,21 +350,21 @@ def check_logs(running: list[Member]) -> None:
         raft, other_raft = member.node.raft, other.node.raft
         pair = f"{member.name} and {other.name}"
         shared_indexes = log.keys() & other_log.keys()
-        # The first index at which the entries differ; ``matching`` is the last at which their terms (field 0) are equal.
-        differing = min((index for index in shared_indexes if log[index] != other_log[index]), default=None)
-        if differing is not None:
-            matching = max((index for index in shared_indexes if log[index][0] == other_log[index][0]), default=0)
-            require(differing > matching, "S4", f"the logs of {pair} differ before entry {matching}")
-            require(differing > min(raft.log.committed, other_raft.log.committed), "S1", f"{pair} differ in the committed {differing}")
+        first_difference = min((index for index in shared_indexes if log[index] != other_log[index]), default=None)
+        if first_difference is not None:
+            last_same_term = max((index for index in shared_indexes if log[index].term == other_log[index].term), default=0)
+            require(first_difference > last_same_term, "S4", f"the logs of {pair} differ before entry {last_same_term}")
+            committed_by_both = min(raft.log.committed, other_raft.log.committed)
+            require(first_difference > committed_by_both, "S1", f"{pair} differ in the committed {first_difference}")
         if raft.role == LEADER:
             require(other_raft.role != LEADER or raft.term != other_raft.term, "S2", f"{pair} lead term {raft.term}")
             leader_last = raft.log.last_index if raft.log.last_term == raft.term else 0
-            other_last = max((index for index, entry in other_log.items() if entry[0] == raft.term), default=0)
+            other_last = max((index for index, entry in other_log.items() if entry.term == raft.term), default=0)
             require(leader_last >= other_last, "S3", f"{other.name} has a later entry of {member.name}'s term {raft.term}")
 
 
-def whole_log(member: Member) -> dict[int, tuple[int, str, Any]]:
-    """Return index -> (term, type, data) of all entries that a running member has."""
+def whole_log(member: Member) -> dict[int, _EntryContent]:
+    """Return all entries that a running member has, by index."""
     log = member.node.raft.log
     first = max(log.first_index, member.disk.storage.first_index)
-    return {entry.index: (entry.term, entry.type, entry.data) for entry in log.slice(first, log.last_index + 1)}
+    return {entry.index: _EntryContent(entry.term, entry.type, entry.data) for entry in log.slice(first, log.last_index + 1)}

@@ -1,8 +1,12 @@
 """Runs a kopf operator against a cluster that is served over HTTP, as by the ``kubesim`` pytest fixture.
 
-A test may wait for such an operator by advancing virtual time, or by sleeping in real time while the cluster's clock is paused. The
-operator makes progress either way. A *turn* is one round in which the operator runs until it blocks, and the *gateway* passes its HTTP
-requests to the apiserver.
+A test can wait for the operator in two ways, and the operator must make progress in both:
+
+- If the test advances the cluster's virtual clock, the operator's timers fire on that clock.
+- If the test sleeps in real time, the cluster's clock is paused. ``poll`` then adds the real time that passes to the operator's clock.
+
+The base class ``KopfOperator`` provides ``runtime``, which runs the operator's threads and event loop, and ``gateway``, the HTTP server
+that passes the operator's requests to the apiserver.
 """
 
 import asyncio
@@ -30,10 +34,12 @@ POLL_NS = 10 * MILLISECOND
 # time stays deterministic.
 GRACE_NS = 100 * MILLISECOND
 # A handler that uses at most STALL_CPU_SECONDS of CPU in STALL_SECONDS of real time is waiting for something outside the cluster.
-STALL_SECONDS, STALL_CPU_SECONDS = 0.5, 0.01
-# This many consecutive timers under a second fire on time. The delays of the next ones are multiplied by 2, 4, 8 and so on.
-EXACT_SHORT_TIMERS = 100
-SHORT_TIMER_NS_MAX = 60 * SECOND
+STALL_SECONDS = 0.5
+STALL_CPU_SECONDS = 0.01
+# The limits of ``_ShortTimerThrottle``.
+EXACT_SHORT_TIMERS = 100  # how many short timers in a row fire on time
+SHORT_TIMER_NS_MAX = 60 * SECOND  # the longest delay to which a short timer is stretched
+DOUBLINGS_MAX = 32
 
 
 class ServedKopf(KopfOperator):
@@ -54,9 +60,10 @@ class ServedKopf(KopfOperator):
             self.gateway.serve = self._serve_in_server_loop
         self.is_stopping = False
         self.error: OperatorError | None = None
-        self._last_poll = time.monotonic_ns(), self.kernel.now_ns  # (real time, cluster time)
+        self._last_poll_real_ns = time.monotonic_ns()
+        self._last_poll_cluster_ns = self.kernel.now_ns
         self._paused_ns = 0  # the real time for which the cluster's clock has been paused
-        self._short_timers = _ShortTimers()
+        self._short_timers = _ShortTimerThrottle()
         self._last_activity = time.monotonic(), time.process_time()  # (real seconds, CPU seconds)
 
     def _new_runtime(self) -> KopfRuntime:
@@ -69,11 +76,12 @@ class ServedKopf(KopfOperator):
     def _settings(self) -> kopf.OperatorSettings:
         settings = super()._settings()
         settings.posting.enabled = False
+        # Shorten kopf's delays (in seconds), so that a test that waits in real time does not wait long.
         settings.networking.error_backoffs = settings.queueing.error_delays = BACKOFFS
-        settings.queueing._batch_window = settings.watching.reconnect_backoff = BACKOFFS[0]
+        settings.queueing._batch_window = settings.watching.reconnect_backoff = 0.01
         settings.queueing.idle_timeout = 1.0
-        settings.execution.default_backoff = BACKOFFS[2]
-        settings.persistence.consistency_timeout = BACKOFFS[-1]
+        settings.execution.default_backoff = 0.05
+        settings.persistence.consistency_timeout = 0.2
         return settings
 
     async def _serve_in_server_loop(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -93,7 +101,7 @@ class ServedKopf(KopfOperator):
 
     def poll(self) -> None:
         """Keep the operator's timers and real sockets running while the cluster's clock is paused. This reschedules itself."""
-        if self not in self.supervisor.controllers.values():
+        if self not in self.supervisor.controllers.values():  # the operator has been removed
             return
         self._server_loop.call_later(POLL_NS / SECOND, self.poll)
         if isinstance(self._driver, Stepped):
@@ -103,17 +111,22 @@ class ServedKopf(KopfOperator):
 
     def _add_paused_time(self) -> None:
         """Advance the operator's clock by the real time since the last poll, if the cluster's clock has been paused long enough."""
-        last_real_ns, last_cluster_ns = self._last_poll
-        real_ns, cluster_ns = self._last_poll = time.monotonic_ns(), self.kernel.now_ns
-        moved_ns = cluster_ns - last_cluster_ns
-        behind_ns = real_ns - last_real_ns - moved_ns
-        if moved_ns < POLL_NS:
-            self._paused_ns += min(behind_ns, POLL_NS)  # capped, so that one slow request does not look like a long pause
+        real_ns, cluster_ns = time.monotonic_ns(), self.kernel.now_ns
+        real_elapsed_ns = real_ns - self._last_poll_real_ns
+        cluster_elapsed_ns = cluster_ns - self._last_poll_cluster_ns
+        self._last_poll_real_ns = real_ns
+        self._last_poll_cluster_ns = cluster_ns
+
+        lag_ns = real_elapsed_ns - cluster_elapsed_ns  # how far the cluster's clock has fallen behind real time
+        is_cluster_paused = cluster_elapsed_ns < POLL_NS
+        if is_cluster_paused:
+            self._paused_ns += min(lag_ns, POLL_NS)  # capped, so that one slow request does not look like a long pause
         else:
             self._paused_ns = 0
         if self._paused_ns > GRACE_NS:
-            self._clock_lead_ns += max(behind_ns, 0) // MICROSECOND * MICROSECOND
-            self._short_timers = _ShortTimers()
+            # ``_clock_lead_ns`` is how far the operator's clock is ahead of the cluster's. It grows by whole microseconds.
+            self._clock_lead_ns += max(lag_ns, 0) // MICROSECOND * MICROSECOND
+            self._short_timers = _ShortTimerThrottle()  # timers that run in real time need no throttling
 
     def has_started(self, deadline: float) -> bool:
         """Whether the startup handlers have succeeded. Raises OperatorError if they failed, or after a ``time.monotonic`` deadline."""
@@ -136,13 +149,13 @@ class ServedKopf(KopfOperator):
         if not self.is_stopping:
             self.is_stopping = True
             runtime.loop.call_soon_threadsafe(runtime.stopping.set)
-        gateway.release()
+        gateway.release()  # serves the operator's pending requests
         if not self.run_round(runtime) or runtime.exit is not None or time.monotonic() > deadline:
             self.kill()
             return True
         if not self.is_in_lockstep:
             self._clock_lead_ns += POLL_NS
-        elif not gateway.waiting:
+        elif not gateway.waiting:  # no request is pending, so only a timer can wake the operator
             runtime.skip_to_next_timer()
         return False
 
@@ -150,6 +163,7 @@ class ServedKopf(KopfOperator):
     def waits_in_real_time(self) -> bool:
         """Whether the operator may need real time to make progress, so that advancing the cluster's clock is not enough."""
         threads = [] if self.runtime is None else self.runtime.threads
+        # A thread is "detached" while it waits in real time and the scheduler has stopped waiting for it.
         return not self.is_in_lockstep or any(each.is_detached and each.is_running for each in threads)
 
     def turn(self) -> None:
@@ -158,7 +172,7 @@ class ServedKopf(KopfOperator):
         try:
             if not self.is_stopping:
                 super().turn()
-        except OperatorError as error:  # the server's own loop may be running this turn, so ``check`` raises it for the test
+        except OperatorError as error:  # raising here might only reach the server's event loop, and not the test
             self.error = error
 
     def check(self) -> None:
@@ -189,29 +203,41 @@ def _in_loop(loop: asyncio.AbstractEventLoop, work: Any) -> Awaitable[Any]:
     return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))
 
 
-class _ShortTimers:
-    """Slows down a long chain of timers under a second: a handler that always fails would be retried 72,000 times in a virtual hour."""
+class _ShortTimerThrottle:
+    """Slows down an endless chain of short timers (under a second), in which each timer is set before or when the previous one fires.
+
+    Without this, a handler that always fails would be retried 72,000 times in a virtual hour. The first EXACT_SHORT_TIMERS timers of a
+    chain fire on time. The delays of the following ones are multiplied by 2, 4, 8 and so on.
+    """
 
     def __init__(self) -> None:
-        self._fire_times_ns: dict[tuple[int, int], int] = {}  # (due time, number among the timers due then) -> when it fires
+        # Timers have no IDs, so each is identified by (its due time, its number among the timers with that due time).
+        self._fire_times_ns: dict[tuple[int, int], int] = {}  # timer -> when it really fires
         self._chain_length = 0  # the number of distinct times at which the current chain has set timers
         self._last_ns = 0  # when the last short timer was set
         self._end_ns = 0  # when the last short timer fires; the chain ends if no new one is set by then
 
-    def delayed(self, timers: list[int], now_ns: int) -> list[int]:
-        """Return when each of ``timers`` is to fire. A timer keeps the time that it was first given."""
-        keys = [(due_ns, number) for due_ns, count in Counter(timers).items() for number in range(count)]
-        self._fire_times_ns = {key: self._fire_times_ns.get(key) or self._fire_time_ns(key[0], now_ns) for key in keys}
-        return [*self._fire_times_ns.values()]
+    def delayed(self, due_times_ns: list[int], now_ns: int) -> list[int]:
+        """Given the due times of all pending timers, return when they are to fire. A timer keeps the time that it was first given."""
+        fire_times_ns = {}
+        for due_ns, count in Counter(due_times_ns).items():
+            for number in range(count):
+                timer = (due_ns, number)
+                fire_times_ns[timer] = self._fire_times_ns.get(timer) or self._fire_time_ns(due_ns, now_ns)
+        self._fire_times_ns = fire_times_ns
+        return list(fire_times_ns.values())
 
     def _fire_time_ns(self, due_ns: int, now_ns: int) -> int:
-        if due_ns - now_ns >= SECOND - MILLISECOND:
+        """Return when a newly set timer is to fire. If it is short, add it to the chain."""
+        delay_ns = due_ns - now_ns
+        if delay_ns >= SECOND - MILLISECOND:
             return due_ns
         if now_ns > self._end_ns:
             self._chain_length = 0
         elif now_ns != self._last_ns:
             self._chain_length += 1
-        doublings = min(max(self._chain_length - EXACT_SHORT_TIMERS, 0), 32)
-        due_ns = now_ns + min((due_ns - now_ns) << doublings, SHORT_TIMER_NS_MAX)
-        self._last_ns, self._end_ns = now_ns, max(self._end_ns, due_ns)
-        return due_ns
+        doublings = min(max(self._chain_length - EXACT_SHORT_TIMERS, 0), DOUBLINGS_MAX)
+        fire_ns = now_ns + min(delay_ns << doublings, SHORT_TIMER_NS_MAX)
+        self._last_ns = now_ns
+        self._end_ns = max(self._end_ns, fire_ns)
+        return fire_ns

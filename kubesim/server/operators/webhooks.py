@@ -3,8 +3,8 @@
 The calls use TLS and HTTP, but over a socket pair and on the operator's event loop. They therefore take no virtual time, need no DNS
 lookup, and cannot reach another test's operator on the same port.
 
-The operator runs only when the simulation gives it a *round*, which lasts until the operator is idle or waits for the cluster. Its own API
-requests go through its *gateway*, an HTTP server for the cluster's API that also runs only on demand.
+The operator does not run by itself: ``run_round`` runs it until it blocks. Its *gateway*, the HTTP server that serves its API requests,
+also runs only on demand. So a synchronous webhook call must run both in turn, because the webhook's handler may call the API.
 """
 
 import asyncio
@@ -45,54 +45,65 @@ class OperatorWebhooks(OutboundInterceptor):
             return None
         ports = [urlsplit(request.url).port or 443]
         if request.service is not None:
-            namespace, name, service_port = request.service[:3]
-            service = self._server.peek("services", namespace, name) or {"spec": {}}
+            namespace, name, service_port = request.service
+            service = self._server.peek("services", namespace, name) or {"spec": {}}  # reads the store directly
             ports = [each.get("targetPort") for each in service["spec"].get("ports", ()) if each["port"] == service_port]
         return next((port for port in ports if port in runtime.listeners), None)
 
     def ask(self, request: OutboundRequest) -> Reply | None:
         """Send ``request``, run the operator until it has replied, and return the reply.
 
-        Return None if waiting here would keep the operator's own requests from being served. The caller must then use ``ask_later``.
+        Return None if the call cannot be made synchronously. The caller must then use ``ask_later``.
         """
-        port, operator = self._operator_port(request), self._operator
-        if port is None or operator.runtime is None:
+        port = self._operator_port(request)
+        runtime = self._operator.runtime
+        if port is None or runtime is None:
             return self.others.ask(request)
-        # Waiting is impossible if the operator or its gateway is running already, or if the gateway is handling a request of an operator
-        # that is not in lockstep, which means that the cluster's clock does not wait for it.
-        if (
-            operator.runtime.is_in_round
-            or operator.gateway.loop.is_running()
-            or (operator.gateway.app.is_handling and not operator.is_in_lockstep)
-        ):
+        if self._would_block_operator(runtime):
             return None
-        runtime = operator.runtime
+        return self._send_and_wait(runtime, request, port)
+
+    def _would_block_operator(self, runtime: KopfRuntime) -> bool:
+        """Return whether waiting for a reply now would keep the operator, or its own API requests, from running."""
+        gateway = self._operator.gateway
+        if runtime.is_in_round or gateway.loop.is_running():  # neither can be entered a second time
+            return True
+        # Unless the operator is in lockstep with the simulation, its requests are served by the server's loop, which waiting would block.
+        return gateway.app.is_handling and not self._operator.is_in_lockstep
+
+    def _send_and_wait(self, runtime: KopfRuntime, request: OutboundRequest, port: int) -> Reply:
+        """Send ``request``, and run the gateway and the operator in turn until the reply arrives. Without one, report a timeout."""
+        operator = self._operator
         replies: list[Reply] = []
-        end_ns = runtime.clock.now_ns() + request.timeout_ns
+        deadline_ns = runtime.clock.now_ns() + request.timeout_ns
         self._send(runtime, request, port, replies.append)
-        # Alternate between the gateway and the operator. Give up if the operator restarts, exits, hangs or is paused, or on a timeout.
-        while not replies and operator.runtime is runtime and operator.gateway.is_open and runtime.exit is None:
-            operator.gateway.release()  # serves the operator's waiting API requests
+        while not replies:
+            if operator.runtime is not runtime or not operator.gateway.is_open or runtime.exit is not None:
+                break  # the operator has restarted or exited
+            operator.gateway.release()  # serves the operator's pending API requests
             if not operator.run_round(runtime) or runtime.main.is_running or runtime.is_suspended:
-                break
-            if not replies and not operator.gateway.waiting:
-                if runtime.clock.now_ns() >= end_ns:
+                break  # the operator has failed, is stuck in a blocking call, or is paused
+            if not replies and not operator.gateway.waiting:  # no API request is pending, so the handler must be waiting for a timer
+                if runtime.clock.now_ns() >= deadline_ns:
                     break
-                runtime.skip_to_next_timer(end_ns)
+                runtime.skip_to_next_timer(deadline_ns)
         return replies[0] if replies else Reply(failure=DEADLINE)
 
     def ask_later(self, request: OutboundRequest, done: Done) -> None:
         """Send ``request`` without waiting. ``done`` gets the reply, or a failure once the request's timeout has passed."""
-        port, operator = self._operator_port(request), self._operator
+        operator = self._operator
+        port = self._operator_port(request)
         if port is None or operator.runtime is None:
             self.others.ask_later(request, done)
             return
-        pending = [done]  # emptied by the reply or the timeout, whichever comes first, so that ``done`` is called once
+        is_finished = False
 
         def finish(reply: Reply) -> None:
-            if pending:
+            nonlocal is_finished
+            if not is_finished:  # only the first of the reply and the timeout counts
+                is_finished = True
                 operator.kernel.cancel(timer)
-                pending.pop()(reply)
+                done(reply)
                 operator.wakeup.set()
 
         # The timeout is a timer of the simulation, because the operator's loop runs no timers while a handler blocks it.
@@ -100,9 +111,12 @@ class OperatorWebhooks(OutboundInterceptor):
         self._send(operator.runtime, request, port, lambda reply: operator.gateway.loop.call_soon_threadsafe(finish, reply))
 
     def _send(self, runtime: KopfRuntime, request: OutboundRequest, port: int, done: Done) -> None:
+        """Start the HTTP call as a task on the operator's event loop. It makes progress whenever the operator runs."""
         async def call() -> None:
             dial = partial(_connect, runtime.loop, port)
-            done(await post(request, lambda: prepare(request, ("", port), dial, checks_time=False)))
+            address = ("", port)  # the empty host stands for the operator; see ``_connect``
+            reply = await post(request, lambda: prepare(request, address, dial, checks_time=False))
+            done(reply)
 
         runtime.loop.call_soon_threadsafe(lambda: runtime.loop.spawn(call()))
         self._operator.wakeup.set()
@@ -111,11 +125,12 @@ class OperatorWebhooks(OutboundInterceptor):
 async def _connect(
     loop: ProcessLoop, operator_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None
 ) -> Connection:
+    """Connect to the operator's server on ``port`` through a socket pair. ``context`` and ``name`` are the client's TLS settings."""
     if host or port != operator_port:
         raise DialRefused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
     client_socket, server_socket = socket.socketpair()
     factory, server_context = loop.runtime.listeners[port]
     accepted = loop.spawn(loop.connect_accepted_socket(factory, server_socket, ssl=server_context))
-    # Mark the exception as retrieved. The client side reports a failed handshake.
+    # The client side reports a failed handshake. Retrieve the server side's exception, so that asyncio does not log it as well.
     accepted.add_done_callback(lambda task: task.cancelled() or task.exception())
     return await asyncio.open_connection(sock=client_socket, ssl=context, server_hostname=name)
