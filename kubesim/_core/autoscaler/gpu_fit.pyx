@@ -30,22 +30,22 @@ cdef class GpuFitChecker:
 
         The moves in the table's undo log are counted. So is each of ``tentative_pods`` (which may be None), on its ``tentative_row``.
         """
-        cdef int64_t need = self.gpus.need(pod.info)
-        if not need:
+        cdef int64_t request = self.gpus.need(pod.info)
+        if not request:
             return True
         cdef dict pods_on_row = self.gpus.pods[row]
-        cdef Py_ssize_t count = self.gpus.compute_free(row, pods_on_row.values(), None)  # the number of GPUs on the row
+        cdef Py_ssize_t gpu_count = self.gpus.compute_free(row, pods_on_row.values(), excluded=None)
         cdef int64_t *free = &self.gpus.scratch_G[0]  # the free part of each GPU, which ``compute_free`` has written there
         cdef PodBase other
-        if not count:
+        if not gpu_count:
             return False
         for other in self.log.arrivals.get(row, ()):
             if other.uid not in pods_on_row:  # otherwise the move was applied in full, and is counted already
-                subtract_pod(self, free, count, other)
+                subtract_pod(self, free, gpu_count, other)
         for other in tentative_pods or ():
             if other.tentative_row == row:
-                subtract_pod(self, free, count, other)
-        return largest_need(free, count) >= need  # ``largest_need`` is the largest request that still fits
+                subtract_pod(self, free, gpu_count, other)
+        return largest_need(free, gpu_count) >= request
 
 
 cdef inline int subtract_pod(GpuFitChecker checker, int64_t *free, Py_ssize_t count, PodBase pod) except -1:

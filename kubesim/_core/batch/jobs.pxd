@@ -25,15 +25,15 @@ cdef class Jobs:
     cdef const int64_t[::1] work_ns_J      # how long the job runs, up to its time limit
     cdef const int64_t[::1] estimate_ns_J  # how long backfilling expects it to run; at least 1
     cdef const uint8_t[::1] gang_J         # whether its Pods must start together
-    cdef const uint8_t[::1] ends_J         # whether it will end once it runs
+    cdef const uint8_t[::1] will_end_J     # whether it will end once it runs
     cdef uint8_t[::1] state_P              # this and the next four arrays describe a unit, at the index of its first Pod
     cdef int32_t[::1] bound_P              # how many of its Pods have a node
     cdef int64_t[::1] started_ns_P         # when its current run started
     cdef int64_t[::1] left_ns_P            # the work left at the start of its current or next run, with the cost of resuming
-    cdef int64_t[::1] saved_ns_P           # its progress at its last suspension
+    cdef int64_t[::1] saved_progress_ns_P  # its progress at its last suspension
     cdef int32_t[::1] queued_J             # the number of the job's units that are WAITING or SUBMITTED
     cdef int32_t[::1] active_J             # the number of the job's units that are SUBMITTED or RUNNING
-    cdef int64_t[::1] cursor_J             # where the search for the job's queued units starts; none before it is queued
+    cdef int64_t[::1] search_start_J       # where the search for the job's queued units starts; none before it is queued
     cdef Py_ssize_t queued_count           # the number of queued units of all jobs
     cdef readonly Py_ssize_t ending_count  # the number of running units that will end
 

@@ -12,7 +12,7 @@ class Jobs:
         priority_J: NDArray[np.int64],
         work_ns_J: NDArray[np.int64],
         estimate_ns_J: NDArray[np.int64],
-        ends_J: NDArray[np.bool_],
+        will_end_J: NDArray[np.bool_],
     ) -> None: ...
     @property
     def ending_count(self) -> int: ...

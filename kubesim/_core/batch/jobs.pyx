@@ -2,7 +2,7 @@
 
 A *unit* is a set of Pods that must start together: all Pods of a gang job, or a single Pod of any other job. It is identified by the index
 of its first Pod. A unit is WAITING in the queue, then SUBMITTED to the scheduler, and then RUNNING. The queue may suspend a running unit,
-which keeps its progress but needs extra time to resume. jobs.pxd describes each array.
+which keeps its progress but needs extra time to resume.
 
 The suffix of an array's name gives its length: J jobs, P Pods, Q the jobs that a caller selects.
 """
@@ -18,26 +18,34 @@ ENDLESS_NS = ENDLESS
 
 @cython.final
 cdef class Jobs:
-    """Per-job and per-unit arrays. Times are nanoseconds on the trace's clock. ``ends_J`` is contiguous bool, and the others int64."""
+    """The state of every job and unit. A unit's values are at the index of its first Pod. Times are nanoseconds on the trace's clock.
 
-    def __init__(self, trace, priority_J, work_ns_J, estimate_ns_J, ends_J):
+    Args:
+        trace: The table of recorded jobs.
+        priority_J: Each job's priority. This and the next two arrays are contiguous int64.
+        work_ns_J: How long each job runs, up to its time limit; ``ENDLESS`` if it never ends.
+        estimate_ns_J: How long backfilling expects it to run.
+        will_end_J: Whether it will end once it runs, as contiguous bool.
+    """
+
+    def __init__(self, trace, priority_J, work_ns_J, estimate_ns_J, will_end_J):
         self.first_pod_J = np.ascontiguousarray(trace.first_pod_J, np.int64)
         self.size_J = np.ascontiguousarray(trace.size_J, np.int64)
         self.job_P = np.ascontiguousarray(trace.job_P, np.int64)
         self.gang_J = np.ascontiguousarray(trace.gang_J, np.uint8)
         self.priority_J = priority_J
-        self.done_ns_J = np.array(trace.done_ns_J, np.int64)
+        self.done_ns_J = np.array(trace.done_ns_J, np.int64)  # how long the job had run before the replay began
         self.work_ns_J = work_ns_J
         self.estimate_ns_J = estimate_ns_J
-        self.ends_J = ends_J.view(np.uint8)
+        self.will_end_J = will_end_J.view(np.uint8)
         self.state_P = np.zeros(trace.pod_count, np.uint8)
-        self.bound_P = np.zeros(trace.pod_count, np.int32)
+        self.bound_P = np.zeros(trace.pod_count, np.int32)  # how many Pods of the unit are bound
         self.started_ns_P = np.zeros(trace.pod_count, np.int64)
-        self.left_ns_P = np.repeat(work_ns_J, trace.size_J)
-        self.saved_ns_P = np.zeros(trace.pod_count, np.int64)
-        self.queued_J = np.zeros(trace.job_count, np.int32)
-        self.active_J = np.zeros(trace.job_count, np.int32)
-        self.cursor_J = np.array(trace.first_pod_J, np.int64)
+        self.left_ns_P = np.repeat(work_ns_J, trace.size_J)  # the work left at the start of the unit's current or next run
+        self.saved_progress_ns_P = np.zeros(trace.pod_count, np.int64)
+        self.queued_J = np.zeros(trace.job_count, np.int32)  # the number of units that are WAITING or SUBMITTED
+        self.active_J = np.zeros(trace.job_count, np.int32)  # the number of units that are SUBMITTED or RUNNING
+        self.search_start_J = np.array(trace.first_pod_J, np.int64)  # no unit of the job before this index is queued
 
     cdef Py_ssize_t unit_of(self, Py_ssize_t pod) noexcept:
         cdef Py_ssize_t job = self.job_P[pod]
@@ -49,13 +57,13 @@ cdef class Jobs:
 
     cdef Py_ssize_t next_queued(self, Py_ssize_t job, Py_ssize_t start) noexcept:
         """Return the job's first queued unit whose index is at least ``start``, or -1."""
-        cdef Py_ssize_t unit = max(start, self.cursor_J[job])
+        cdef Py_ssize_t unit = max(start, self.search_start_J[job])
         cdef Py_ssize_t end = self.first_pod_J[job] + self.size_J[job]
         while self.queued_J[job] and unit < end:
             if is_queued(self.state_P[unit]):
                 return unit
-            if unit == self.cursor_J[job]:
-                self.cursor_J[job] += 1
+            if unit == self.search_start_J[job]:
+                self.search_start_J[job] += 1
             unit += 1
         return -1
 
@@ -68,10 +76,10 @@ cdef class Jobs:
         self.queued_J[job] += queued
         self.queued_count += queued
         self.active_J[job] += <int> is_active(state) - <int> is_active(before)
-        if self.ends_J[job]:
+        if self.will_end_J[job]:  # ``ending_count`` is the number of running units that will end
             self.ending_count += <int> (state == RUNNING) - <int> (before == RUNNING)
         if is_queued(state):
-            self.cursor_J[job] = min(self.cursor_J[job], unit)
+            self.search_start_J[job] = min(self.search_start_J[job], unit)
 
     # ---- progress ------------------------------------------------------------------------------------------------------------
 
@@ -82,24 +90,24 @@ cdef class Jobs:
 
     cdef int64_t progress_ns(self, Py_ssize_t unit, int64_t now_ns) noexcept:
         """Return how much work a unit has done. This does not grow while the unit pays the cost of resuming after a suspension."""
-        return max(self.saved_ns_P[unit], self.work_ns_J[self.job_P[unit]] - self.remaining_ns(unit, now_ns))
+        return max(self.saved_progress_ns_P[unit], self.work_ns_J[self.job_P[unit]] - self.remaining_ns(unit, now_ns))
 
     cdef bint save_progress(self, Py_ssize_t unit, int64_t now_ns, int64_t cost_ns) noexcept:
         """Save the progress of a running unit that is about to be suspended. Return whether it grew since the last suspension."""
-        cdef int64_t before_ns = self.saved_ns_P[unit]
-        self.saved_ns_P[unit] = self.progress_ns(unit, now_ns)
+        cdef int64_t before_ns = self.saved_progress_ns_P[unit]
+        self.saved_progress_ns_P[unit] = self.progress_ns(unit, now_ns)
         self.left_ns_P[unit] = self.remaining_ns(unit, now_ns) + cost_ns
-        return self.saved_ns_P[unit] > before_ns
+        return self.saved_progress_ns_P[unit] > before_ns
 
     # ---- inputs for the function that ranks jobs -----------------------------------------------------------------------------
 
     def remaining(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
         """Return the seconds that each job still has to run; infinite if it never ends."""
-        return mean_seconds(self, jobs_Q, now_ns, False)
+        return mean_seconds(self, jobs_Q, now_ns, is_progress=False)
 
     def elapsed(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
         """Return the seconds of work that each job has done, including work from before the replay began."""
-        return mean_seconds(self, jobs_Q, now_ns, True)
+        return mean_seconds(self, jobs_Q, now_ns, is_progress=True)
 
     def running(self, const int64_t[::1] jobs_Q not None):
         """Return, for each job, whether any of its units is submitted or running."""

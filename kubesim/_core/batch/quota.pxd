@@ -12,9 +12,9 @@ cdef class Quota:
     cdef const int64_t[:, ::1] nominal_OK  # each owner's quota
     cdef const int64_t[::1] total_K        # the quota of the whole cohort
     cdef int64_t[:, ::1] left_OK           # each owner's unused quota; negative while the owner borrows
-    cdef int64_t[::1] idle_K               # the unused quota of the whole cohort
-    cdef int64_t[::1] charged_J            # equals ``generation`` for a job that counts against its quota
-    cdef int64_t generation                # incremented to clear ``charged_J`` in O(1)
+    cdef int64_t[::1] total_left_K         # the unused quota of the whole cohort
+    cdef int64_t[::1] charged_generation_J  # equals ``generation`` for a job that counts against its quota
+    cdef int64_t generation                # incremented to clear ``charged_generation_J`` in O(1)
     cdef Py_ssize_t width                  # the number of limited resources
     cdef readonly bint borrowing           # whether owners may borrow
 

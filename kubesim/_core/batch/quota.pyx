@@ -2,7 +2,7 @@
 
 All owners form one *cohort*, as in Kueue: with ``borrowing``, an owner may exceed its quota by using what the others leave unused.
 
-The suffix of an array names its dimensions: J jobs, O owners, K limited resources. quota.pxd describes each field.
+The suffix of an array names its dimensions: J jobs, O owners, K limited resources.
 """
 
 cimport cython
@@ -13,7 +13,18 @@ import numpy as np
 
 @cython.final
 cdef class Quota:
-    """The quotas of all owners. A job is *charged* while the requests of all its Pods count against them. Arrays are contiguous int64."""
+    """The quotas of all owners. A job is *charged* while the requests of all its Pods count against its owner's quota.
+
+    ``left_OK`` is each owner's unused quota, which is negative while the owner borrows, and ``total_left_K`` is the cohort's.
+    All arrays are contiguous int64.
+
+    Args:
+        owner_J: Each job's owner.
+        demand_JK: The summed requests of each job's Pods, or 0 where its owner has no limit.
+        nominal_OK: Each owner's quota without borrowing (Kueue's nominalQuota).
+        total_K: The quota of the whole cohort.
+        borrowing: Whether owners may borrow.
+    """
 
     def __init__(self, owner_J, demand_JK, nominal_OK, total_K, bint borrowing):
         self.owner_J = owner_J
@@ -21,17 +32,17 @@ cdef class Quota:
         self.nominal_OK = nominal_OK
         self.total_K = total_K
         self.borrowing = borrowing
-        self.width = len(total_K)
+        self.width = len(total_K)  # the number of limited resources
         self.left_OK = nominal_OK.copy()
-        self.idle_K = total_K.copy()
-        self.charged_J = np.zeros(len(owner_J), np.int64)
+        self.total_left_K = total_K.copy()
+        self.charged_generation_J = np.zeros(len(owner_J), np.int64)
         self.generation = 1
 
     cdef bint covers(self, const int64_t *demand, Py_ssize_t owner, bint may_borrow) noexcept:
         """Return whether a demand fits in the unused quota. With an owner of -1, only the cohort's quota is checked."""
         cdef Py_ssize_t column
         for column in range(self.width):
-            if demand[column] > self.idle_K[column]:
+            if demand[column] > self.total_left_K[column]:
                 return False
             if demand[column] and owner >= 0 and not may_borrow and demand[column] > self.left_OK[owner, column]:
                 return False
@@ -50,19 +61,19 @@ cdef class Quota:
         return True
 
     cdef bint is_charged(self, Py_ssize_t job) noexcept:
-        return self.charged_J[job] == self.generation
+        return self.charged_generation_J[job] == self.generation
 
     cdef void set_charged(self, Py_ssize_t job, bint is_charged) noexcept:
         """Charge a job to its owner's quota, or remove that charge."""
         cdef int64_t sign = <int> is_charged - <int> self.is_charged(job)  # 1 to charge, -1 to refund, 0 if nothing changes
         cdef Py_ssize_t column
-        self.charged_J[job] = self.generation if is_charged else 0
+        self.charged_generation_J[job] = self.generation if is_charged else 0
         for column in range(self.width):
             self.left_OK[self.owner_J[job], column] -= sign * self.demand_JK[job, column]
-            self.idle_K[column] -= sign * self.demand_JK[job, column]
+            self.total_left_K[column] -= sign * self.demand_JK[job, column]
 
     cdef void reset(self) noexcept:
         """Remove the charges of all jobs."""
-        self.generation += 1  # a job is charged only while its entry in ``charged_J`` equals the generation
+        self.generation += 1  # this invalidates every entry of ``charged_generation_J`` in O(1)
         self.left_OK[:, :] = self.nominal_OK
-        self.idle_K[:] = self.total_K
+        self.total_left_K[:] = self.total_K

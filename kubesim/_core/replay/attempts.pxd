@@ -17,7 +17,7 @@ cdef class Attempt:
     cdef object failure, nominated        # the stored status: the PodScheduled condition as (is an error, message), and the nominated node
     cdef object seen_failure              # the condition that the scheduler has seen
     cdef bint is_seen_bound               # whether the binding has been delivered to the scheduler
-    cdef int outcome                      # the state that its kubelet is about to report
+    cdef int state_to_report              # the state that its kubelet is about to report
 
 
 @cython.final
@@ -35,25 +35,25 @@ cdef class DirectPods:
     cdef EventQueue kernel                  # the simulation's main event queue and clock
     cdef Feed feed                          # creates the Pods when due, has the user's callbacks, and is notified when an attempt ends
     cdef list attempts                      # by number, which is also the uid; None once the scheduler has seen the attempt end
-    cdef dict current                       # index of a Pod in the trace -> its attempt, until that ends
+    cdef dict attempt_by_pod                # index of a Pod in the trace -> its attempt, until that ends
     cdef readonly Py_ssize_t attempt_count
     cdef int64_t[:, ::1] log_FA
     cdef const int64_t[::1] duration_ns_P, deadline_ns_P
-    cdef set endless                        # the Pods that keep running regardless of their duration
+    cdef set endless_pods                   # the Pods that keep running regardless of their duration
     cdef int64_t latency_ns
     cdef Fifo writes                        # the undelivered writes, as three items each: the kind of change, the attempt and a detail
     cdef Py_ssize_t unsent_count, in_transit_count  # the writes that wait for the next batch, and the earlier ones in transit
     cdef Fifo pending_reports               # the attempts whose kubelet has a status to report
     cdef Wakeup send_wakeup, report_wakeup  # schedule ``_send_writes`` and ``_write_reports``
-    cdef EventQueue exits                   # a separate event queue for the times at which Pods complete
+    cdef EventQueue exit_timers             # a separate event queue for the times at which Pods complete
     cdef int64_t next_exit_ns
-    cdef object deliver_call, exits_call, exit_call, end_call  # bound methods, created once
+    cdef object deliver_call, run_exits_call, exit_call, end_call  # bound methods, created once
     cdef public dict node_numbers           # node name -> the number that the log stores
     cdef public SchedulerWatcher watcher
 
     cpdef Attempt attempt(self, str uid)
     cdef int schedule_exit_timer(self, int64_t time_ns) except -1
-    cdef int write(self, int change, Attempt attempt, detail) except -1
+    cdef int queue_write(self, int change, Attempt attempt, detail) except -1
     cdef int grow(self) except -1
     cpdef int write_status(self, Attempt attempt, failure, nominated, int state=*, Py_ssize_t wait_reason=*) except -1
     cdef bint bind(self, PodInfo info, int64_t shared_gpu) except -1

@@ -25,8 +25,8 @@ cdef class Feed:
     # Each job's arrival time, first Pod and number of Pods; each Pod's job and recorded deletion time.
     cdef const int64_t[::1] arrival_ns_J, first_pod_J, size_J, job_P, gone_ns_P
     cdef const uint8_t[::1] gang_J    # whether the job is a gang, whose Pods must all run together
-    cdef int64_t[::1] live_J          # the number of Pods that were submitted and have not finished
-    cdef uint8_t[::1] restarts_J      # whether the Pods of this gang are being ended so that it can be created again
+    cdef int64_t[::1] unfinished_J    # the number of Pods that were submitted and have not finished
+    cdef uint8_t[::1] is_restarting_J  # whether the Pods of this gang are being ended so that it can be created again
     cdef bint has_deletion_times      # whether the trace records when Pods were deleted (``gone_ns_P``)
     cdef object arrive_call           # the bound method ``_arrive``, created only once
 

@@ -1,6 +1,6 @@
 """Type stubs for feed.pyx, which creates the Pods of a trace (a table of recorded jobs) at the jobs' arrival times.
 
-Jobs and Pods are identified by their index in the trace. feed.pxd describes the attributes.
+Jobs and Pods are identified by their index in the trace. feed.pyx has the documentation.
 """
 
 from collections.abc import Callable

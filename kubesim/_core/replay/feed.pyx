@@ -10,14 +10,20 @@ from kubesim._core.kernel.event_queue cimport EventQueue
 
 import numpy as np
 
-cdef int64_t LIFE_NS_MIN = 1_000_000_000  # the minimum lifetime of a Pod whose deletion time the trace records
-cdef int DELETION_PRIORITY = 1           # an event priority: deletions run after the arrivals of the same instant
+cdef int64_t LIFETIME_NS_MIN = 1_000_000_000  # the minimum lifetime of a Pod whose deletion time the trace records
+
+cdef enum:  # event priorities: deletions run after the arrivals of the same instant
+    ARRIVAL_PRIORITY = 0
+    DELETION_PRIORITY = 1
 
 
 cdef class Feed:
-    """Submits the jobs of a trace. ``feed.pxd`` describes the attributes.
+    """Submits the jobs of a trace.
 
-    If ``gate`` is set, an arriving job is passed to it instead, and a batch queue calls ``submit`` or ``release`` when the job may start.
+    A batch queue can delay the creation of Pods by setting two callbacks. ``gate(job)`` then receives each arriving job, and
+    ``requeue(pod)`` each interrupted Pod. The queue calls ``submit`` or ``release`` when they may start.
+
+    ``on_bind``, ``on_unschedulable`` and ``on_end`` are lists of callbacks for the events of single Pods, and ``on_job_end`` for jobs.
 
     Args:
         kernel: The event loop; the trace's time 0 is now.
@@ -27,16 +33,20 @@ cdef class Feed:
     """
 
     def __init__(self, EventQueue kernel not None, trace, create, interrupt):
-        self.kernel, self.trace, self.origin_ns = kernel, trace, kernel.now_ns
+        self.kernel, self.trace = kernel, trace
+        self.origin_ns = kernel.now_ns
         self.create, self.interrupt = create, interrupt
         self.on_bind, self.on_unschedulable, self.on_end, self.on_job_end = [], [], [], []
-        self.arrival_ns_J, self.first_pod_J = integers(trace.arrival_ns_J), integers(trace.first_pod_J)
-        self.size_J, self.job_P = integers(trace.size_J), integers(trace.job_P)
+        self.arrival_ns_J = integers(trace.arrival_ns_J)
+        self.first_pod_J = integers(trace.first_pod_J)
+        self.size_J = integers(trace.size_J)  # the job's number of Pods
+        self.job_P = integers(trace.job_P)
         self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)
-        self.live_J, self.restarts_J = np.zeros(trace.job_count, np.int64), np.zeros(trace.job_count, np.uint8)
+        self.unfinished_J = np.zeros(trace.job_count, np.int64)  # how many of the job's Pods were submitted and have not finished
+        self.is_restarting_J = np.zeros(trace.job_count, np.uint8)
         self.has_deletion_times = trace.gone_ns_P is not None
         if self.has_deletion_times:
-            self.gone_ns_P = integers(trace.gone_ns_P)
+            self.gone_ns_P = integers(trace.gone_ns_P)  # when the Pod was deleted, or NEVER
         self.arrive_call = self._arrive
         self.schedule_next_arrival()
 
@@ -47,7 +57,7 @@ cdef class Feed:
 
     cdef int schedule_next_arrival(self) except -1:
         if self.arrived_count < self.size_J.shape[0]:
-            self.kernel.insert(self.origin_ns + self.arrival_ns_J[self.arrived_count], 0, self.arrive_call, ())
+            self.kernel.insert(self.origin_ns + self.arrival_ns_J[self.arrived_count], ARRIVAL_PRIORITY, self.arrive_call, ())
         return 0
 
     def _arrive(self):
@@ -63,7 +73,7 @@ cdef class Feed:
     cpdef int submit(self, Py_ssize_t job) except -1:
         """Create the Pods of a job. Raises ValueError unless it has arrived and has no Pods."""
         cdef Py_ssize_t pod
-        if not 0 <= job < self.arrived_count or self.live_J[job]:
+        if not 0 <= job < self.arrived_count or self.unfinished_J[job]:
             raise ValueError(f"job {job} has not arrived, or was submitted already")
         self.create_job(job)
         if self.has_deletion_times:
@@ -76,21 +86,21 @@ cdef class Feed:
         cdef Py_ssize_t job = self.job_P[pod]
         if self.gang_J[job]:
             return self.submit(job)
-        if not self.live_J[job]:
-            self.live_J[job] = self.size_J[job]
+        if not self.unfinished_J[job]:
+            self.unfinished_J[job] = self.size_J[job]  # this is the job's first Pod to be released
         self.create(pod)
         return self.schedule_deletion(pod)
 
     cdef int schedule_deletion(self, Py_ssize_t pod) except -1:
         cdef int64_t time_ns
         if self.has_deletion_times and self.gone_ns_P[pod] != NEVER:
-            time_ns = max(self.origin_ns + self.gone_ns_P[pod], self.kernel.now_ns + LIFE_NS_MIN)
+            time_ns = max(self.origin_ns + self.gone_ns_P[pod], self.kernel.now_ns + LIFETIME_NS_MIN)
             self.kernel.insert(time_ns, DELETION_PRIORITY, self.interrupt, (pod, DELETED))
         return 0
 
     cdef int create_job(self, Py_ssize_t job) except -1:
         cdef Py_ssize_t pod
-        self.live_J[job], self.restarts_J[job] = self.size_J[job], False
+        self.unfinished_J[job], self.is_restarting_J[job] = self.size_J[job], False
         for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
             self.create(pod)
         return 0
@@ -108,14 +118,14 @@ cdef class Feed:
             else:
                 self.requeue(pod)
             return 0
-        self.live_J[job] -= 1
-        if not is_final and not self.restarts_J[job]:  # the first Pod of a gang was interrupted, so end the others too
-            self.restarts_J[job] = True
+        self.unfinished_J[job] -= 1
+        if not is_final and not self.is_restarting_J[job]:  # the first Pod of a gang was interrupted, so end the others too
+            self.is_restarting_J[job] = True
             for other in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
                 self.interrupt(other, state if state == PREEMPTED or state == SUSPENDED else EVICTED)
-        if self.live_J[job]:
+        if self.unfinished_J[job]:
             return 0
-        if self.restarts_J[job]:  # the last Pod of an interrupted gang is gone, so the gang can start again
+        if self.is_restarting_J[job]:  # the last Pod of an interrupted gang is gone, so the gang can start again
             if self.requeue is None:
                 return self.create_job(job)
             self.requeue(self.first_pod_J[job])

@@ -12,7 +12,8 @@ cdef class PodInfoFactory:
     cdef const int64_t[:, ::1] requests_PR
     cdef const int64_t[::1] job_P, template_J  # the job of each Pod, and the Pod template of each job
     cdef const uint8_t[::1] gang_J             # whether the Pods of a job must be placed together
-    cdef const int64_t[::1] order_R, column_R  # pairs of a resource's index in the trace and its column in the node table
+    cdef const int64_t[::1] trace_index_R      # each resource's index in the trace
+    cdef const int64_t[::1] column_R           # each resource's column in the node table
     cdef Py_ssize_t last_pod                   # the Pod for which ``last_facts`` was built, or -1
     cdef Facts last_facts
 

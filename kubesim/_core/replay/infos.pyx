@@ -1,7 +1,7 @@
 """Build the scheduler's record of a Pod (``PodInfo``) directly from the arrays of a workload trace, without creating an API object.
 
-Only one Pod of each template is parsed. The other records are copies of it (``derived``) with their own requests and UID. The result
-must equal that of ``PodFactsCache.info`` for the Pod's API object.
+Only one Pod of each template is parsed. The other records are copies of it with their own requests and UID. Each must equal the record
+that parsing the Pod's API object would give.
 
 A Pod is identified by its index in the trace. The suffix of an array's name gives its dimensions: P Pods, J jobs, R resources.
 """
@@ -29,10 +29,15 @@ cdef class PodInfoFactory:
     """
 
     def __init__(self, trace, columns, template_of, source):
-        self.source, self.template_of, self.templates, self.last_pod = source, template_of, {}, -1
-        self.requests_PR, self.job_P, self.template_J = integers(trace.requests_PR), integers(trace.job_P), integers(trace.template_J)
-        self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)
-        self.order_R, self.column_R = map(integers, zip(*columns))
+        self.source = source
+        self.template_of = template_of
+        self.templates = {}  # the index of a Pod template in the trace -> its ``PodInfo``
+        self.last_pod = -1  # the Pod for which the last parsed spec, ``last_facts``, was built
+        self.requests_PR = integers(trace.requests_PR)
+        self.job_P = integers(trace.job_P)
+        self.template_J = integers(trace.template_J)
+        self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)  # whether the job's Pods must be scheduled together
+        self.trace_index_R, self.column_R = map(integers, zip(*columns))
 
     cpdef PodInfo info(self, Py_ssize_t pod, uid):
         """Return a new record. Consecutive Pods of a job with equal requests share their parsed spec (``facts``)."""
@@ -41,10 +46,10 @@ cdef class PodInfoFactory:
         cdef PodInfo template = self.templates.get(self.template_J[job])
         if template is None:
             template = self.templates[self.template_J[job]] = self.template_of(pod)
-            template.counted_as = template.group_key()  # the key under which the node table counts Pods; the copies reuse it
+            template.counted_as = template.group_key()  # the namespace and labels, computed once for all copies
         # Build a new parsed spec unless the previous one is of the same job and has the same requests (8 bytes per resource).
         if self.last_pod < 0 or self.job_P[self.last_pod] != job or memcmp(requests, &self.requests_PR[self.last_pod, 0], 8 * width):
-            demand = new_demand(requests, &self.order_R[0], &self.column_R[0], self.order_R.shape[0])
+            demand = new_demand(requests, &self.trace_index_R[0], &self.column_R[0], self.trace_index_R.shape[0])
             self.last_pod, self.last_facts = pod, template.facts.derived(demand, self.source, pod)
             self.last_facts.group = self.source.group_name(job) if self.gang_J[job] else ""
         return template.derived(self.last_facts, uid, self.source, pod)

@@ -1,10 +1,12 @@
 """Record the scheduler's bindings, failures and evictions in a *direct replay*, which runs a workload trace without an API server.
 
-They are written to ``DirectPods``, the in-memory store that stands in for the API server. Its record of one Pod object, from creation to
-end, is an ``Attempt``. In a simulated cluster, ``ApiPublisher`` sends the same outcomes as API requests.
+They are written to ``DirectPods``, the in-memory store that stands in for the API server. Its record of one Pod object, from creation
+to end, is an ``Attempt``, and ``info`` is the scheduler's record of a Pod. In a simulated cluster, ``ApiPublisher`` sends the same
+outcomes as API requests.
 """
 
 cimport cython
+from libc.stdint cimport int64_t
 
 from kubesim._core.replay.attempts cimport Attempt, DirectPods
 from kubesim._core.replay.feed cimport NEVER, PREEMPTED, SCHEDULER_ERROR, UNSCHEDULABLE
@@ -19,7 +21,7 @@ cdef class DirectPublisher(Publisher):
     """Writes outcomes to ``store``. ``wait_reason(message)`` returns the numeric code of the cause in a failure message."""
 
     cdef DirectPods store
-    cdef public GpuColumns gpus  # of the scheduler's node table
+    cdef public GpuColumns gpus  # the scheduler's record of the GPUs on each node
     cdef object wait_reason
     cdef dict wait_reasons       # caches the code for each value of ``Failure.reasons``
 
@@ -28,24 +30,26 @@ cdef class DirectPublisher(Publisher):
 
     cpdef bint bind_directly(self, PodInfo info) except -1:
         """Bind an assumed Pod; false if it was deleted meanwhile."""
-        # ``info.gpus`` is (indexes of the Pod's GPUs, thousandths of each). If the Pod uses a fraction of a GPU, the store records the
-        # index of that GPU, and otherwise NEVER.
-        cdef bint has_share = info.gpus is not None and self.gpus.share(info) and info.gpus[0]
-        return self.store.bind(info, info.gpus[0][0] if has_share else NEVER)
+        cdef int64_t shared_gpu = NEVER  # the index of the GPU of which the Pod uses a fraction; NEVER (-1) if there is none
+        if info.gpus is not None and self.gpus.share(info):
+            gpu_indexes = info.gpus[0]  # the second item is the thousandths used of each
+            if gpu_indexes:
+                shared_gpu = gpu_indexes[0]
+        return self.store.bind(info, shared_gpu)
 
     cpdef bound(self, PodInfo info, node_name):
         """Do nothing: ``bind_directly`` has already recorded the binding."""
 
     cpdef failed(self, PodInfo info, Failure failure, bint is_queued):
-        """Write the Pod's condition and nominated node, each only if it differs from what the scheduler has last seen."""
-        if not is_queued:
+        """Write the Pod's PodScheduled condition and nominated node, each only if it differs from what the scheduler has last seen."""
+        if not is_queued:  # the Pod was deleted meanwhile
             return
         cdef Attempt attempt = self.store.attempt(info.uid)
         condition = (failure.is_error, failure.message)
         # For ``write_status``, None leaves the condition or the nominated node unchanged.
         nominated = None if failure.nominated == (info.nominated_name() or "") else failure.nominated
         if condition == attempt.seen_failure:
-            self.store.write_status(attempt, None, nominated)
+            self.store.write_status(attempt, failure=None, nominated=nominated)
         else:
             state = SCHEDULER_ERROR if failure.is_error else UNSCHEDULABLE
             self.store.write_status(attempt, condition, nominated, state, self.wait_reason_code(failure))
@@ -60,7 +64,7 @@ cdef class DirectPublisher(Publisher):
 
     cpdef clear_nomination(self, PodInfo info):
         """Remove the nominated node from a Pod's status."""
-        self.store.write_status(self.store.attempt(info.uid), None, "")
+        self.store.write_status(self.store.attempt(info.uid), failure=None, nominated="")
 
     cpdef evict(self, PodInfo preemptor, PodInfo victim, node_name):
         """Record that a Pod was preempted, unless it has ended already."""

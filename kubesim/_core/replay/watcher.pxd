@@ -13,9 +13,9 @@ from kubesim._core.scheduler.queue cimport Queue
 
 @cython.final
 cdef class SchedulerWatcher:
-    cdef object loop                                    # the ``DirectScheduler``
+    cdef object scheduler                               # the ``DirectScheduler``
     cdef EventQueue kernel                              # the simulation's event queue and clock
-    cdef PodInfoFactory infos                           # creates Pod records; None if the Pods were given as API objects
+    cdef PodInfoFactory info_factory                    # creates Pod records; None if the Pods were given as API objects
     cdef Queue queue                                    # the scheduling queue
     cdef Wakeup wakeup                                  # schedules the next run of the scheduler
     cdef Outcomes outcomes                              # handles the results of scheduling cycles, including nominations
@@ -29,6 +29,6 @@ cdef class SchedulerWatcher:
     cdef PodInfo on_created(self, Py_ssize_t pod, uid)
     cdef PodInfo on_status_changed(self, PodInfo info, nominated)
     cdef int on_bound(self, PodInfo info) except -1
-    cdef int started(self, PodInfo info, int64_t seconds) except -1
+    cdef int on_started(self, PodInfo info, int64_t seconds) except -1
     cdef int on_ended(self, PodInfo info, bint is_bound) except -1
     cdef int notify_queue(self, event, PodInfo old, PodInfo new) except -1

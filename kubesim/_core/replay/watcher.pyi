@@ -5,8 +5,8 @@ from kubesim.studies.replay.direct.scheduler import DirectScheduler
 class SchedulerWatcher:
     def __init__(
         self,
-        loop: DirectScheduler,
-        infos: PodInfoFactory | None,
+        scheduler: DirectScheduler,
+        info_factory: PodInfoFactory | None,
         events: tuple[ClusterEvent, ClusterEvent, ClusterEvent],
         plugins_read_objects: bool,
     ) -> None: ...

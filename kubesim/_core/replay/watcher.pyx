@@ -17,25 +17,30 @@ cdef class SchedulerWatcher:
     """Updates the queue and the cache of a ``DirectScheduler``. API objects are built only if something reads them.
 
     Args:
-        loop: The scheduler.
-        infos: Makes the records of Pods; None if they were given as objects.
-        events: POD_ADD, ASSIGNED_POD_ADD and ASSIGNED_POD_DELETE.
+        scheduler: The scheduler.
+        info_factory: Builds each ``PodInfo`` from the trace's arrays; None if the Pods were given as API objects.
+        events: The cluster events POD_ADD, ASSIGNED_POD_ADD and ASSIGNED_POD_DELETE.
         plugins_read_objects: Whether a plugin may read the objects of bound Pods and of events.
     """
 
-    def __init__(self, loop, PodInfoFactory infos, events, bint plugins_read_objects):
-        self.loop, self.infos, self.plugins_read_objects = loop, infos, plugins_read_objects
-        self.kernel, self.queue, self.wakeup, self.outcomes = loop.kernel, loop.queue, loop.wakeup, loop.outcomes
+    def __init__(self, scheduler, PodInfoFactory info_factory, events, bint plugins_read_objects):
+        self.scheduler, self.info_factory, self.plugins_read_objects = scheduler, info_factory, plugins_read_objects
         self.pod_add, self.assigned_add, self.assigned_delete = events
-        self.cache, self.start_log = loop.engine.cache, loop.engine.table.start_log
-        self.gangs, self.gangs_by_name = loop.engine.gangs, loop.engine.gangs.by_name
+        self.kernel = scheduler.kernel  # the simulation's event queue and clock
+        self.queue = scheduler.queue
+        self.wakeup = scheduler.wakeup  # ``set()`` schedules the next run of the scheduler
+        self.outcomes = scheduler.outcomes  # handles the results of scheduling cycles, including nominations
+        self.cache = scheduler.engine.cache
+        self.start_log = scheduler.engine.table.start_log  # lists the nodes (by row number) on which a Pod's start time changed
+        self.gangs = scheduler.engine.gangs
+        self.gangs_by_name = scheduler.engine.gangs.by_name
 
     cdef PodInfo on_created(self, Py_ssize_t pod, uid):
         """Add a new Pod of the trace to the scheduling queue and to its gang, and return its record."""
-        cdef PodInfo info = self.loop.info_of_object(pod, uid) if self.infos is None else self.infos.info(pod, uid)
+        cdef PodInfo info = self.scheduler.info_of_object(pod, uid) if self.info_factory is None else self.info_factory.info(pod, uid)
         if info.facts.group:
             gang = self.gangs_by_name.get((info.namespace, info.facts.group)) or self.gangs.of(info)
-            gang.members[uid] = None
+            gang.members[uid] = None  # the dict is an ordered set
         self.queue.add(info, self.kernel.now_ns)
         self.notify_queue(self.pod_add, None, info)
         self.wakeup.set()
@@ -56,20 +61,20 @@ cdef class SchedulerWatcher:
         """Confirm the binding of an assumed Pod."""
         self.cache.assumed.pop(info.uid, None)
         if self.plugins_read_objects and info._obj is not None:
-            self.loop.record_binding_in_object(info)
+            self.scheduler.record_binding_in_object(info)
         return self.notify_queue(self.assigned_add, None, info)
 
-    cdef int started(self, PodInfo info, int64_t seconds) except -1:
+    cdef int on_started(self, PodInfo info, int64_t seconds) except -1:
         """Record a Pod's start time, in seconds since 1970, and clear its nominated node."""
         info.started, info.nominated = seconds, None
         if self.plugins_read_objects and info._obj is not None:
-            self.loop.record_start_in_object(info)
+            self.scheduler.record_start_in_object(info)
         return self.start_log.append(info.row)
 
     cdef int on_ended(self, PodInfo info, bint is_bound) except -1:
         """Remove a Pod that has finished or was deleted."""
         if not is_bound:
-            self.loop.pending_removed(info)
+            self.scheduler.pending_removed(info)
             return 0
         if info.facts.group:
             key = (info.namespace, info.facts.group)

@@ -16,7 +16,7 @@ cdef class Cache:
     cpdef int assume(self, PodInfo info, node_name) except -1
     cpdef int forget(self, PodInfo info) except -1
     cpdef PodInfo remove(self, uid)
-    cdef int enter(self, PodInfo info) except -1  # store a Pod and count it on its node
-    cdef int leave(self, PodInfo info) except -1  # stop counting a Pod on its node
+    cdef int add_to_node(self, PodInfo info) except -1
+    cdef int remove_from_node(self, PodInfo info) except -1
     cdef int set_object(self, PodInfo cached, obj) except -1
     cdef int replace(self, PodInfo cached, PodInfo new) except -1

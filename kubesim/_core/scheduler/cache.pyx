@@ -45,7 +45,7 @@ cdef class Cache:
             raise AssertionError(f"pod {info.key} ({info.uid}) is in the cache already, it cannot be assumed")
         info.node_name = node_name
         self.assumed[info.uid] = None
-        return self.enter(info)
+        return self.add_to_node(info)
 
     cpdef int forget(self, PodInfo info) except -1:
         """Undo an assumption, unless the watch has confirmed or removed the Pod meanwhile."""
@@ -57,7 +57,7 @@ cdef class Cache:
         """Confirm, move or add a Pod that the watch reports on a node. Raise AssertionError if it was added before."""
         cdef PodInfo cached = self.pods.get(info.uid)
         if cached is None:
-            self.enter(info)
+            self.add_to_node(info)
             return
         if info.uid not in self.assumed:
             raise AssertionError(f"pod {info.key} ({info.uid}) was added twice")
@@ -89,11 +89,15 @@ cdef class Cache:
         if cached is not None:
             if self.assumed:
                 self.assumed.pop(uid, None)
-            self.leave(cached)
+            self.remove_from_node(cached)
         return cached
 
-    cdef int enter(self, PodInfo info) except -1:
-        """Store a Pod and count it on its node. ``residents`` is the fast path for a Pod that only requests resources of a known node."""
+    cdef int add_to_node(self, PodInfo info) except -1:
+        """Store a Pod and count it on its node.
+
+        The compiled ``residents`` does this if the node is known, the Pod has no host ports or volumes, and its requests have been
+        mapped to table columns (``demand``). Otherwise the slower ``table.add_pod`` does.
+        """
         self.pods[info.uid] = info
         row = self.row_of.get(info.node_name)
         if row is None or info.facts.demand is None or has_ports_or_volumes(info):
@@ -101,16 +105,18 @@ cdef class Cache:
             return 0
         return self.residents.enter(info, row)
 
-    cdef int leave(self, PodInfo info) except -1:
+    cdef int remove_from_node(self, PodInfo info) except -1:
         """Stop counting a Pod on its node."""
-        if info.row < 0 or has_ports_or_volumes(info) or not self.residents.rows.alive_N[info.row]:  # a deleted node may free its row
+        # If the node was deleted, its last Pod frees the row, which only ``table.remove_pod`` handles.
+        if info.row < 0 or has_ports_or_volumes(info) or not self.residents.rows.alive_N[info.row]:
             self.table.remove_pod(info)
             return 0
         return self.residents.leave(info)
 
     cdef int set_object(self, PodInfo cached, obj) except -1:
         """Replace a Pod's API object. Tell the node table if its start time, labels or deletion timestamp changed."""
-        old, cached._obj = cached.obj, obj
+        old = cached.obj
+        cached._obj = obj
         before, after = old["metadata"], obj["metadata"]
         if (old.get("status") or NO_STATUS).get("startTime") != (obj.get("status") or NO_STATUS).get("startTime"):
             self.table.start_log.append(cached.row)
@@ -122,8 +128,8 @@ cdef class Cache:
         """Replace a Pod's state. Its requests are accounted again only if its node or its parsed spec (``facts``) changed."""
         if cached.facts is new.facts and cached.node_name == new.node_name:
             return self.set_object(cached, new.obj)
-        self.leave(cached)
-        return self.enter(new)
+        self.remove_from_node(cached)
+        return self.add_to_node(new)
 
     def check(self):
         """Verify that the table holds exactly the known Pods, each on its node. Raises AssertionError."""

@@ -13,16 +13,15 @@ from kubesim._core.scheduler.placement cimport RING_SIZE
 
 import numpy as np
 
-cdef enum:
-    ENTRIES_MAX = 1 << 16
-
-LOG_ENTRIES_MAX = ENTRIES_MAX
+cpdef enum:
+    LOG_ENTRIES_MAX = 1 << 16
 
 
 @cython.final
 cdef class ChangeLog:
     """An append-only log of the numbers of changed rows.
 
+    Positions count all entries ever appended: the log holds those from ``start`` up to ``end``, and ``read_end`` is how far it was read.
     Each reader stores its own position. If that position is before ``start``, entries were dropped and any row may have changed.
     """
 
@@ -33,7 +32,7 @@ cdef class ChangeLog:
         """Add a row. A full log drops all its entries."""
         self.entries.append(row)
         self.end += 1
-        if len(self.entries) > ENTRIES_MAX:
+        if len(self.entries) > LOG_ENTRIES_MAX:
             self.start, self.entries = self.end, []
         return 0
 
@@ -56,6 +55,10 @@ cdef class ChangeLog:
 @cython.final
 cdef class RowChanges:
     """Merges change logs into the logical time (``clock``) at which each row last changed.
+
+    ``changed_at_N`` has these times, or 0 for a row that never changed; ``changed_at`` is its typed view. The linked list starts at the
+    row ``newest``, and ``older_N`` and ``newer_N`` are its links. ``rows`` holds the table's resource amounts, and lists the rows in which
+    they changed in a ring buffer.
 
     Args:
         table: The node table.

@@ -1,4 +1,4 @@
-"""Type stubs for failure.pyx: the result of a scheduling attempt that found no node for a Pod. failure.pxd describes the fields."""
+"""Type stubs for the result of a scheduling attempt that found no node for a Pod. failure.pyx has the documentation."""
 
 from kubesim._core.scheduler.pods import PodInfo
 

@@ -25,14 +25,14 @@ cdef class HintGroups:
 
     cdef object hints_source, claims_of, key_of_claim
     cdef readonly dict groups     # group key -> uid -> Pod
-    cdef readonly dict groups_by_topic  # topic (see ``topics_of``) -> group key -> uid -> Pod
+    cdef readonly dict groups_by_index_key  # a rejecting plugin's name or a claim's key -> group key -> uid -> Pod
     cdef dict hints               # None until they are needed
     cdef tuple claim_hints
     cdef Py_ssize_t devices_feature
 
     def __init__(self, hints, tuple claim_hints not None, claims_of, key_of_claim, Py_ssize_t devices_feature):
         self.hints_source, self.claim_hints, self.claims_of, self.key_of_claim = hints, claim_hints, claims_of, key_of_claim
-        self.devices_feature, self.groups, self.groups_by_topic = devices_feature, {}, {}
+        self.devices_feature, self.groups, self.groups_by_index_key = devices_feature, {}, {}
 
     cdef dict hints_by_scheduler(self):
         if self.hints is None:
@@ -48,9 +48,10 @@ cdef class HintGroups:
         """Return the key of a Pod's group. A Pod with claims is alone in its group, since generated claims are named after their Pod."""
         cdef PodInfo info = queued.info
         cdef bint uses_claims = info.facts.has_claims or info.facts.features & self.devices_feature
-        return info.facts, queued.plugins, info.group_key(), info.uid if uses_claims else ""
+        selector_key = info.group_key()  # the namespace, the labels, and whether the Pod is terminating
+        return info.facts, queued.plugins, selector_key, info.uid if uses_claims else ""
 
-    cpdef tuple topics_of(self, QueuedPod queued):
+    cpdef tuple index_keys_of(self, QueuedPod queued):
         """Return the keys under which a Pod is indexed: the plugins that rejected it, and the keys of its claims."""
         return queued.plugins + tuple(self.claims_of(queued.info)) if queued.info.facts.has_claims else queued.plugins
 
@@ -60,35 +61,36 @@ cdef class HintGroups:
         cdef dict pods = self.groups.get(group)
         if pods is None:
             pods = self.groups[group] = {}
-            for topic in self.topics_of(queued):
-                self.groups_by_topic.setdefault(topic, {})[group] = pods
+            for index_key in self.index_keys_of(queued):
+                self.groups_by_index_key.setdefault(index_key, {})[group] = pods
         pods[queued.info.uid] = queued
         return 0
 
     cpdef int remove(self, QueuedPod queued) except -1:
         """Remove a Pod, and its group if that is now empty."""
         group = self.group_of(queued)
-        cdef dict topic_groups, pods = self.groups[group]
+        cdef dict indexed_groups, pods = self.groups[group]
         del pods[queued.info.uid]
         if not pods:
             del self.groups[group]
-            for topic in self.topics_of(queued):
-                topic_groups = self.groups_by_topic.get(topic)
-                if topic_groups is None:
+            for index_key in self.index_keys_of(queued):
+                indexed_groups = self.groups_by_index_key.get(index_key)
+                if indexed_groups is None:
                     continue
-                was_removed = topic_groups.pop(group, None) is not None
-                if was_removed and not topic_groups:
-                    del self.groups_by_topic[topic]
+                was_removed = indexed_groups.pop(group, None) is not None
+                if was_removed and not indexed_groups:
+                    del self.groups_by_index_key[index_key]
         return 0
 
     cpdef list helped_by(self, tuple event_record):
         """Return the Pods that an event may make schedulable. O(groups examined + Pods returned)."""
         cdef dict pods, candidate_groups = {}
         cdef list found = []
+        event, _, new = event_record
         for hints in self.hints_by_scheduler().values():
-            for plugin, hint in (<dict> hints).get(event_record[0], ()):
-                topic = self.key_of_claim(event_record[2]) if hint in self.claim_hints else plugin
-                candidate_groups.update(self.groups_by_topic.get(topic, ()))
+            for plugin, hint in (<dict> hints).get(event, ()):
+                index_key = self.key_of_claim(new) if hint in self.claim_hints else plugin
+                candidate_groups.update(self.groups_by_index_key.get(index_key, ()))
         for pods in candidate_groups.values():
             if self.may_help(next(iter(pods.values())), event_record):  # one Pod stands for its whole group
                 found.extend(pods.values())
@@ -99,14 +101,16 @@ cdef class HintGroups:
         cdef dict hints = self.hints_by_scheduler().get(queued.info.facts.scheduler_name)
         if hints is None:
             return False
-        for plugin, hint in hints.get(event_record[0], ()):
-            if plugin in queued.plugins and hint(queued.info, event_record[1], event_record[2]):
+        event, old, new = event_record
+        for plugin, hint in hints.get(event, ()):
+            if plugin in queued.plugins and hint(queued.info, old, new):
                 return True
         return False
 
     def check(self, waiting):
         """Verify that exactly these Pods are grouped and can be found. Raises AssertionError."""
         grouped = {queued for pods in self.groups.values() for queued in pods.values()}
-        topics = {(topic, self.group_of(each)) for each in waiting for topic in self.topics_of(each)}
-        if grouped != set(waiting) or topics != {(topic, group) for topic, groups in self.groups_by_topic.items() for group in groups}:
+        index_keys = {(index_key, self.group_of(each)) for each in waiting for index_key in self.index_keys_of(each)}
+        indexed = {(index_key, group) for index_key, groups in self.groups_by_index_key.items() for group in groups}
+        if grouped != set(waiting) or index_keys != indexed:
             raise AssertionError("the hint groups do not hold exactly the waiting Pods")

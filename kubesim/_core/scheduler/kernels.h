@@ -1,4 +1,4 @@
-/* The vectorized loops ("kernels") with which scan.pyx, steps.pyx and resources.pyx filter and score all nodes for one Pod.
+/* The vectorized loops ("kernels") with which the compiled scheduling cycle filters and scores all nodes for one Pod.
  * kernels_body.h has the loops, and is included once for each of two instruction sets. Each array has one row per node, and a row's
  * "total" is the sum of its weighted scores.
  *
@@ -62,7 +62,8 @@ typedef struct {
     int mask_count, needs_ties;      /* needs_ties: find all rows with the best total, not only the first */
 } Search;
 
-/* How a raw score is normalized: weight * floor(outer * ((offset + slope * clamp(round(raw), low, high)) / divisor)) */
+/* The coefficients that turn a plugin's raw score into its weighted, normalized score:
+ * weight * floor(outer * ((offset + slope * clamp(round(raw), low, high)) / divisor)) */
 typedef struct {
     double weight, outer, offset, slope, divisor, low, high;
 } Scale;

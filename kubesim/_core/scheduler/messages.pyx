@@ -1,8 +1,8 @@
 """Build the "0/N nodes are available: ..." message of an unschedulable Pod, for the compiled scheduling cycle.
 
 The input is a ``NodeFits``, whose ``counts[bit]`` is the number of nodes that reject the Pod for the reason with that bit number. Each bit
-below ``TOO_MANY_PODS_BIT`` is a shortage of one requested resource. The first ``REASON_BITS`` counts are the filters' reasons, and the
-next ``REASON_BITS`` are the same reasons as they remain after preemption.
+below ``TOO_MANY_PODS_BIT`` is a shortage of one requested resource. The first ``REASON_BITS`` counts describe the nodes as they are. The
+next ``REASON_BITS`` counts are for the same reasons, but on the nodes as they would be after preemption.
 
 The reference implementations in Python are ``Diagnosis.message`` and ``DefaultPreemption``.
 """
@@ -11,7 +11,7 @@ cimport cython
 
 from kubesim._core.scheduler.fits cimport NO_GPU_BIT, TOO_MANY_PODS_BIT, NO_VICTIMS_BIT, REASON_BITS, NodeFits
 
-cdef enum:  # an index into ``plugin_sets`` is a sum of these
+cdef enum:  # an index into ``rejecting_plugin_sets`` is a sum of these
     FIT_REJECTS = 1
     GPU_REJECTS = 2
 
@@ -25,8 +25,8 @@ cdef class FailureMessages:
         histogram: How many nodes the node rules reject for each reason.
         plugins: The plugins that give these reasons.
         fit: The name of NodeResourcesFit.
-        gpu_devices: The name of GpuDevices.
-        reasons: Three reason strings: no GPU has enough free, the node has no victims, and preemption does not help.
+        gpu_devices: The name of GpuDevices, kubesim's plugin that assigns individual GPUs.
+        reasons: Three reason strings: no GPU has enough free capacity, the node has no victims, and preemption does not help.
     """
 
     def __init__(self, table, dict histogram not None, plugins, str fit, str gpu_devices, tuple reasons not None):
@@ -36,7 +36,8 @@ cdef class FailureMessages:
         self.rule_reasons = tuple(histogram)
         self.counted_rule_reasons = [f"{count} {reason}" for reason, count in histogram.items()]
         # The four possible sets of rejecting plugins: ``plugins`` alone, with NodeResourcesFit, with GpuDevices, and with both.
-        self.plugin_sets = tuple([tuple(sorted((*plugins, *more))) for more in ((), (fit,), (gpu_devices,), (fit, gpu_devices))])
+        additions = ((), (fit,), (gpu_devices,), (fit, gpu_devices))
+        self.rejecting_plugin_sets = tuple([tuple(sorted((*plugins, *added))) for added in additions])
         self.no_gpu, self.no_victims, self.not_helpful = reasons
 
     cdef str filters_message(self, NodeFits fits):
@@ -46,9 +47,9 @@ cdef class FailureMessages:
     cdef str preemption_message(self, NodeFits fits):
         """Return the message that says why preemption helps on no node."""
         cdef list counted_reasons = []
-        cdef Py_ssize_t hopeless_count = self.node_count - fits.resolvable_count()
-        if hopeless_count:
-            counted_reasons.append(f"{hopeless_count} {self.not_helpful}")
+        cdef Py_ssize_t unresolvable_count = self.node_count - fits.resolvable_count()
+        if unresolvable_count:
+            counted_reasons.append(f"{unresolvable_count} {self.not_helpful}")
         if fits.counts[NO_VICTIMS_BIT]:
             counted_reasons.append(f"{fits.counts[NO_VICTIMS_BIT]} {self.no_victims}")
         return self.format_message(fits, REASON_BITS, counted_reasons)
@@ -70,10 +71,10 @@ cdef class FailureMessages:
     cdef tuple plugins(self, NodeFits fits):
         """Return the sorted names of the plugins that reject at least one node."""
         cdef int bit, index = GPU_REJECTS if fits.counts[NO_GPU_BIT] else 0
-        for bit in range(NO_GPU_BIT):
+        for bit in range(NO_GPU_BIT):  # all lower bits are reasons of NodeResourcesFit
             if fits.counts[bit]:
                 index |= FIT_REJECTS
-        return self.plugin_sets[index]
+        return self.rejecting_plugin_sets[index]
 
     cdef str reason(self, NodeFits fits, int bit):
         if bit == NO_GPU_BIT:

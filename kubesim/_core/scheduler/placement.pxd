@@ -27,8 +27,7 @@ cdef class Demand:  # the resource requests of one Pod
     cdef int64_t *columns  # the column of each requested resource; ``amounts`` and ``scored`` follow it in the same allocation
     cdef int64_t *amounts  # the request for each of ``columns``; never zero
     cdef int64_t *scored   # cpu and memory as NodeResourcesFit scores them
-    cdef int64_t nominal0  # cpu, as it is added to ``Rows.nominal_used_N2``
-    cdef int64_t nominal1  # memory, likewise
+    cdef int64_t nonzero_cpu, nonzero_memory  # with the defaults for missing requests; added to ``Rows.nominal_used_N2``
 
     cdef int allocate(self, Py_ssize_t size) except -1
     cdef int64_t amount_of(self, Py_ssize_t column) noexcept

@@ -1,8 +1,8 @@
 """Type stubs for placement.pyx, which tracks the resources that Pods use on each node and reports why a Pod does not fit.
 
 ``Rows`` views the node table's arrays, a ``Demand`` holds a Pod's requests, and ``FitKernel`` is the compiled NodeResourcesFit filter.
-The suffix of an array's name gives its dimensions: N rows (one per node), R resources. The "nominal" and "scored" amounts are cpu (0) and
-memory (1) as scoring counts them, with a default for containers that request none.
+The suffix of an array's name gives its dimensions: N rows (one per node), R resources. The "nonzero" and "scored" amounts are cpu and
+memory as scoring counts them, with a default for containers that request none.
 """
 
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 # The positions of the bits in the result of a ``FitKernel``.
 COUNT_BIT: int  # the node has its maximum number of Pods
-COLUMN_BIT: int  # bit COLUMN_BIT + i means that too little of the demand's resource i is free
+COLUMN_BIT: int  # bit ``COLUMN_BIT + i`` means that too little of the demand's resource i is free
 HOPELESS_BIT: int  # the Pod requests more than is allocatable, so preemption cannot help
 
 class Rows:
@@ -40,7 +40,13 @@ class Rows:
 
 class Demand:
     def __init__(
-        self, columns: Sequence[int], amounts: Sequence[int], nominal0: int = 0, nominal1: int = 0, scored0: int = 0, scored1: int = 0
+        self,
+        columns: Sequence[int],
+        amounts: Sequence[int],
+        nonzero_cpu: int = 0,
+        nonzero_memory: int = 0,
+        scored_cpu: int = 0,
+        scored_memory: int = 0,
     ) -> None: ...
     @property
     def size(self) -> int: ...

@@ -3,7 +3,7 @@
 ``Rows`` is a view of the node table's arrays, which have one row per node, and it records which rows changed. A ``Demand`` holds a Pod's
 requests. ``FitKernel`` is the compiled NodeResourcesFit filter; its reference implementation is ``NodeResourcesFit.filter_row``.
 
-The suffix of an array's name gives its dimensions: N rows, R resource columns. placement.pxd describes the fields.
+The suffix of an array's name gives its dimensions: N rows, R resource columns, and 2 for cpu and memory only.
 """
 
 cimport cython
@@ -12,17 +12,19 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 import numpy as np
 
-cdef enum:  # the positions of the bits in the result code of a ``FitKernel``
-    TOO_MANY_PODS_BIT = 0  # the node has its maximum number of Pods
-    SHORTAGE_BIT = 1       # bit SHORTAGE_BIT + i means that too little of the demand's resource i is free
-    UNRESOLVABLE_BIT = 61  # the Pod requests more than is allocatable, so preemption cannot help
-
-# The same positions, under the names that Python code imports.
-COUNT_BIT, COLUMN_BIT, HOPELESS_BIT = TOO_MANY_PODS_BIT, SHORTAGE_BIT, UNRESOLVABLE_BIT
+cpdef enum:  # the positions of the bits in the result code of a ``FitKernel``
+    COUNT_BIT = 0  # the node has its maximum number of Pods
+    COLUMN_BIT = 1  # bit ``COLUMN_BIT + i`` means that too little of the demand's resource i is free
+    HOPELESS_BIT = 61  # the Pod requests more than is allocatable, so preemption cannot help
 
 
 cdef class Rows:
-    """Typed views of the node table's arrays. Call ``bind`` again whenever the table replaces them."""
+    """Typed views of the node table's arrays. Call ``bind`` again whenever the table replaces them.
+
+    ``count_N`` is the number of Pods on each node, ``count_max_N`` is its limit, and ``alive_N`` is whether the row has a node.
+    ``nominal_used_N2`` is upstream's NonZeroRequested (see ``Demand``). ``ring`` is a ring buffer of the rows that changed last, and
+    ``position`` counts all changes.
+    """
 
     def __init__(self, allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N):
         self.bind(allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N)
@@ -53,8 +55,8 @@ cdef class Rows:
         self.touch(row)
         for index in range(demand.size):
             self.used_NR[row, demand.columns[index]] += sign * demand.amounts[index]
-        self.nominal_used_N2[row, 0] += sign * demand.nominal0
-        self.nominal_used_N2[row, 1] += sign * demand.nominal1
+        self.nominal_used_N2[row, 0] += sign * demand.nonzero_cpu
+        self.nominal_used_N2[row, 1] += sign * demand.nonzero_memory
         self.count_N[row] += sign
         return 0
 
@@ -62,11 +64,12 @@ cdef class Rows:
 cdef class Demand:
     """The requests of one Pod, as amounts by resource column. Zero amounts are left out.
 
-    Scoring assumes a default for containers that request no cpu (column 0) or memory (column 1), like upstream's NonZeroRequested. The
-    ``nominal`` amounts with these defaults count once the Pod is on a node; the ``scored`` ones count while it is being scheduled.
+    Scoring assumes a default for containers that request no cpu (column 0) or memory (column 1). ``nonzero_cpu`` and ``nonzero_memory``
+    include these defaults, and are added to the node's NonZeroRequested once the Pod is on it. ``scored_cpu`` and ``scored_memory`` are
+    the requests that NodeResourcesFit scores while the Pod is being scheduled.
     """
 
-    def __init__(self, columns, amounts, int64_t nominal0=0, int64_t nominal1=0, int64_t scored0=0, int64_t scored1=0):
+    def __init__(self, columns, amounts, int64_t nonzero_cpu=0, int64_t nonzero_memory=0, int64_t scored_cpu=0, int64_t scored_memory=0):
         cdef Py_ssize_t index, kept = 0
         if len(columns) != len(amounts):
             raise ValueError(f"amounts: {len(amounts)} for {len(columns)} columns")
@@ -77,10 +80,11 @@ cdef class Demand:
                 if self.columns[kept] < 0:
                     raise ValueError(f"columns: must not be negative, got {columns}")
                 kept += 1
-        self.nominal0, self.nominal1 = nominal0, nominal1
-        self.scored[0], self.scored[1] = scored0, scored1
+        self.nonzero_cpu, self.nonzero_memory = nonzero_cpu, nonzero_memory
+        self.scored[0], self.scored[1] = scored_cpu, scored_memory
 
     cdef int allocate(self, Py_ssize_t size) except -1:
+        """Allocate one block for ``size`` columns, ``size`` amounts and the two scored requests, in that order."""
         if size > COLUMNS_MAX:
             raise ValueError(f"columns: a demand names at most {COLUMNS_MAX} resources, got {size}")
         PyMem_Free(self.columns)
@@ -120,7 +124,7 @@ cdef class Demand:
     @property
     def nominal(self):
         """The cpu and memory that count for scoring once the Pod is on a node."""
-        return (self.nominal0, self.nominal1)
+        return self.nonzero_cpu, self.nonzero_memory
 
 
 cdef Demand new_demand(const int64_t *requests, const int64_t *order, const int64_t *columns, Py_ssize_t count):
@@ -138,8 +142,8 @@ cdef Demand new_demand(const int64_t *requests, const int64_t *order, const int6
         if requests[order[index]]:
             demand.columns[size], demand.amounts[size] = columns[index], requests[order[index]]
             size += 1
-    demand.nominal0 = demand.scored[0] = requests[0]
-    demand.nominal1 = demand.scored[1] = requests[1]
+    demand.nonzero_cpu = demand.scored[0] = requests[0]
+    demand.nonzero_memory = demand.scored[1] = requests[1]
     return demand
 
 
@@ -173,13 +177,13 @@ cdef inline int64_t fit_code(Rows rows, Rows extra, Demand demand, Py_ssize_t ro
     if row < 0 or row >= rows.count_N.shape[0]:
         return raise_no_such_row(rows, row)
     cdef int64_t extra_count = 0 if extra is None else extra.count_N[row]
-    cdef int64_t code = <int64_t> (rows.count_N[row] + extra_count >= rows.count_max_N[row]) << TOO_MANY_PODS_BIT
+    cdef int64_t code = <int64_t> (rows.count_N[row] + extra_count >= rows.count_max_N[row]) << COUNT_BIT
     for index in range(demand.size):
         column = demand.columns[index]
         allocatable = rows.allocatable_NR[row, column]
         used = rows.used_NR[row, column] + (extra.used_NR[row, column] if extra_count else 0)
-        code |= <int64_t> (demand.amounts[index] > allocatable - used) << (SHORTAGE_BIT + index)
-        code |= <int64_t> (demand.amounts[index] > allocatable) << UNRESOLVABLE_BIT
+        code |= <int64_t> (demand.amounts[index] > allocatable - used) << (COLUMN_BIT + index)
+        code |= <int64_t> (demand.amounts[index] > allocatable) << HOPELESS_BIT
     return code
 
 

@@ -16,9 +16,9 @@ cdef extern from "Python.h":
     void PyObject_GC_UnTrack(void *op)
 
 cdef enum:
-    PARTS_MAX = 32      # the most fields that ``identity_key`` can compare by identity
-    WHOLE_SECONDS = 19  # the length of an RFC 3339 time up to its whole seconds
-    DIGITS_MAX = 7      # the most digits that ``parse_simple_quantity`` accepts, so that its result needs no range check
+    IDENTITY_FIELDS_MAX = 32   # the most fields that ``identity_key`` can compare by identity
+    WHOLE_SECONDS_LENGTH = 19  # the length of an RFC 3339 time up to its whole seconds
+    DIGITS_MAX = 7             # the most digits that ``parse_simple_quantity`` accepts, so that its result needs no range check
 
 cdef tuple NO_ARGUMENTS = ()
 cdef dict MILLICORE_FACTORS = {"m": 1, "": 1000}
@@ -29,7 +29,11 @@ cdef int64_t NO_START = 99991231235959  # 9999-12-31 23:59:59 as a ``start_numbe
 
 
 cdef class Facts:
-    """A parsed Pod spec, shared by equal Pods. This is the compiled base class of ``PodFacts``, which parses the spec."""
+    """A parsed Pod spec, shared by equal Pods. This is the compiled base class of ``PodFacts``, which parses the spec.
+
+    ``demand`` holds the requests by column of the scheduler's node table. For a Pod from a trace, ``source`` builds the spec and the
+    requests on first use, from the Pod's ``index`` in the trace.
+    """
 
     cdef Facts derived(self, Demand demand, source, Py_ssize_t index):
         """Return a copy of this parsed spec with the requests ``demand``, for Pod ``index`` of the trace ``source``."""
@@ -69,8 +73,10 @@ cdef class Facts:
 cdef class PodInfo:
     """One Pod: its API object as last seen, and its parsed spec (``facts``).
 
-    While the Pod is on a node, the scheduler's node table sets ``row`` to the node's index, and ``counted_as`` to the Pod's ``group_key``.
-    A Pod from a trace gets its object when ``obj`` is read. Until then, its labels are those of ``template``, another Pod.
+    While the Pod is on a node, the node table sets ``row`` to the node's index, and ``counted_as`` to the Pod's ``group_key``.
+    A Pod from a trace gets its object when ``obj`` is read. Until then, its labels are those of ``template``, another Pod, and
+    ``nominated`` is its nominated node. ``started`` is the start time in seconds since 1970, and ``gpu_share`` is the requested
+    fraction of a GPU in thousandths. These two and ``row`` are -1 until they are set.
     """
 
     __signature__ = signature(lambda obj, facts: None)  # lets ``inspect`` show the arguments of this compiled class
@@ -171,8 +177,9 @@ cdef class PodInfo:
         text = field(field(self._obj, "status"), "startTime")
         if not text:
             return NO_START
-        if text is not self.start_text:
-            self.start_text, self.start_value = text, int("".join(filter(str.isdigit, text[:WHOLE_SECONDS])))
+        if text is not self.start_text:  # cache the digits of the timestamp as one number, YYYYMMDDhhmmss
+            self.start_value = int("".join(filter(str.isdigit, text[:WHOLE_SECONDS_LENGTH])))
+            self.start_text = text
         return self.start_value
 
     def owner(self):
@@ -215,10 +222,10 @@ def identity_key(spec, tuple parts not None, tuple scalars not None):
 
     The key contains addresses, so the caller must keep the spec's parts alive for as long as it uses the key.
     """
-    cdef void *addresses[PARTS_MAX]
+    cdef void *addresses[IDENTITY_FIELDS_MAX]
     cdef Py_ssize_t index
-    if len(parts) > PARTS_MAX:
-        raise ValueError(f"parts: at most {PARTS_MAX}, got {len(parts)}")
+    if len(parts) > IDENTITY_FIELDS_MAX:
+        raise ValueError(f"parts: at most {IDENTITY_FIELDS_MAX}, got {len(parts)}")
     for index in range(len(parts)):
         part = field(spec, parts[index])
         addresses[index] = <void *> part

@@ -19,11 +19,11 @@ cdef class Queue:
     cdef readonly dict pods       # all Pods in the queue or in flight, by uid
     cdef readonly PodHeap active, backoff, error_backoff
     cdef readonly Unschedulable waiting  # the unschedulable Pods
-    cdef readonly dict gated      # gating plugin (see ``gate_group``) -> uid -> Pod
-    cdef readonly dict in_flight  # uid -> the position in ``recorded`` at which the Pod was popped
+    cdef readonly dict gated      # gating plugin (see ``ungating_plugin``) -> uid -> Pod
+    cdef readonly dict in_flight  # uid -> the position in ``flight_events`` at which the Pod was popped
     # The events seen while Pods were in flight, as (uid, (event, old, new)). A uid of "" means that the event concerns all Pods.
-    cdef list recorded
-    cdef int64_t recorded_offset  # how many events were dropped from the front of ``recorded``; positions include them
+    cdef list flight_events
+    cdef int64_t dropped_event_count  # how many events were dropped from the front of ``flight_events``; positions include them
 
     cpdef int add(self, PodInfo info, int64_t now_ns) except -1
     cpdef int update(self, PodInfo info, changes, old, int64_t now_ns) except -1

@@ -1,6 +1,10 @@
-"""The scheduling queue: its active, back-off, unschedulable and gated Pods. The subclass ``SchedulingQueue`` describes its behaviour.
+"""The scheduling queue, like kube-scheduler's: it orders the pending Pods and decides when an unschedulable Pod is retried.
 
-``QueuedPod.place`` says in which part of the queue an entry is. Besides ACTIVE, BACKOFF and GATED there are:
+Each Pod has an *entry* (a ``QueuedPod``), whose ``info`` is the parsed Pod and whose ``place`` is one of these:
+
+- ACTIVE: the Pod is ready to be popped.
+- BACKOFF: it will be retried when its back-off ends, or earlier if no Pod is active.
+- GATED: a PreEnqueue plugin holds it back. The entry's ``gate`` is then (plugin, message).
 
 - WAITING: the Pod is unschedulable, and waits for an event that may help it.
 - ERROR_BACKOFF: it backs off after an error instead of a rejection.
@@ -9,7 +13,8 @@
 - GONE: it has left the queue.
 
 A ``Cohort`` is one entry that stands for many unschedulable Pods. The *backlog*, an index of their requests, selects those that are worth
-retrying. Entries leave the heaps lazily: a heap item is stale once the entry's ``ticket`` (a sequence number) has changed or was set to 0.
+retrying. Entries leave the heaps lazily: each push gives the entry a new ``ticket``, and a heap item with any other number is stale.
+Setting the number to 0 therefore removes the entry from its heap.
 The reference implementation is in tests/property/test_scheduler_queue.py.
 """
 
@@ -23,21 +28,33 @@ from kubesim._core.scheduler.waiting cimport Cohort, Ordering, QueuedPod, Unsche
 from kubesim._core.scheduler import waiting as places
 
 cdef enum:
-    EVENTS_KEPT = 1024  # recorded events that no Pod in flight needs are dropped once there are more than this
+    FLIGHT_EVENTS_MAX = 1024  # recorded events that no Pod in flight needs are dropped once there are more than this
 
 cdef int64_t SECOND = 1_000_000_000
 cdef object GONE = places.GONE, ACTIVE = places.ACTIVE, BACKOFF = places.BACKOFF, ERROR_BACKOFF = places.ERROR_BACKOFF
 cdef object WAITING = places.WAITING, GATED = places.GATED, IN_FLIGHT = places.IN_FLIGHT, PARKED = places.PARKED
 
 
-cdef object gate_group(QueuedPod queued):
+cdef object ungating_plugin(QueuedPod queued):
     """Return the plugin whose events may ungate a Pod, or None if only an update of the Pod can."""
-    # ``queued.gate`` is (plugin, message).
-    return None if getattr(queued.gate[1], "needs_pod_update", False) else queued.gate[0]
+    plugin, message = queued.gate
+    return None if getattr(message, "needs_pod_update", False) else plugin
 
 
 cdef class Queue:
-    """The compiled base class of ``SchedulingQueue``. ``queue.pxd`` describes the arguments. Operations are O(log n) unless noted."""
+    """The compiled base class of ``SchedulingQueue``. Operations are O(log n) unless noted.
+
+    Events that occur while Pods are in flight are kept in ``flight_events``, because they may help a Pod whose attempt then fails. Each is
+    (uid, (event, old object, new object)), where a uid of "" means all Pods. ``in_flight`` maps a uid to the number of events before it.
+
+    Args:
+        config: The scheduler's configuration, for the back-off durations and the periodic flush of unschedulable Pods.
+        gate: Runs the PreEnqueue plugins on a Pod. It returns (plugin, message) if the Pod is gated, and otherwise None.
+        hints: Evaluates the plugins' queueing hints, which decide whether an event may make a Pod schedulable.
+        start_ns: The time from which the periods of the flush count.
+        sort_key: Returns a Pod's sort key, or is None for the default order.
+        backlog: The index of the unschedulable Pods' requests, or None.
+    """
 
     def __init__(self, config, gate, hints, int64_t start_ns, sort_key, backlog):
         self.gate, self.hints, self.start_ns = gate, hints, start_ns
@@ -46,7 +63,7 @@ cdef class Queue:
         self.waiting = Unschedulable(hints, backlog, self.ordering)
         self.pods, self.gated, self.in_flight = {}, {}, {}
         self.active, self.backoff, self.error_backoff = PodHeap(self.ordering), PodHeap(self.ordering), PodHeap(self.ordering)
-        self.recorded = []
+        self.flight_events = []
 
     # ---- adding and removing Pods --------------------------------------------------------------------------------------------
 
@@ -75,9 +92,10 @@ cdef class Queue:
                 self.waiting.remove(queued)
                 self.requeue(queued, now_ns)
             return 0
-        before, queued.info = queued.info, info
+        before = queued.info
+        queued.info = info
         if queued.place is IN_FLIGHT:
-            self.recorded.extend([(info.uid, event) for event in events])
+            self.flight_events.extend([(info.uid, event) for event in events])
         elif queued.place is GATED:
             self.enqueue_active(queued)
         elif before.facts.priority != info.facts.priority and queued.place is not PARKED:
@@ -93,7 +111,7 @@ cdef class Queue:
             elif queued.place is IN_FLIGHT:
                 self.end_flight(uid)
             elif queued.gate is not None:
-                del self.gated[gate_group(queued)][uid]
+                del self.gated[ungating_plugin(queued)][uid]
             queued.place, queued.ticket = GONE, 0
 
     cpdef QueuedPod pop(self, int64_t now_ns):
@@ -147,16 +165,16 @@ cdef class Queue:
         """Mark a Pod as in flight. Its heap item becomes stale, and events are recorded for it from now on."""
         queued.place, queued.ticket = IN_FLIGHT, 0
         queued.attempts += 1
-        self.in_flight[queued.info.uid] = self.recorded_offset + len(self.recorded)
+        self.in_flight[queued.info.uid] = self.dropped_event_count + len(self.flight_events)
         return 0
 
     cdef int end_flight(self, uid) except -1:
         """Stop recording events for a Pod, and drop the events that no Pod needs any more. An unknown uid is ignored."""
         self.in_flight.pop(uid, None)
-        if self.recorded and (not self.in_flight or len(self.recorded) > EVENTS_KEPT):
-            first = next(iter(self.in_flight.values()), self.recorded_offset + len(self.recorded))
-            del self.recorded[: first - self.recorded_offset]
-            self.recorded_offset = first
+        if self.flight_events and (not self.in_flight or len(self.flight_events) > FLIGHT_EVENTS_MAX):
+            first = next(iter(self.in_flight.values()), self.dropped_event_count + len(self.flight_events))
+            del self.flight_events[: first - self.dropped_event_count]
+            self.dropped_event_count = first
         return 0
 
     cpdef int done(self, uid) except -1:
@@ -174,12 +192,13 @@ cdef class Queue:
     cpdef int fail(self, QueuedPod queued, tuple plugins, int64_t now_ns, int64_t copies=1) except -1:
         """Requeue an in-flight Pod that ``plugins`` rejected. Empty ``plugins`` mean an error, which is retried after a back-off.
 
-        The Pod is not retried until the backlog finds space for ``copies`` Pods like it. With ``copies=0``, only the queueing hints decide.
+        The Pod is not retried until the backlog finds free resources for ``copies`` Pods with its requests. With ``copies=0``, only the
+        queueing hints decide.
         """
         if queued.place is not IN_FLIGHT:  # it was removed meanwhile
             return 0
         uid = queued.info.uid
-        recorded = self.recorded[self.in_flight[uid] - self.recorded_offset :] if self.recorded else ()
+        recorded = self.flight_events[self.in_flight[uid] - self.dropped_event_count :] if self.flight_events else ()
         events = [event for target_uid, event in recorded if target_uid in ("", uid)]
         self.end_flight(uid)
         queued.timestamp_ns, queued.plugins = now_ns, plugins
@@ -217,8 +236,9 @@ cdef class Queue:
             return moved
         event_record = (event, old, new)
         if self.in_flight:
-            self.recorded.append(("", event_record))
-        for pods in [pods for plugin, pods in self.gated.items() if plugin is not None]:  # O(gated Pods)
+            self.flight_events.append(("", event_record))
+        # O(gated Pods). Pods under the key None are skipped, because only their own update can ungate them.
+        for pods in [pods for plugin, pods in self.gated.items() if plugin is not None]:
             for queued in [each for each in pods.values() if self.hints.may_help(each, event_record)]:
                 self.enqueue_active(queued)
                 moved += queued.place is ACTIVE
@@ -277,12 +297,13 @@ cdef class Queue:
     cdef int enqueue_active(self, QueuedPod queued) except -1:
         """Run PreEnqueue for an entry, and add it to the active heap or to the gated Pods."""
         if queued.gate is not None:
-            self.gated[gate_group(queued)].pop(queued.info.uid, None)
+            self.gated[ungating_plugin(queued)].pop(queued.info.uid, None)
         queued.gate = None if self.gate is None or type(queued) is Cohort else self.gate(queued.info)
         if queued.gate is None:
             return self.push(queued, ACTIVE)
-        queued.place, queued.ticket, queued.plugins = GATED, 0, (queued.gate[0],)
-        self.gated.setdefault(gate_group(queued), {})[queued.info.uid] = queued
+        queued.place, queued.ticket = GATED, 0
+        queued.plugins = (queued.gate[0],)  # the plugin that gates the Pod
+        self.gated.setdefault(ungating_plugin(queued), {})[queued.info.uid] = queued
         return 0
 
     cdef int requeue(self, QueuedPod queued, int64_t now_ns) except -1:
@@ -294,7 +315,7 @@ cdef class Queue:
         self.ticket += 1
         queued.place, queued.ticket = place, self.ticket
         if place is ACTIVE:
-            return self.active.push(queued, 0)
+            return self.active.push(queued, 0)  # 0: there is no back-off
         return (self.backoff if place is BACKOFF else self.error_backoff).push(queued, self.backoff_end_ns(queued))
 
     cdef int64_t backoff_end_ns(self, QueuedPod queued) noexcept:

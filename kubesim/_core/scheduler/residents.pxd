@@ -14,7 +14,7 @@ cdef class Residents:
     cdef dict groups      # ``PodInfo.group_key`` -> ``PodGroup``
     cdef object index     # the table's index of Pods by labels and affinity terms
     cdef ChangeLog log
-    cdef list recent      # a small cache of ``groups``: alternating keys and groups, indexed by the address of the key
+    cdef list group_cache  # a small cache of ``groups``: alternating keys and groups, indexed by the address of the key
 
     cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1
     cpdef int leave(self, PodInfo info) except -1

@@ -1,10 +1,10 @@
-"""The node table's bookkeeping for the Pods that reside on its nodes: add a Pod to a row (node), or remove it.
+"""The compiled part of adding a Pod to a row (node) of the node table, and of removing it.
 
 The node table is the scheduler's cache of nodes. This code runs for every bound Pod. The reference implementation is ``NodeTable.check``,
 which rebuilds the rows from the API objects.
 
-``info`` is a parsed Pod, and ``info.facts`` its parsed spec. For label selectors, Pods are counted in *groups*: a ``PodGroup`` has the Pods
-with the same namespace, labels and terminating state, and lists the *counters* of the selectors that match them.
+``info`` is a parsed Pod, and ``info.facts`` its parsed spec. For label selectors, Pods are counted in *groups*: a ``PodGroup`` has the
+Pods with the same namespace, labels and terminating state, and lists the *counters* of the selectors that match them.
 """
 
 from libc.stdint cimport int64_t
@@ -14,7 +14,7 @@ from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport PodInfo
 
 cdef enum:
-    RECENT_MAX = 31  # the number of entries in the cache of recently used groups
+    GROUP_CACHE_SIZE = 31  # the number of entries in the cache of recently used groups
 
 
 cdef class Residents:
@@ -23,12 +23,12 @@ cdef class Residents:
     def __init__(self, table):
         self.rows, self.pods, self.priorities, self.log = table.rows, table.pods, table.priorities, table.pod_log
         self.index, self.groups = table.index_of_pods, table.index_of_pods.groups
-        self.recent = [None] * (2 * RECENT_MAX)
+        self.group_cache = [None] * (2 * GROUP_CACHE_SIZE)
 
     cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1:
         """Add a Pod to a row. Its requests by table column, ``info.facts.demand``, must have been computed."""
         info.row = row
-        info.counted_as = info.group_key()  # the key of its group
+        info.counted_as = info.group_key()
         self.pods[row][info.uid] = info
         return self.update_counts(info, 1)
 
@@ -53,11 +53,11 @@ cdef class Residents:
 
         Recent keys are looked up by address, to avoid hashing the labels. A cached group is valid for as long as it has Pods.
         """
-        cdef size_t position = 2 * (<size_t> <void *> key % RECENT_MAX)
-        cdef PodGroup group = <PodGroup> self.recent[position + 1]
-        if self.recent[position] is not key or group is None or not group.size:
+        cdef size_t position = 2 * (<size_t> <void *> key % GROUP_CACHE_SIZE)  # the list alternates between keys and their groups
+        cdef PodGroup group = <PodGroup> self.group_cache[position + 1]
+        if self.group_cache[position] is not key or group is None or not group.size:
             group = self.groups.get(key)
-            self.recent[position], self.recent[position + 1] = key, group
+            self.group_cache[position], self.group_cache[position + 1] = key, group
         return group
 
     cdef int update_counts(self, PodInfo info, int sign) except -1:

@@ -1,10 +1,12 @@
 """The undo log of the node table. It supports *trials*: changes that are made to see their effect, and are then reverted.
 
-Preemption, gang scheduling, the autoscalers, ``plan`` and user code all run trials. A change is either recorded with the function that
-reverts it, or *deferred*. A deferred change updates only the used resources of a row (node), which is all that matters to most Pods;
-``complete`` makes the full change when a filter needs it. An autoscaler tries and reverts millions of moves that are never completed.
+The node table is the scheduler's cache of nodes, with one row per node. Preemption, gang scheduling and the autoscalers all run trials.
 
-tests/scheduler/test_trial.py and tests/autoscaler/test_search.py compare the result with an engine that never made the changes.
+A change is either recorded with the function that reverts it, or *deferred*. A deferred change updates only the used resources of a row,
+which is all that most filters read. ``complete`` makes the full change when a filter needs it. This saves time, because an autoscaler
+tries and reverts millions of moves that are never completed.
+
+tests/scheduler/test_trial.py and tests/autoscaler/test_search.py compare the result with a scheduler that never made the changes.
 """
 
 cimport cython
@@ -17,12 +19,16 @@ from functools import partial
 @cython.final
 @cython.freelist(64)
 cdef class Change:
-    """One entry of the log."""
+    """One entry of the log. ``undo`` is the function that reverts it, or None while it is deferred. The rest are arguments of ``defer``."""
 
 
 @cython.final
 cdef class UndoLog:
-    """The changes made to one node table since the outermost trial began."""
+    """The changes made to one node table since the outermost trial began.
+
+    ``rows`` holds the table's resource amounts. The first ``complete_count`` changes are known to have been made in full.
+    ``arrivals`` maps a row to the Pods that ``defer`` has added to it.
+    """
 
     def __init__(self, Rows rows not None):
         self.rows = rows

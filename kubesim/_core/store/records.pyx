@@ -35,7 +35,11 @@ cdef object value_of(KeyValue record):
 @cython.final
 @cython.trashcan(True)
 cdef class KeyValue:
-    """One revision of one key, read-only. As a change in the log it is a put, or, with version 0, a delete."""
+    """One revision of one key, read-only. As a change in the log it is a put, or, with version 0, a delete.
+
+    The fields are those of etcd's KeyValue. In addition, ``sub`` is the sub-revision (the index of the change within its transaction), and
+    ``older`` is the previous record of the same key.
+    """
 
     def __init__(self):
         raise TypeError("a KeyValue is made by a store")

@@ -26,6 +26,9 @@ cdef enum:
     SIMILAR_MAX = 9         # distinct messages of one type and reason before Events are aggregated
     BURST = 25              # the size of the spam filter's token bucket, per object
 
+cdef enum:  # the positions in ``LazyEvent.values`` for a core/v1 Event
+    INVOLVED_OBJECT, REASON, MESSAGE, FIRST_TIMESTAMP, LAST_TIMESTAMP, TYPE
+
 cdef int64_t SIMILAR_INTERVAL_NS = 600_000_000_000
 cdef int64_t SERIES_INTERVAL_NS = 360_000_000_000
 cdef int64_t REFILL_NS = 300_000_000_000  # the spam filter gains one token in this time
@@ -50,9 +53,9 @@ cdef class Recorder:
     cdef int64_t name_offset_ns, last_name_ns
     cdef int64_t swept_ns  # the time of the last ``sweep``
     cdef EventSink sink  # a fast path into the apiserver that stores Events without a create request; may be None
-    cdef object obj  # this and the next two fields cache the last call of ``object_reference``
-    cdef str field_path
-    cdef dict reference
+    cdef object last_obj  # this and the next two fields cache the last call of ``object_reference``
+    cdef str last_field_path
+    cdef dict last_reference
 
     def __init__(self, link not None, str user not None, str source not None, dict prototype not None, tuple fields not None):
         self.link = link
@@ -65,7 +68,7 @@ cdef class Recorder:
         # nanosecond, so each source adds its own offset.
         self.name_offset_ns = fnv32a(source.encode()) % 997
 
-    cdef int64_t prepare(self) except -1:
+    cdef int64_t begin_event(self) except -1:
         """Refresh ``sink``, which is None while the API client is paused, sweep the cache if that is due, and return the time."""
         self.sink = getattr(self.link, "event_sink", None)
         cdef int64_t now_ns = self.link.now_ns if self.sink is None else self.sink.clock.now_ns
@@ -102,8 +105,8 @@ cdef class Recorder:
         """The involvedObject of an Event; consecutive Events about one object share the dict."""
         cdef dict reference
         cdef object metadata, value
-        if self.obj is obj and self.field_path == field_path:
-            return self.reference
+        if self.last_obj is obj and self.last_field_path == field_path:
+            return self.last_reference
         metadata = obj["metadata"]
         reference = {"kind": obj["kind"]}
         value = value_in(metadata, "namespace")
@@ -119,7 +122,7 @@ cdef class Recorder:
             reference["resourceVersion"] = value
         if field_path:
             reference["fieldPath"] = field_path
-        self.obj, self.field_path, self.reference = obj, field_path, reference
+        self.last_obj, self.last_field_path, self.last_reference = obj, field_path, reference
         return reference
 
     cdef LazyEvent build(self, metadata, str name, tuple values, int64_t now_ns):
@@ -127,7 +130,7 @@ cdef class Recorder:
         template = self.templates.get(namespace)
         if template is None:
             template = self.templates[namespace] = EventTemplate(self.user, namespace, self.prototype, self.fields)
-        # ``is_label`` tests for a DNS label. If the object's name is one, the Event's name is certain to be valid.
+        # If the object's name is a DNS label, the Event's name is certain to be valid.
         return lazy_event(template, name.encode(), is_label(metadata["name"]), values, now_ns)
 
     cdef int send(self, LazyEvent event) except -1:
@@ -136,16 +139,15 @@ cdef class Recorder:
         return 0
 
 
-cdef tuple key_of(LazyEvent event):
+cdef tuple repeat_key_of(LazyEvent event):
     """Return (type, reason, message, field path). Events about one object are repeats of each other if these are equal."""
-    # The values of a core/v1 Event are (involvedObject, reason, message, firstTimestamp, lastTimestamp, type).
-    return event.values[5], event.values[1], event.values[2], value_in(event.values[0], "fieldPath") or ""
+    return event.values[TYPE], event.values[REASON], event.values[MESSAGE], value_in(event.values[INVOLVED_OBJECT], "fieldPath") or ""
 
 
 cdef class History:
     """The correlation state of one object. It is created only when a rule may apply, by replaying the object's Events so far."""
 
-    cdef dict repeats               # ``key_of`` an Event -> (count, firstTimestamp, name)
+    cdef dict repeats               # ``repeat_key_of`` an Event -> (count, firstTimestamp, name)
     cdef dict similar               # (type, reason) -> (the distinct messages, the time of the last one)
     cdef int64_t level_ns           # the level of the spam filter's token bucket; each token is worth REFILL_NS
     cdef int64_t level_time_ns      # when that level was computed
@@ -155,8 +157,8 @@ cdef class History:
         self.repeats, self.similar = {}, {}
         self.level_ns, self.level_time_ns = BURST * REFILL_NS, event.time_ns
         for event in first_events:
-            self.repeats[key_of(event)] = (1, event.values[3], event.name)  # values[3] is the firstTimestamp
-            self.is_aggregated(key_of(event), event.time_ns)  # called only to record the message
+            self.repeats[repeat_key_of(event)] = (1, event.values[FIRST_TIMESTAMP], event.name)
+            self.is_aggregated(repeat_key_of(event), event.time_ns)  # called only to record the message
             self.take_token(event.time_ns)
 
     cdef bint is_aggregated(self, tuple key, int64_t now_ns) except -1:
@@ -164,10 +166,14 @@ cdef class History:
 
         Aggregation begins with the 10th distinct message of one type and reason. The count restarts after 600 s without such an Event.
         """
-        cdef tuple cached = self.similar.get(key[:2])  # key[:2] is (type, reason), and key[2] is the message
-        cdef dict messages = {} if cached is None or now_ns - <int64_t> cached[1] > SIMILAR_INTERVAL_NS else cached[0]
-        messages[key[2]] = None
-        self.similar[key[:2]] = (messages, now_ns)
+        cdef dict messages
+        cdef int64_t last_ns
+        type_, reason, message, _ = key
+        messages, last_ns = self.similar.get((type_, reason)) or ({}, now_ns)
+        if now_ns - last_ns > SIMILAR_INTERVAL_NS:
+            messages = {}
+        messages[message] = None
+        self.similar[type_, reason] = (messages, now_ns)
         if len(messages) <= SIMILAR_MAX:
             return False
         del messages[next(iter(messages))]
@@ -185,8 +191,9 @@ cdef class History:
 cdef bint is_exempt_from_rules(tuple first_events, tuple key) except -1:
     """Whether an Event with this key can be sent as it is: the object has few earlier Events, and it repeats none."""
     cdef LazyEvent event
+    reason = key[1]
     for event in first_events:
-        if event.values[1] == key[1] and key_of(event) == key:  # comparing the reasons first is cheaper
+        if event.values[REASON] == reason and repeat_key_of(event) == key:  # comparing the reasons first is cheaper
             return False
     return len(first_events) < SIMILAR_MAX
 
@@ -207,7 +214,7 @@ cdef class Correlator(Recorder):
             self.correlate(obj, (type_, reason, message, field_path))
 
     cdef int correlate(self, obj, tuple key) except -1:
-        cdef int64_t now_ns = self.prepare()
+        cdef int64_t now_ns = self.begin_event()
         cdef History history = None
         type_, reason, message, field_path = key
         metadata = obj["metadata"]
@@ -217,7 +224,7 @@ cdef class Correlator(Recorder):
         if type(cached) is History or not is_exempt_from_rules(cached, key):
             history = cached if type(cached) is History else History(cached)
             if history.is_aggregated(key, now_ns):
-                key = key[:2]  # aggregated Events are counted by (type, reason)
+                key = (type_, reason)  # aggregated Events count as repeats regardless of their message
                 message = COMBINED + message
             count, first_timestamp, name = history.repeats.get(key, (count, first_timestamp, name))
         name = name or self.new_name(metadata, now_ns)
@@ -244,7 +251,7 @@ cdef class SeriesCorrelator(Recorder):
 
     def event(self, obj, str type_ not None, str reason not None, str message not None, str action not None):
         """Record an Event about an object, and what the component did (``action``: Binding, Scheduling)."""
-        cdef int64_t now_ns = self.prepare()
+        cdef int64_t now_ns = self.begin_event()
         metadata = obj["metadata"]
         key = (value_in(metadata, "uid") or "", metadata["name"], type_, reason, action, message)
         count, last_ns, name = self.cache.get(key, (0, 0, ""))

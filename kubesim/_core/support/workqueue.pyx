@@ -27,8 +27,8 @@ cdef class WorkQueue:
         self.keys = deque()
         self.dirty = set()
         self.processing = set()
-        self.delays = {}
-        self.failures = {}
+        self.delays = {}  # key -> (the time at which it is added, the handle of its timer)
+        self.failures = {}  # key -> the number of consecutive failures
 
     def __len__(self):
         return len(self.keys)
