@@ -178,7 +178,7 @@ OMITTED_ZEROS: dict[str, tuple[str, ...]] = {
     "scheduling.v1.PriorityClass": ("globalDefault",),
 }  # fmt: skip
 # Pointers without ``omitempty``, other than strings: written as null when they are not set.
-WRITTEN_POINTERS: dict[str, tuple[str, ...]] = {
+NULLABLE_POINTERS: dict[str, tuple[str, ...]] = {
     **{f"apps.v1.{kind}Spec": ("selector",) for kind in ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")},
     "authentication.v1.TokenRequestSpec": ("boundObjectRef", "expirationSeconds"),
     "core.v1.ScaleIOPersistentVolumeSource": ("secretRef",),
@@ -204,4 +204,4 @@ def omitted_zeros(definition: str) -> tuple[str, ...]:
 
 def written_pointers(definition: str) -> tuple[str, ...]:
     """Return the fields of a definition that are pointers even if they lack ``omitempty``. Go writes such a field as null when unset."""
-    return (*WRITTEN_POINTERS.get(_short_name(definition), ()), *string_pointers(definition))
+    return (*NULLABLE_POINTERS.get(_short_name(definition), ()), *string_pointers(definition))

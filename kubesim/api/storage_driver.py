@@ -106,14 +106,13 @@ def storage_driver(driver: Object | None) -> StorageDriver:
     return DEFAULT if driver is None else _read_cached(driver)[0]
 
 
-def finest_key(keys: Iterable[str], values: Mapping[str, int]) -> str:
+def finest_key(keys: Iterable[str], value_counts: Mapping[str, int]) -> str:
     """Return the topology key that divides the nodes into the most segments, or "" if there is none.
 
-    ``values`` has the number of distinct values of each key. In a tie, a region key loses to any other, and a zone key to any but a region
-    key.
+    ``value_counts`` has the number of distinct values of each key. In a tie, zone keys rank below other keys, and region keys rank last.
     """
     candidates = (key for key in sorted(keys) if key not in ("kubernetes.io/os", "kubernetes.io/arch"))
-    return max(candidates, key=lambda key: (values.get(key, 0), "region" not in key, "zone" not in key), default="")
+    return max(candidates, key=lambda key: (value_counts.get(key, 0), "region" not in key, "zone" not in key), default="")
 
 
 def check(driver: Object) -> Sequence[tuple[str, str]]:

@@ -27,9 +27,9 @@ def renewed(lease: Object, now_ns: int) -> Object:
     last_written_ns, period_ns = parse_time(renew_time), parse_duration(period)
     if now_ns < last_written_ns + period_ns:
         return lease
-    due_ns = last_written_ns + (now_ns - last_written_ns) // period_ns * period_ns
+    last_due_ns = last_written_ns + (now_ns - last_written_ns) // period_ns * period_ns
     metadata = {**lease["metadata"], "resourceVersion": ""}
-    return {**lease, "metadata": metadata, "spec": {**lease["spec"], "renewTime": format_micro_time(due_ns)}}
+    return {**lease, "metadata": metadata, "spec": {**lease["spec"], "renewTime": format_micro_time(last_due_ns)}}
 
 
 def renew(storage: Storage, resource: Resource, record: Any) -> Generator[Any, Any, Object]:

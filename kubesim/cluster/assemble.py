@@ -55,7 +55,7 @@ class LocalControlPlane:
     is_serving: bool = True
     usage: KubeletUsage = field(init=False)
     _active_faults: ActiveEffects = field(default_factory=ActiveEffects)  # keyed by (CRASHED or PAUSED, component)
-    _down: list[str] = field(default_factory=list)  # crashed components that have not restarted yet
+    _awaiting_restart: list[str] = field(default_factory=list)  # the names of crashed components
 
     def __post_init__(self) -> None:
         self.usage = KubeletUsage(self.kubelets)
@@ -91,7 +91,8 @@ class LocalControlPlane:
         """Kill a component; return the function that restarts it."""
         if component in SERVERS:
             return self.pause(component, host)
-        self._kill(component)  # even if it is already down, because the self-test scenarios start a replacement themselves
+        # Kill it even if it has crashed already: kubesim's self-tests may have started a replacement in the meantime.
+        self._kill(component)
         # ``hold(key, begin, undo)`` marks a fault as active, and returns the function that ends it. Equal faults may overlap.
         return self._active_faults.hold((CRASHED, component), lambda: None, self._sync_with_faults)
 
@@ -102,11 +103,11 @@ class LocalControlPlane:
         if component == CONTROLLER_MANAGER:
             self.controllers.stop()
         self.links[:] = [link for link in self.links if not link.is_cut]
-        if component not in self._down:
-            self._down.append(component)
+        if component not in self._awaiting_restart:
+            self._awaiting_restart.append(component)
 
     def _restart(self, component: str) -> None:
-        self._down.remove(component)
+        self._awaiting_restart.remove(component)
         if component == CONTROLLER_MANAGER:
             observers = self.controllers.observers
             self.controllers = start_controllers(self.config, self.kernel, self.apiserver, links=self.links)
@@ -129,7 +130,7 @@ class LocalControlPlane:
                 link.pause()
             elif link.is_halted:
                 link.resume()
-        for component in list(self._down):
+        for component in list(self._awaiting_restart):
             if (CRASHED, component) not in self._active_faults and not self._is_paused(component):
                 self._restart(component)
 
@@ -138,7 +139,7 @@ class LocalControlPlane:
 
         kube-proxy's client never starts paused. kube-proxy is created only on first use, but must act as if it had run before the outage.
         """
-        link = link_of(self.config, self.kernel, self.apiserver, user, self.links)
+        link = create_link(self.config, self.kernel, self.apiserver, user, self.links)
         if user != "kube-proxy" and self._is_paused(user):
             link.pause()
         return link
@@ -189,7 +190,7 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
 
 def add_storage(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer) -> None:
     """Create the default storage class and its driver."""
-    link = link_of(config, kernel, apiserver, "cluster-admin")
+    link = create_link(config, kernel, apiserver, "cluster-admin")
     for request in storage_requests():
         link.send(request)
 
@@ -205,7 +206,9 @@ def storage_requests() -> list[Request]:
     ]
 
 
-def link_of(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, user: str, links: list[DirectLink] | None = None) -> DirectLink:
+def create_link(
+    config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, user: str, links: list[DirectLink] | None = None
+) -> DirectLink:
     """Create a component's API client, and add it to ``links``."""
     link = DirectLink(kernel, apiserver, user, config.watch_latency_ns)
     if links is not None:
@@ -228,7 +231,7 @@ def start_controllers(
     controllers = [each for each in available if chosen is None or chosen(each.name)]
     if config.snapshot:
         controllers = restore.adapt_controllers(config.snapshot, controllers)
-    manager = ControllerManager(kernel, link_of(config, kernel, apiserver, CONTROLLER_MANAGER, links), controllers)
+    manager = ControllerManager(kernel, create_link(config, kernel, apiserver, CONTROLLER_MANAGER, links), controllers)
     apiserver.fields.managers.update(dict.fromkeys((controller.name for controller in controllers), CONTROLLER_MANAGER))
     manager.start()
     # Keep the objects of a cluster dump as they are by skipping their first reconcile. This applies only before the kernel's first
@@ -240,7 +243,7 @@ def start_controllers(
 
 def start_scheduler(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, links: list[DirectLink] | None = None) -> Scheduler:
     """Start the scheduler."""
-    link = link_of(config, kernel, apiserver, "kube-scheduler", links)
+    link = create_link(config, kernel, apiserver, "kube-scheduler", links)
     scheduler = Scheduler(kernel, link, config.scheduler, plugins=config.scheduler_plugins, extender_transport=config.scheduler_door)
     scheduler.start()
     return scheduler
@@ -248,9 +251,10 @@ def start_scheduler(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer,
 
 def start_kubelets(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, links: list[DirectLink] | None = None) -> Kubelets:
     """Start the kubelets; their nodes register."""
-    kubelets = make_kubelets(config, kernel, link_of(config, kernel, apiserver, "kubelet", links))
+    kubelets = make_kubelets(config, kernel, create_link(config, kernel, apiserver, "kubelet", links))
     kubelets.start()
     if config.snapshot:
+        # Take over the dump's nodes. ``held`` has the uids of the objects that must stay as they were dumped.
         kubelets.adopt_nodes(config.snapshot.held, config.snapshot.down_nodes)
     for node in config.nodes:
         kubelets.add_node(node)

@@ -316,10 +316,10 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         return self._call("patch", kind, namespace, name, obj=body, options={"patchType": patch_type})
 
     @recorded
-    def _call(self, verb: str, kind: str, namespace: str, name: str = "", **rest: Any) -> Any:
+    def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:
         resource = resource_of(self.apiserver, kind)
-        namespace, name, rest = self._intern([namespace if resource.namespaced else "", name, rest])
-        request = Request(verb, resource.name, namespace, name, user=USER, **rest)
+        namespace, name, request_fields = self._intern([namespace if resource.namespaced else "", name, request_fields])
+        request = Request(verb, resource.name, namespace, name, user=USER, **request_fields)
         if verb == "patch":
             request.options = {**request.options, "warnings": []}
         result = spawned.send(self.supervisor, request)
@@ -472,23 +472,23 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             self.warnings.append(warning)
         return until_ns
 
-    def _drive(self, until_ns: int, progress: Callable[[], object] | None, **how: Any) -> str:
+    def _drive(self, until_ns: int, progress: Callable[[], object] | None, **stop_condition: Any) -> str:
         """Run the simulation, with the user's controllers and callbacks, until ``until_ns``. Return the reason why the run stopped.
 
-        ``how`` may hold an earlier stop condition: a ``predicate``, or ``until_idle=True``.
+        ``stop_condition`` may hold an earlier stop condition: a ``predicate``, or ``until_idle=True``.
         """
         if self._closed:
             raise RuntimeError("the cluster is closed; run it inside its with block")
         if in_process(self.kernel):
-            return spawned.wait_for_cluster(self.kernel, until_ns, **how)
+            return spawned.wait_for_cluster(self.kernel, until_ns, **stop_condition)
         try:
-            return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **how)
+            return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **stop_condition)
         except HotLoop as error:
             raise NotConverged(f"{error}{self.supervisor.errors()}", ()) from None
 
-    def _run(self, until_ns: int, predicate: Callable[[], bool] | None, **how: Any) -> str:
+    def _run(self, until_ns: int, predicate: Callable[[], bool] | None, **run_options: Any) -> str:
         def run() -> str:
-            reason = virtual.run(self.kernel, max(until_ns, self.kernel.now_ns), predicate, **how)  # callbacks may overrun until_ns
+            reason = virtual.run(self.kernel, max(until_ns, self.kernel.now_ns), predicate, **run_options)  # callbacks may overrun until_ns
             if diagnosis := self.parts.kubelets.rejections.diagnosis:
                 raise NotConverged(diagnosis, self.waits())
             return reason

@@ -50,7 +50,7 @@ class CopyMixin(Branching):
     supervisor: Supervisor  # manages the controllers and functions that the user has added
     warnings: list[Problem]
     _is_served: bool  # whether a server exposes the cluster to external clients
-    _other_copies = ", fork() returns a second cluster, and save() writes a file"  # appended to an error message of ``Branching``
+    _other_copies = ", fork() returns a second cluster, and save() writes a file"  # ends the error from pickling a cluster
 
     @classmethod
     def _of(cls, config: ClusterConfig) -> Self:
@@ -141,8 +141,8 @@ class CopyMixin(Branching):
         if self.supervisor.controllers and self.parts.hosts is not None:
             obstacle = "it has added controllers and several control plane hosts"
         if obstacle:
-            other = "save() and Cluster.load()" if self.copy_obstacle else "branch(), or save() and Cluster.load(),"
-            raise ForkError(f"the cluster cannot be forked: {obstacle}. Use {other} instead")
+            alternatives = "save() and Cluster.load()" if self.copy_obstacle else "branch(), or save() and Cluster.load(),"
+            raise ForkError(f"the cluster cannot be forked: {obstacle}. Use {alternatives} instead")
         fork = self._of(self.config)
         self.journal.replay(fork)
         fork.callbacks.functions, fork.callbacks.due = dict(self.callbacks.functions), deque(self.callbacks.due)

@@ -64,7 +64,7 @@ class ControllerManager:
         self.workers = [Worker(self, controller) for controller in controllers]
         # By watched resource: each (controller, key) that waits for its cache to change, with the function that requeues it.
         self.blocked: dict[str, dict[tuple[str, str], AddKey]] = {}
-        self._watched: dict[str, None] = {}  # the resources that any controller watches
+        self._watched_resources: dict[str, None] = {}  # of all controllers, as an ordered set
         self._is_started = False
         names = [controller.name for controller in controllers]
         if len(set(names)) < len(names):
@@ -75,7 +75,7 @@ class ControllerManager:
         for worker in self.workers:
             worker.register_handlers()
         self._is_started = True
-        self.informers.when_needed(list(self._watched), self._add_unblock_handler)
+        self.informers.when_needed(list(self._watched_resources), self._add_unblock_handler)
         discovery = self.caches.built(Discovery)
         if discovery is not None:  # it exists only if a controller that handles every kind, such as the garbage collector, uses it
             discovery.on_new.append(self._watch_custom)
@@ -89,7 +89,7 @@ class ControllerManager:
 
     def _watch_custom(self, resource: str) -> None:
         """Make the controllers that handle every kind, such as the garbage collector, watch a new custom resource."""
-        if resource in self._watched:
+        if resource in self._watched_resources:
             return
         for worker in self.workers:
             mapper = worker.controller.custom_resource_mapper(resource)
@@ -98,8 +98,8 @@ class ControllerManager:
 
     def note_watched(self, resources: Iterable[str]) -> None:
         """Register watched resources, so that keys can wait for their caches."""
-        new = dict.fromkeys(filterfalse(self._watched.__contains__, resources))
-        self._watched |= new
+        new = dict.fromkeys(filterfalse(self._watched_resources.__contains__, resources))
+        self._watched_resources |= new
         if self._is_started:
             self.informers.when_needed(new, self._add_unblock_handler)
 

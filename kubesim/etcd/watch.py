@@ -1,9 +1,9 @@
 """Delivers the changes of a store to its watchers. Each change is matched once per distinct watched range, rather than once per watcher.
 
-Watchers with the same range and filter form a ``Group``. A change is appended to each group that covers its key; these groups are found by
-bisection among the bounds of all ranges. A watcher is a position in its group's list, so an event for a thousand watchers costs one append
-and a thousand slices. A watcher is *armed* when it has caught up and waits to be notified of the next change. It is notified once, and is
-armed again only when it has read its changes, so a watcher that does not read costs nothing.
+Watchers with the same range and filter form a ``WatcherGroup``. A change is appended to each group that covers its key; these groups are
+found by bisection among the bounds of all ranges. A watcher is a position in its group's list, so an event for a thousand watchers costs
+one append and a thousand slices. A watcher is *armed* when it has caught up and waits to be notified of the next change. It is notified
+once, and is armed again only when it has read its changes, so a watcher that does not read costs nothing.
 
 A group keeps about ``RECENT_MAX`` changes. A watcher that is further behind, or starts in the past, reads the store's log. If the log is
 compacted, the watcher ends with Compacted, as in etcd.
@@ -27,7 +27,7 @@ LOG_PAGE_MIN = 256  # the smallest such page for a watcher with a limit
 FROM_KEY = b"\0"  # as a range_end, it selects all keys from the start key on; it is also the smallest key
 
 
-class Group:
+class WatcherGroup:
     """The watchers of the key range [key, stop) that want the same kinds of event. A ``stop`` of None means that the range has no end.
 
     The group numbers its changes from 0, and keeps the latest in ``recent``: ``recent[i]`` is change number ``base + i``.
@@ -69,7 +69,7 @@ class Watcher:
 
     __slots__ = ("_group", "_hub", "_position", "is_armed", "on_ready", "revision")
 
-    def __init__(self, hub: "WatchHub", group: Group, revision: int, on_ready: Callable[[], object]) -> None:
+    def __init__(self, hub: "WatchHub", group: WatcherGroup, revision: int, on_ready: Callable[[], object]) -> None:
         self._hub: WatchHub | None = hub
         self._group = group
         self._position = -1  # the number of its next change in the group; -1: unknown, so it reads the store's log
@@ -176,10 +176,11 @@ class WatchHub:
         self._wakeup = Wakeup(kernel, self._notify)
         self._listener = store.on_change(self._wakeup.set)  # fires once, and again only after ``arm``
         store.before_compact(self.collect)  # so that a synced watcher loses nothing to a compaction in the same instant
-        self._groups: dict[tuple[bytes, bytes | None, bool, bool], Group] = {}
-        self._bounds: list[bytes] = []  # the start and stop keys of all ranges, sorted; with ``_covers`` it forms the index
-        self._covers: list[list[Group]] = [[]]  # _covers[i]: the groups that cover the keys from _bounds[i - 1] up to _bounds[i]
-        self._changed_groups: dict[Group, None] = {}  # groups with changes of which their watchers were not notified
+        self._groups: dict[tuple[bytes, bytes | None, bool, bool], WatcherGroup] = {}
+        self._bounds: list[bytes] = []  # the start and stop keys of all ranges, sorted; with ``_groups_by_interval`` it forms the index
+        # Entry i has the groups that cover the keys from _bounds[i - 1] up to _bounds[i].
+        self._groups_by_interval: list[list[WatcherGroup]] = [[]]
+        self._changed_groups: dict[WatcherGroup, None] = {}  # groups with changes of which their watchers were not notified
         self._new_watchers: list[Watcher] = []  # watchers that start in the past and have not been notified yet
 
     def watch(
@@ -228,7 +229,7 @@ class WatchHub:
         self._listener.arm()
         if not self._bounds and self._groups:
             self._build_index()
-        bounds, covers, changed_groups = self._bounds, self._covers, self._changed_groups
+        bounds, groups_by_interval, changed_groups = self._bounds, self._groups_by_interval, self._changed_groups
         if len(self._groups) == 1:
             group = next(iter(self._groups.values()))
             if group.key == FROM_KEY and group.stop is None and group.puts and group.deletes:  # an apiserver's watch on all keys
@@ -236,48 +237,48 @@ class WatchHub:
                 changed_groups[group] = None
                 return
         for change in changes:
-            for group in covers[bisect_right(bounds, change.key)]:
+            for group in groups_by_interval[bisect_right(bounds, change.key)]:
                 is_wanted = group.deletes if change.is_delete else group.puts
                 if is_wanted:
                     group.recent.append(change)
                     changed_groups[group] = None
 
-    def leave(self, group: Group) -> None:
+    def leave(self, group: WatcherGroup) -> None:
         """Remove a watcher from its group, and the group with its last watcher."""
         group.watcher_count -= 1
         if not group.watcher_count:
             del self._groups[group.key, group.stop, group.puts, group.deletes]
             self._invalidate_index()
 
-    def _join(self, key: bytes, stop: bytes | None, puts: bool, deletes: bool) -> Group:
+    def _join(self, key: bytes, stop: bytes | None, puts: bool, deletes: bool) -> WatcherGroup:
         group_key = (key, stop, puts, deletes)
         group = self._groups.get(group_key)
         if group is None:
-            group = self._groups[group_key] = Group(key, stop, puts, deletes)
+            group = self._groups[group_key] = WatcherGroup(key, stop, puts, deletes)
             self._invalidate_index()
         group.watcher_count += 1
         return group
 
     def _invalidate_index(self) -> None:
         self._bounds = []
-        self._covers = [[]]
+        self._groups_by_interval = [[]]
 
     def _build_index(self) -> None:
-        """Compute ``_bounds`` and ``_covers`` by a sweep over the start and stop keys of all ranges."""
+        """Compute ``_bounds`` and ``_groups_by_interval`` by a sweep over the start and stop keys of all ranges."""
         # key -> (the groups that start there, the groups that stop there)
-        groups_at_bound: dict[bytes, tuple[list[Group], list[Group]]] = {}
+        groups_at_bound: dict[bytes, tuple[list[WatcherGroup], list[WatcherGroup]]] = {}
         for group in self._groups.values():
             groups_at_bound.setdefault(group.key, ([], []))[0].append(group)
             if group.stop is not None:
                 groups_at_bound.setdefault(group.stop, ([], []))[1].append(group)
-        open_groups: dict[Group, None] = {}
+        open_groups: dict[WatcherGroup, None] = {}
         self._bounds = sorted(groups_at_bound)
         for bound in self._bounds:
             starting, stopping = groups_at_bound[bound]
             for group in stopping:
                 del open_groups[group]
             open_groups.update(dict.fromkeys(starting))
-            self._covers.append(list(open_groups))
+            self._groups_by_interval.append(list(open_groups))
 
     def _notify(self) -> None:
         self.collect()

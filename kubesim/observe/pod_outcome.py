@@ -12,8 +12,8 @@ from kubesim.types import Object
 FINISHED = ("Succeeded", "Failed")
 PREEMPTED = "PreemptionByScheduler"
 _INSUFFICIENT = "Insufficient "
-_COUNT = re.compile(r"(?:^|, )\d+ ")  # the number of nodes before each reason, as in "3 Insufficient cpu"
-_NO_NODE = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: |$)", re.DOTALL)
+_NODE_COUNT = re.compile(r"(?:^|, )\d+ ")  # the number of nodes before each reason, as in "3 Insufficient cpu"
+_UNSCHEDULABLE_MESSAGE = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: |$)", re.DOTALL)
 
 
 class PodOutcome(NamedTuple):
@@ -50,7 +50,7 @@ def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOu
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     owner = next((f"{each['kind']}/{each['name']}" for each in metadata.get("ownerReferences") or () if each.get("controller")), "")
     scheduled = _find_condition(unbound_status or {}, "PodScheduled", "False")
-    interruption = _interruption(metadata, status) if ended else ""
+    interruption = _interruption_reason(metadata, status) if ended else ""
     return PodOutcome(
         namespace=metadata["namespace"],
         name=metadata["name"],
@@ -71,8 +71,8 @@ def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOu
 @lru_cache(maxsize=1024)
 def _cause(message: str) -> str:
     """The scheduler's message without its node counts, so that equal causes are equal strings."""
-    found = _NO_NODE.match(message)
-    return message if found is None else _join_reasons(tuple(_COUNT.split(found[1])))
+    found = _UNSCHEDULABLE_MESSAGE.match(message)
+    return message if found is None else _join_reasons(tuple(_NODE_COUNT.split(found[1])))
 
 
 @lru_cache(maxsize=1024)
@@ -90,7 +90,7 @@ def _find_condition(status: Object, kind: str, value: str) -> Object:
     return next((each for each in status.get("conditions") or () if each["type"] == kind and each["status"] == value), {})
 
 
-def _interruption(metadata: Object, status: Object) -> str:
+def _interruption_reason(metadata: Object, status: Object) -> str:
     """Return why an ended Pod was disrupted or deleted, or "" if it finished by itself."""
     deleted = "deletionTimestamp" in metadata or status.get("phase") not in FINISHED
     return _find_condition(status, "DisruptionTarget", "True").get("reason") or ("Deleted" if deleted else "")

@@ -80,8 +80,7 @@ class Environment:
         self.client_hosts: dict[str, ClientHost] = {}
         self.on_member: list[Callable[[str], object]] = []  # called with the address of a member that was added
         self.closing = ExitStack()  # the cleanup that ``Quorum.close`` runs
-        # Returns why the simulation cannot be copied, or "" if it can. The default, ``str``, returns "".
-        self.copy_obstacle: Callable[[], str] = str
+        self.copy_obstacle: Callable[[], str] = lambda: ""  # returns why the simulation cannot be copied, or "" if it can
 
     def begin(self, start_ns: int) -> None:
         """Count time from ``start_ns``, and record the clients from now on."""

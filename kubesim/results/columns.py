@@ -32,8 +32,8 @@ class Coded(NamedTuple):
     def decoded(self) -> Any:
         """Return an array of objects."""
         if 8 * len(self.codes) < len(self.values):  # with few rows, avoid converting all the values
-            return objects([None if code < 0 else self.values[code] for code in self.codes.tolist()])
-        return objects([*self.values, None])[self.codes]
+            return object_array([None if code < 0 else self.values[code] for code in self.codes.tolist()])
+        return object_array([*self.values, None])[self.codes]
 
     def where(self, test: Callable[[Any], object]) -> Any:
         """Return a bool array that is True for each row whose value is present and passes ``test``."""
@@ -43,7 +43,7 @@ class Coded(NamedTuple):
 Column = list[Any] | np.ndarray | Coded  # NaN is a missing value in an array of floats
 
 
-def objects(values: Sequence[Any]) -> Any:
+def object_array(values: Sequence[Any]) -> Any:
     """Return a one-dimensional array of dtype object with these values."""
     return np.fromiter(values, object, len(values))
 
@@ -69,7 +69,7 @@ def as_array(column: Column) -> Any:
     types = set(map(type, column))
     if types in ({bool}, {int}):
         return np.array(column)
-    return np.array(column, float) if types <= {int, float, type(None)} else objects(column)
+    return np.array(column, float) if types <= {int, float, type(None)} else object_array(column)
 
 
 def part(column: Column, rows: Any) -> Column:
@@ -84,7 +84,7 @@ def csv_column(column: Column) -> Column:
     if isinstance(column, np.ndarray) and column.dtype.kind == "b":
         return Coded(column.astype(np.int8), [b"False", b"True"])
     if isinstance(column, Coded):
-        return objects([*map(csv_cell, column.values), b""])[column.codes]
+        return object_array([*map(csv_cell, column.values), b""])[column.codes]
     return list(map(csv_cell, column))
 
 

@@ -17,9 +17,9 @@ from kubesim.results.gantt import jobs_on_nodes
 from kubesim.results.jobs import by_owner
 from kubesim.results.table import Table
 
-KIND = "run"  # the type of result, as recorded in a saved folder's manifest
-DATA = "tables.zip"  # ``load`` reads this, because CSV files lose types and may be overwritten by a spreadsheet
-DATA_VERSION_1 = "tables.json.gz"  # the corresponding file in version 1 of the format
+RESULT_KIND = "run"  # the type of result, as recorded in a saved folder's manifest
+TABLES_FILE = "tables.zip"  # ``load`` reads this, because CSV files lose types and may be overwritten by a spreadsheet
+TABLES_FILE_VERSION_1 = "tables.json.gz"  # the corresponding file in version 1 of the format
 
 
 @dataclass(frozen=True, repr=False)
@@ -78,8 +78,8 @@ class Results:
         """
         folders.check_format(table_format)
         manifest_fields = {"metrics": self.metrics, "warnings": self.warnings, "mode": self.mode, "mode_reason": self.mode_reason}
-        with folders.creating(Path(folder), KIND, **manifest_fields) as staging:
-            archive.write(staging / DATA, {name: table for name, table in self.tables.items() if name != "owners"})
+        with folders.creating(Path(folder), RESULT_KIND, **manifest_fields) as staging:
+            archive.write(staging / TABLES_FILE, {name: table for name, table in self.tables.items() if name != "owners"})
             folders.write_tables(staging, self.tables, table_format)
             if beside is not None:
                 beside(staging)
@@ -87,9 +87,9 @@ class Results:
     @classmethod
     def load(cls, folder: str | Path) -> Self:
         """Read what ``save`` or ``--output`` wrote, in this or an earlier release. Raises ValueError for any other folder."""
-        manifest = folders.read_manifest(Path(folder), KIND)
+        manifest = folders.read_manifest(Path(folder), RESULT_KIND)
         has_archive = manifest["format_version"] > 1
-        read, path = (archive.read, Path(folder, DATA)) if has_archive else (_read_version_1, Path(folder, DATA_VERSION_1))
+        read, path = (archive.read, Path(folder, TABLES_FILE)) if has_archive else (_read_version_1, Path(folder, TABLES_FILE_VERSION_1))
         try:
             mode = {key: manifest.get(key, "") for key in ("mode", "mode_reason")}
             return cls(**read(path), metrics=manifest["metrics"], warnings=manifest["warnings"], **mode)

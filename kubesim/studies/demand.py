@@ -47,10 +47,11 @@ class DemandTable(NamedTuple):
 
 def _resolve_workload(cluster: "Cluster", text: str) -> tuple[str, str, str]:
     """Return the kind, name and namespace that ``text`` refers to. Raises ValueError unless a bare name matches exactly one workload."""
-    # ``text`` is NAME, KIND/NAME or NAMESPACE/KIND/NAME, so ``namespace`` is a list of at most one item.
-    *namespace, kind, name = ["", text] if "/" not in text else text.split("/", 2)
+    parts = text.split("/", 2)  # NAME, KIND/NAME or NAMESPACE/KIND/NAME
+    name = parts[-1]
+    kind = parts[-2] if len(parts) > 1 else ""
     if kind:
-        return kind, name, namespace[0] if namespace else "default"
+        return kind, name, parts[0] if len(parts) == 3 else "default"
     found = [(kind, name_of(obj), namespace_of(obj)) for kind, resource in KINDS.items() for obj in cluster.objects(resource)]
     found = [each for each in found if name in ("", each[1])]  # an empty name matches every workload
     if len(found) != 1:

@@ -33,14 +33,14 @@ HOST_BITS_MAX = 17  # the host bits of the largest podCIDR
 OVERCOMMIT_MAX = 100
 LARGE_CIDRS_START = 11 << 24  # 11.0.0.0, the address from which larger podCIDRs are allocated
 # The kubelet adds no latency, because the durations in a trace already include it.
-INSTANT = Latencies(sandbox_ns=(0, 0), start_ns=(0, 0), resolve_ns=(0, 0), stop_ns=(0, 0))
+ZERO_LATENCIES = Latencies(sandbox_ns=(0, 0), start_ns=(0, 0), resolve_ns=(0, 0), stop_ns=(0, 0))
 
 
 class InstantModel(DefaultModel):
     """A model of container behaviour in which the containers of a trace start and stop without delay."""
 
     def __init__(self) -> None:
-        super().__init__(latencies=INSTANT, images={IMAGE: Image(0)})
+        super().__init__(latencies=ZERO_LATENCIES, images={IMAGE: Image(0)})
 
 
 def node_subset(nodes: Sequence[Object], count: int | None) -> list[Object]:

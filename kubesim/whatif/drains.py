@@ -109,8 +109,8 @@ class Drains(Answer):
     def __str__(self) -> str:
         harmless = len(self.scenarios) - len(self.harmful_nodes)
         blocked = sum(bool(each.blocked) for each in self.scenarios)
-        rest = f"; {blocked:,} blocked, and {len(self.harmful_nodes) - blocked:,} harmful in another way" if self.harmful else ""
-        return f"{harmless:,} of {counted(len(self.scenarios), 'node')} can be drained{rest}."
+        harm_summary = f"; {blocked:,} blocked, and {len(self.harmful_nodes) - blocked:,} harmful in another way" if self.harmful else ""
+        return f"{harmless:,} of {counted(len(self.scenarios), 'node')} can be drained{harm_summary}."
 
     def sections(self) -> Sequence[Section]:
         """The tables of what makes each node's drain harmful."""

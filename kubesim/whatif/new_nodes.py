@@ -38,14 +38,14 @@ def _pool_of(node: Object) -> tuple[str, bool]:
     return pool, is_control_plane(node)
 
 
-def join(cluster: Cluster, orders: Iterable[tuple[NodeTemplate, str, int]], cordoned: bool = False) -> list[str]:
-    """Add nodes and return their names. Each of ``orders`` is (template, name prefix, count).
+def join(cluster: Cluster, node_groups: Iterable[tuple[NodeTemplate, str, int]], cordoned: bool = False) -> list[str]:
+    """Add nodes and return their names. Each of ``node_groups`` is (template, name prefix, count).
 
     The nodes start cordoned, so that DaemonSet Pods are bound before other Pods fill them. With ``cordoned``, they remain so.
     """
     existing_names = set(map(name_of, cluster.objects("nodes")))
     planned: dict[str, NodeTemplate] = {}  # by the name of the new node
-    for template, prefix, node_count in orders:
+    for template, prefix, node_count in node_groups:
         candidate_names = (f"{prefix}{index}" for index in count(1))
         unused_names = (name for name in candidate_names if name not in existing_names and name not in planned)
         planned |= dict.fromkeys(islice(unused_names, node_count), template)

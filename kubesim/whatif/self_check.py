@@ -34,7 +34,7 @@ def placement_warnings(cluster: Cluster, pods: Iterable[Object]) -> list[str]:
             if reason:
                 pod_keys_by_reason[reason].append(key_of(pod))
     text = "the simulated scheduler would refuse Pods the node where they run ({}), so it may misjudge their replacements: {}"
-    return [text.format(reason, some(keys)) for reason, keys in pod_keys_by_reason.items()]  # ``some`` lists the first few keys
+    return [text.format(reason, some(keys)) for reason, keys in pod_keys_by_reason.items()]
 
 
 def _rejection(engine: SchedulingEngine, pod: Object) -> str:

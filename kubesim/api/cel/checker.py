@@ -33,7 +33,7 @@ from kubesim.api.cel.types import (
 from kubesim.api.cel.values import UInt
 
 Fields = Callable[[Type, str], Type | None]
-Names = Mapping[str, Type]
+Scope = Mapping[str, Type]
 AUTHORIZER = "kubernetes.authorization.Authorizer"
 REQUEST_RESOURCE = Type("kubernetes.authorization.ResourceCheck")
 EMPTY_ELEMENT = Type("E")  # element type of an empty list or map: unifies with any type
@@ -50,7 +50,7 @@ class Checked(NamedTuple):
     names: frozenset[str]  # the variables that it references
 
 
-def check(source: str, variables: Names, fields: Fields, has_bind: bool = False) -> Checked:
+def check(source: str, variables: Scope, fields: Fields, has_bind: bool = False) -> Checked:
     """Parse and type-check an expression. Raises CompileError with every error.
 
     ``fields(type, name)`` returns the type of an object's field, or None. ``has_bind`` allows ``cel.bind``, as in device selectors.
@@ -85,7 +85,7 @@ class _Checker:
         self.errors: list[CompileError] = []
         self.names: set[str] = set()
 
-    def type_of(self, node: Node, names: Names) -> Type:
+    def type_of(self, node: Node, names: Scope) -> Type:
         found: Type = getattr(self, f"_{node.kind}")(node, names)
         self.types[id(node)] = found
         return found
@@ -96,11 +96,11 @@ class _Checker:
 
     # ---- leaves and members --------------------------------------------------------------------------------------------------
 
-    def _literal(self, node: Node, names: Names) -> Type:
+    def _literal(self, node: Node, names: Scope) -> Type:
         value = node.parts[0]
         return next((type_ for kind, type_ in LITERALS if isinstance(value, kind)), NULL)
 
-    def _name(self, node: Node, names: Names) -> Type:
+    def _name(self, node: Node, names: Scope) -> Type:
         name = node.parts[0]
         self.names.add(name)
         if name in names:
@@ -109,7 +109,7 @@ class _Checker:
             return Type("type", (Type(name.removesuffix("_type")),))
         return self._fail(node, f"undeclared reference to '{name}' (in container '')")
 
-    def _select(self, node: Node, names: Names) -> Type:
+    def _select(self, node: Node, names: Scope) -> Type:
         operand, field, is_optional = node.parts
         if name := type_named(node, names):
             return Type("type", (Type(name),))
@@ -118,7 +118,7 @@ class _Checker:
             return optional_of(found)
         return found
 
-    def _has(self, node: Node, names: Names) -> Type:
+    def _has(self, node: Node, names: Scope) -> Type:
         operand, field = node.parts
         found = self._field(node, self.type_of(operand, names), field)
         return ERROR if found == ERROR else BOOL
@@ -138,14 +138,14 @@ class _Checker:
         field_type = self._fields(owner, field)
         return field_type if field_type is not None else self._fail(node, f"undefined field '{field}'")
 
-    def _index(self, node: Node, names: Names) -> Type:
+    def _index(self, node: Node, names: Scope) -> Type:
         operand, key, is_optional = node.parts
         container, key_type = self.type_of(operand, names), self.type_of(key, names)
         if ERROR in (container, key_type):
             return ERROR
         found: Type | None = None
         inner = container.parameters[0] if container.name == "optional" else container
-        if inner in (DYN,) or key_type == DYN:  # DYN is CEL's dynamic type, which is checked only at run time
+        if DYN in (inner, key_type):  # DYN is CEL's dynamic type, which is checked only at run time
             found = inner.parameters[-1] if inner.parameters else DYN
             self.overloads[id(node)] = ("index_list",) if inner.name == "list" else ("index_map",)
         elif inner.name == "list" and key_type == INT:
@@ -161,7 +161,7 @@ class _Checker:
 
     # ---- aggregates ----------------------------------------------------------------------------------------------------------
 
-    def _list(self, node: Node, names: Names) -> Type:
+    def _list(self, node: Node, names: Scope) -> Type:
         item: Type | None = None
         for element, is_optional in node.parts:
             found = self.type_of(element, names)
@@ -170,7 +170,7 @@ class _Checker:
             item = self._element_type(element, item, found)
         return list_of(item if item is not None else EMPTY_ELEMENT)
 
-    def _map(self, node: Node, names: Names) -> Type:
+    def _map(self, node: Node, names: Scope) -> Type:
         key: Type | None = None
         value: Type | None = None
         for key_node, value_node, is_optional in node.parts:
@@ -195,7 +195,7 @@ class _Checker:
             return DYN
         return self._fail(node, f"expected type '{before}' but found '{found}'")
 
-    def _struct(self, node: Node, names: Names) -> Type:
+    def _struct(self, node: Node, names: Scope) -> Type:
         """Check an object literal. ``names`` holds the constructible types, keyed by the first segment of their names."""
         name, initializers = node.parts
         struct_type = Type("object", (), name)
@@ -211,7 +211,7 @@ class _Checker:
                 self.errors.append(CompileError(self._source, position, why))
         return found
 
-    def _bind(self, node: Node, names: Names) -> Type:
+    def _bind(self, node: Node, names: Scope) -> Type:
         name, value, body = node.parts
         if not self._has_bind and name != SORTED:  # SORTED is the hidden variable that the sortBy macro binds
             return self._fail(node, "undeclared reference to 'bind' (in container '')")
@@ -219,7 +219,7 @@ class _Checker:
 
     # ---- calls ---------------------------------------------------------------------------------------------------------------
 
-    def _call(self, node: Node, names: Names) -> Type:
+    def _call(self, node: Node, names: Scope) -> Type:
         function, receiver = resolve_callee(node, names)
         written_name, written_receiver, arguments = node.parts
         self.calls.append(node)
@@ -261,7 +261,7 @@ class _Checker:
 
     # ---- comprehensions ------------------------------------------------------------------------------------------------------
 
-    def _comprehend(self, node: Node, names: Names) -> Type:
+    def _comprehend(self, node: Node, names: Scope) -> Type:
         macro, operand, variables, expressions = node.parts
         container = self.type_of(operand, names)
         if macro in ("optMap", "optFlatMap"):
@@ -304,7 +304,7 @@ class _Checker:
         why = f"expression of type '{container}' cannot be range of a comprehension (must be list, map, or dynamic)"
         return [self._fail(operand, why)] * count
 
-    def _optional_macro(self, node: Node, container: Type, variable: str, expression: Node, names: Names) -> Type:
+    def _optional_macro(self, node: Node, container: Type, variable: str, expression: Node, names: Scope) -> Type:
         if container.name != "optional" and container not in (DYN, ERROR):
             return self._fail(node, f"found no matching overload for 'hasValue' applied to '{container}.()'")
         inner = container.parameters[0] if container.parameters else container

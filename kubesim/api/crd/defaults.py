@@ -16,7 +16,7 @@ def default(value: Any, schema: Object) -> Any:
     if isinstance(value, list) and isinstance(schema.get("items"), dict):
         items = schema["items"]
         new = [default(_replace_null(item, items), items) for item in value]
-        return value if all(one is other for one, other in zip(new, value)) else new
+        return value if all(new_item is old_item for new_item, old_item in zip(new, value)) else new
     return value
 
 

@@ -19,7 +19,7 @@ def _validate(binding: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S).
+    # An update reports the errors of ``validate``: first those in the metadata (M), then the others (S).
     update_order="MS",
     group="admissionregistration.k8s.io",
     version="v1",

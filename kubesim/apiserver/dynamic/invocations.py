@@ -91,13 +91,13 @@ def invocations(storage: Storage, policies: Sequence[Policy], operation: Operati
         try:
             version = matched_version(spec.get("matchConstraints") or {}, operation, versions, namespaces)
         except ApiError as error:
-            found.append(Invocation(policy, None, versions[0], None, f"failed to configure policy: {error.message}"))
+            found.append(Invocation(policy, binding=None, version=versions[0], problem=f"failed to configure policy: {error.message}"))
             continue
         if not version:
             continue
         param_resource, problem = _param_resource(storage, spec.get("paramKind"))
         if problem:
-            found.append(Invocation(policy, None, version, None, f"failed to configure policy: {problem}"))
+            found.append(Invocation(policy, binding=None, version=version, problem=f"failed to configure policy: {problem}"))
             continue
         for binding in policy.bindings:
             try:
@@ -106,7 +106,7 @@ def invocations(storage: Storage, policies: Sequence[Policy], operation: Operati
                     continue
                 params = _params(storage, param_resource, binding["spec"].get("paramRef"), operation.namespace)
             except (ApiError, _BadParams) as error:
-                found.append(Invocation(policy, binding, version, None, f"failed to configure binding: {error}"))
+                found.append(Invocation(policy, binding, version, problem=f"failed to configure binding: {error}"))
                 continue
             found += [Invocation(policy, binding, version, each) for each in params]
     return found

@@ -33,7 +33,7 @@ class Supervisor:
         self.plane = plane
         kernel = self.kernel = plane.kernel
         self.faults = faults or Faults(kernel.rng, _CurrentStoreProxy(plane), lambda: kernel.now_ns)
-        self.faults.effects = self
+        self.faults.effects = self  # injected faults call ``restart`` and ``touch`` on this object
         self.controllers: dict[str, Controller] = {}
         self.progress = Progress(self.controllers, kernel.now_ns)
         self.blocking: deque[Callable[[], object]] = deque()
@@ -41,23 +41,23 @@ class Supervisor:
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
         self.restarts_functions = False  # restart a function of ``Cluster.spawn`` that raises after a fault, like a crashed operator
         self._crash_counts: Counter[Controller] = Counter()  # the number of active crash faults of each controller
-        self._timers_ignored_at_count = -1  # pending timers do not delay convergence while the count of changes has this value
-        self._collected_before_lag = 0  # how many objects the garbage collector had deleted when no watch was last found lagging
+        self._ignore_timers_at_change_count = -1  # pending timers do not delay convergence while ``progress.count`` equals this
+        self._gc_deletions_before_lag = 0  # how many objects the garbage collector had deleted when no watch was last found lagging
         self._failure: BaseException | None = None  # the exception given to ``fail``, until it is raised
         self._is_driving = False  # whether ``drive`` is running the simulation
 
     def free_name(self, wanted: str | None, default: str) -> str:
         """Return an unused name for a new controller. Raises ValueError if ``wanted`` is taken or invalid."""
         taken = {*self.controllers, *CONTROL_PLANE, *self.plane.controller_names, "kubelet", "kubectl"}
-        if wanted is not None and (wanted in taken or not wanted or {*wanted} & {*"+,"}):
+        if wanted is not None and (wanted in taken or not wanted or "+" in wanted or "," in wanted):
             raise ValueError(f"name is {wanted!r}; expected a name without + and , that no other component has")
         names = (default, *(f"{default}-{number}" for number in range(2, len(taken) + 2)))
         return wanted or next(name for name in names if name not in taken)
 
     def add(self, controller: Controller) -> None:
         """Start a controller."""
-        if self._on_attempt not in self.faults.observers:
-            self.faults.observers.append(self._on_attempt)
+        if self._on_request not in self.faults.observers:
+            self.faults.observers.append(self._on_request)
             self.plane.apiserver.audit.insert(0, self.progress)  # first, because the other write observers may read it
         self.controllers[controller.name] = controller
         try:
@@ -82,7 +82,7 @@ class Supervisor:
         self.progress.note(self.kernel.now_ns)
         controller.start()
 
-    def _on_attempt(self, attempt: RequestInfo, fault: str) -> None:
+    def _on_request(self, attempt: RequestInfo, fault: str) -> None:
         """Count a fault that was injected into a request as activity in the cluster."""
         if fault:
             self.progress.note(self.kernel.now_ns)
@@ -129,8 +129,8 @@ class Supervisor:
         """
         lag_ns = self.faults.held_until_ns - self.kernel.now_ns  # how much longer a fault delays watch events
         if lag_ns <= 0:
-            self._collected_before_lag = self.progress.collected_count
-        return lag_ns if self.progress.collected_count - self._collected_before_lag > GC_DELETIONS_MAX else 0
+            self._gc_deletions_before_lag = self.progress.collected_count
+        return lag_ns if self.progress.collected_count - self._gc_deletions_before_lag > GC_DELETIONS_MAX else 0
 
     def fail(self, error: BaseException) -> None:
         """Keep an exception of a user's function that ran while a request was handled, where raising it would not reach the test.
@@ -158,7 +158,7 @@ class Supervisor:
 
     def busy_until_ns(self) -> int:
         """The time up to which the controllers' timers have to run before the cluster counts as converged."""
-        if self._timers_ignored_at_count == self.progress.count:
+        if self._ignore_timers_at_change_count == self.progress.count:
             return 0
         return max((controller.busy_until_ns() for controller in self.controllers.values()), default=0)
 
@@ -168,7 +168,10 @@ class Supervisor:
         return not self.blocking and self.busy_until_ns() <= self.kernel.now_ns
 
     def settle(self, until_ns: int, run_to: Callable[[int], object], run_until_idle: Callable[[], object]) -> None:
-        """Run until the controllers' timers have fired without changing anything, or until ``until_ns``."""
+        """Run until the controllers' timers have fired without changing anything, or until ``until_ns``.
+
+        ``run_to(time_ns)`` advances the simulation to a time, and ``run_until_idle()`` runs it until the built-in components are idle.
+        """
         middle_ns = (self.kernel.now_ns + until_ns) // 2
         run_until_idle()
         while not self.is_idle and self.kernel.now_ns < until_ns:
@@ -176,7 +179,7 @@ class Supervisor:
             run_until_idle()
         # If nothing changed in the second half of the run, timers that are due after the timeout do not prevent convergence.
         if self.progress.time_ns <= middle_ns and not self.is_idle:
-            self._timers_ignored_at_count = self.progress.count
+            self._ignore_timers_at_change_count = self.progress.count
 
     def drive(self, run: Callable[..., str], until_ns: int, predicate: Callable[[], bool] | None = None, **run_options: bool) -> str:
         """Advance the simulation with ``run(until_ns, predicate)``, and interrupt it whenever there is ``blocking`` work to do.

@@ -97,15 +97,15 @@ class DaemonState:
 class DaemonPods:
     """The states of all DaemonSets, kept up to date by Pod and node events.
 
-    ``states`` is keyed by the DaemonSet's uid. If a node event can affect a DaemonSet, ``on_node`` sets the DAEMON_NODES bit in the
-    informer's ``changed`` mask. The controller's own handler runs only for events with that bit.
+    ``states`` is keyed by the DaemonSet's uid. An informer has a bit mask, ``changed``, in which one handler can flag the current event for
+    later handlers. ``on_node`` sets its DAEMON_NODES bit if the event can affect a DaemonSet, and only then is the controller notified.
     """
 
-    __slots__ = ("_nodes", "_owner_of", "_pods", "states")
+    __slots__ = ("_nodes", "_owner_and_node_of", "_pods", "states")
 
     def __init__(self, caches: Caches) -> None:
         self.states: dict[str, DaemonState] = {}
-        self._owner_of: dict[str, tuple[str, str]] = {}  # Pod key -> (owner uid, node)
+        self._owner_and_node_of: dict[str, tuple[str, str]] = {}  # Pod key -> (owner uid, node)
         self._nodes = caches.informer("nodes")
         self._nodes.add_keyed_handler(self.on_node)
         self._pods: Informer | None = caches.informer("pods")  # None once the Pod handler is registered, at the first DaemonSet
@@ -136,7 +136,7 @@ class DaemonPods:
     )
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Pod event: mark its node dirty. O(1)."""
-        old_entry = self._owner_of.get(key)
+        old_entry = self._owner_and_node_of.get(key)
         if old_entry is None and (new is None or _has_same_owners(old, new)):
             return  # common case: still not a DaemonSet's Pod
         if old_entry is not None and old is not None and new is not None and new["spec"] is old["spec"] and _has_same_owners(old, new):
@@ -158,13 +158,13 @@ class DaemonPods:
             if not pods:
                 state.pods_on.pop(node, None)
             state.dirty[node] = None
-            del self._owner_of[key]
+            del self._owner_and_node_of[key]
         if new_entry is not None:
             uid, node = new_entry
             state = self.of(uid)
             state.pods_on.setdefault(node, {})[key] = None
             state.dirty[node] = None
-            self._owner_of[key] = new_entry
+            self._owner_and_node_of[key] = new_entry
 
     @looks_at("metadata.labels", "spec")
     def on_node(self, name: str, old: Object | None, new: Object | None) -> None:

@@ -59,14 +59,14 @@ class PodIndex:
                 continue
             old_pod = self.pods.pop(ordinal, None)
             if old_pod is not None:
-                for ordinals in self._lists_of(ordinal, pod_state_of(old_pod), -1):
+                for ordinals in self._count_and_list_memberships(ordinal, pod_state_of(old_pod), -1):
                     del ordinals[bisect_left(ordinals, ordinal)]
             if pod is not None:
                 self.pods[ordinal] = pod
-                for ordinals in self._lists_of(ordinal, pod_state_of(pod), 1):
+                for ordinals in self._count_and_list_memberships(ordinal, pod_state_of(pod), 1):
                     insort(ordinals, ordinal)
 
-    def _lists_of(self, ordinal: int, pod_state: PodState, sign: int) -> Iterator[list[int]]:
+    def _count_and_list_memberships(self, ordinal: int, pod_state: PodState, sign: int) -> Iterator[list[int]]:
         """Yield the lists that a Pod belongs in. Also add ``sign`` to ``created`` if the Pod has a phase."""
         yield self.ordinals
         if not pod_state.is_healthy:

@@ -46,7 +46,7 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
     if provider is None:
         target.warn(Problem("faults", "stock-out and spot-interruption have no effect without an autoscaler"))
         return
-    offerings = list(provider.places())  # (pool, zone, capacity type); narrowed down by each parameter in turn
+    offerings = list(provider.places())  # tuples of OFFERING_FIELDS; narrowed down by each parameter in turn
     for index, name in enumerate(OFFERING_FIELDS):
         known = list(dict.fromkeys(offering[index] for offering in offerings))
         value = parameters.get(name)

@@ -42,7 +42,8 @@ def _crash_or_pause(kind: str, target: Target, parameters: Parameters, stream: S
 def _stale_restart(target: Target, parameters: Parameters, stream: Stream) -> None:
     """Restart a controller, which then reads from an apiserver that is ``lag`` revisions behind."""
     if not _warn_if_removed("stale-restart", target, parameters["component"]):
-        target.api.restart(parameters["component"], 0, parameters["lag"])  # 0 is the downtime
+        downtime_ns = 0
+        target.api.restart(parameters["component"], downtime_ns, parameters["lag"])
 
 
 def _warn_if_removed(kind: str, target: Target, name: str) -> bool:

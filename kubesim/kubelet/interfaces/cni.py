@@ -39,7 +39,7 @@ CniOutcome = tuple[str, str]  # the result of ADD: (address, "") or ("", error)
 class CniPlugin:
     """Allocates the Pod IPs of one node, from an IPv4 CIDR with at least four addresses."""
 
-    __slots__ = ("_base", "_by_owner", "_count", "_next", "_prefix", "_used")
+    __slots__ = ("_address_count", "_base", "_next_offset", "_offset_by_owner", "_prefix", "_used_offsets")
 
     def __init__(self, cidr: str) -> None:
         address, _, bits = cidr.partition("/")
@@ -51,26 +51,26 @@ class CniPlugin:
         # A /24 is the common case, and its addresses are formatted from a string prefix. Other ranges use the integer ``_base``.
         self._prefix = address.rpartition(".")[0] + "." if bits == "24" else ""
         self._base = 0 if self._prefix else int.from_bytes(bytes(map(int, address.split(".")))) & ~(size - 1)
-        self._count = size - 3  # without the network, the bridge and the broadcast address
+        self._address_count = size - 3  # without the network, the bridge and the broadcast address
         # Addresses are stored as offsets from the first one that can be allocated.
-        self._next = 0
-        self._used: set[int] = set()
-        self._by_owner: dict[str, int] = {}  # by the uid of the Pod that owns the sandbox
+        self._next_offset = 0
+        self._used_offsets: set[int] = set()
+        self._offset_by_owner: dict[str, int] = {}  # by the uid of the Pod that owns the sandbox
 
     def add(self, owner: str) -> CniOutcome:
         """Allocate an address for a sandbox, or return the one that it has. O(1) unless the range is nearly full."""
-        existing_offset = self._by_owner.get(owner)
+        existing_offset = self._offset_by_owner.get(owner)
         if existing_offset is not None:
             return self._address_at(existing_offset), ""
-        used = self._used
-        if len(used) >= self._count:
-            return "", f"no IP addresses available in range set: {self._address_at(-1)}-{self._address_at(self._count - 1)}"
-        offset = self._next
+        used = self._used_offsets
+        if len(used) >= self._address_count:
+            return "", f"no IP addresses available in range set: {self._address_at(-1)}-{self._address_at(self._address_count - 1)}"
+        offset = self._next_offset
         while offset in used:
-            offset = offset + 1 if offset + 1 < self._count else 0
-        self._next = offset + 1 if offset + 1 < self._count else 0
+            offset = offset + 1 if offset + 1 < self._address_count else 0
+        self._next_offset = offset + 1 if offset + 1 < self._address_count else 0
         used.add(offset)
-        self._by_owner[owner] = offset
+        self._offset_by_owner[owner] = offset
         return (f"{self._prefix}{offset + FIRST_HOST}" if self._prefix else self._address_at(offset)), ""
 
     def reserve(self, owner: str, address: str) -> None:
@@ -78,30 +78,30 @@ class CniPlugin:
         if is_plain_ipv4(address):
             number = int.from_bytes(bytes(map(int, address.split("."))))
             offset = (number & 255 if self._prefix else number - self._base) - FIRST_HOST
-            if 0 <= offset < self._count and offset not in self._used and self._address_at(offset) == address:
-                self._used.add(offset)
-                self._by_owner[owner] = offset
+            if 0 <= offset < self._address_count and offset not in self._used_offsets and self._address_at(offset) == address:
+                self._used_offsets.add(offset)
+                self._offset_by_owner[owner] = offset
 
     def delete(self, owner: str) -> None:
         """Free a sandbox's address. As the CNI specification requires, an unknown sandbox is no error."""
-        offset = self._by_owner.pop(owner, None)
+        offset = self._offset_by_owner.pop(owner, None)
         if offset is not None:
-            self._used.remove(offset)
+            self._used_offsets.remove(offset)
 
     def reset(self) -> None:
         """Free all addresses, after a reboot."""
-        self._by_owner.clear()
-        self._used.clear()
+        self._offset_by_owner.clear()
+        self._used_offsets.clear()
 
     @property
     def is_full(self) -> bool:
         """Whether every address is in use."""
-        return len(self._used) >= self._count
+        return len(self._used_offsets) >= self._address_count
 
     @property
     def in_use(self) -> dict[str, str]:
         """The address of each sandbox, in order of allocation."""
-        return {owner: self._address_at(offset) for owner, offset in self._by_owner.items()}
+        return {owner: self._address_at(offset) for owner, offset in self._offset_by_owner.items()}
 
     def _address_at(self, offset: int) -> str:
         if self._prefix:

@@ -49,19 +49,19 @@ class Stages:
         self._by_resource: dict[str, list[Stage]] = {}
         self._scheduled: dict[Key, tuple[int, str]] = {}  # the timer of the next Stage, and the resourceVersion for which it was chosen
         self._last_applied: dict[Key, str] = {}  # the name of the Stage that was last applied
-        self._networks: dict[str, CniPlugin] = {}  # the Pod IP allocators of nodes without a kubelet, by node name
+        self._ip_allocators: dict[str, CniPlugin] = {}  # the Pod IP allocators of nodes without a kubelet, by node name
         self._leases: dict[str, LazyLeaseHandle] = {}  # the handles of their automatically renewed Leases
-        self._subject: Object = {}  # the object for which a template is being rendered
+        self._rendered_object: Object = {}  # the object for which a template is being rendered
         started = format_time(self._kernel.now_ns)
         # The functions that a Stage's Go templates can call.
         self._functions: dict[str, Callable[..., Any]] = {
             **FUNCTIONS,
             "Now": lambda: format_time(self._kernel.now_ns),
             "StartTime": lambda: started,
-            "NodeName": lambda: self._subject["metadata"]["name"],
-            "NodeIP": lambda: self._node_ip(self._subject["metadata"]["name"]),
+            "NodeName": lambda: self._rendered_object["metadata"]["name"],
+            "NodeIP": lambda: self._node_ip(self._rendered_object["metadata"]["name"]),
             "NodeIPWith": self._node_ip,
-            "PodIP": lambda: self._pod_ip(self._subject["spec"]["nodeName"], False, self._subject["metadata"]["uid"]),
+            "PodIP": lambda: self._pod_ip(self._rendered_object["spec"]["nodeName"], False, self._rendered_object["metadata"]["uid"]),
             "PodIPWith": self._pod_ip,
             "NodeIPsWith": lambda name: [self._node_ip(name)],
             "PodIPsWith": lambda *arguments: [self._pod_ip(*arguments)],
@@ -141,7 +141,7 @@ class Stages:
         self._cancel(key)
         self._last_applied.pop(key, None)
         if resource == "pods":
-            self._network(old["spec"].get("nodeName", "")).delete(old["metadata"]["uid"])
+            self._ip_allocator(old["spec"].get("nodeName", "")).delete(old["metadata"]["uid"])
         elif resource == "nodes" and old["metadata"]["name"] in self._leases:
             self._leases.pop(old["metadata"]["name"]).cancel()
 
@@ -208,7 +208,7 @@ class Stages:
         return obj
 
     def _render(self, template: Any, obj: Object) -> str:
-        self._subject = obj
+        self._rendered_object = obj
         text: str = template.render(obj)
         return text
 
@@ -256,23 +256,23 @@ class Stages:
             return address_of(node)
         return node_address(self._kubelets.next_index())
 
-    def _network(self, name: str) -> CniPlugin:
+    def _ip_allocator(self, name: str) -> CniPlugin:
         """Return the Pod IP allocator of the node ``name``. For a node without a kubelet, it is created on first use."""
         agent = self._kubelets.nodes.get(name)
         if agent is not None:
             return agent.network
-        network = self._networks.get(name)
+        network = self._ip_allocators.get(name)
         if network is None:
             node = self._kubelets.factory.informer("nodes").objects.get(name) or {}
             cidr = (node.get("spec") or {}).get("podCIDR") or pod_cidr(self._kubelets.next_index())
-            network = self._networks[name] = CniPlugin(cidr)
+            network = self._ip_allocators[name] = CniPlugin(cidr)
         return network
 
     def _pod_ip(self, node_name: str, host_network: bool, uid: str, *_: str) -> str:
         """A Pod's IP, which is allocated at the first call."""
         if host_network:
             return self._node_ip(node_name)
-        address, _error = self._network(node_name).add(uid)
+        address, _error = self._ip_allocator(node_name).add(uid)
         return address
 
 

@@ -58,13 +58,13 @@ def compile_constraints(constraints: Sequence[Mapping[str, Any]], action: str, l
 
 def _compile(constraint: Mapping[str, Any], requirements: Requirements, is_self_matched: bool) -> Constraint:
     return Constraint(
-        constraint["topologyKey"],
-        constraint["maxSkew"],
-        requirements,
-        is_self_matched,
-        constraint.get("minDomains") or 1,
-        (constraint.get("nodeAffinityPolicy") or HONOR) == HONOR,
-        constraint.get("nodeTaintsPolicy") == HONOR,
+        key=constraint["topologyKey"],
+        max_skew=constraint["maxSkew"],
+        requirements=requirements,
+        is_self_matched=is_self_matched,
+        domain_count_min=constraint.get("minDomains") or 1,
+        honors_affinity=(constraint.get("nodeAffinityPolicy") or HONOR) == HONOR,
+        honors_taints=constraint.get("nodeTaintsPolicy") == HONOR,
     )
 
 

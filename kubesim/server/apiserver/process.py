@@ -60,7 +60,7 @@ from kubesim.server.apiserver.auth.reviews import Reviews
 from kubesim.server.apiserver.auth.signing import CertificateAuthority
 from kubesim.server.apiserver.auth.users import Authenticator, User, read_token_file
 from kubesim.server.apiserver.bootstrap import USER, bootstrap, is_missing, maintain_kubernetes_service
-from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_requests
+from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_bootstrap_requests
 from kubesim.server.apiserver.control import Control
 from kubesim.server.apiserver.discovery.aggregation import CustomServices
 from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
@@ -108,12 +108,13 @@ class Process:
         self._sources = sources
         self.socket: socket.socket
         self.app: App
-        self.guest: Guest | Stepped  # the driver that runs the kernel on the asyncio loop
+        self.guest: Guest | Stepped  # runs the kernel on the asyncio loop
+        self._has_driver = False  # startup may fail before the driver is created
         self.server: Listener  # the HTTPS server; elsewhere in this class, a local ``server`` is the ApiServer behind it
         self.has_fallen_behind = False  # the external etcd compacted revisions that this server had not read
         self._remote: ExternalEtcd | None = None  # set with --etcd-servers
         self.certificates: certificates.Directory
-        self.cluster_parts: tuple[ClusterConfig, LocalControlPlane] | None = None  # set only if all components and etcd run here
+        self._config_and_plane: tuple[ClusterConfig, LocalControlPlane] | None = None  # set only if all components and etcd run here
         self.kubeconfig_path: Path
         self._files: ServerFiles
         self._issuer: Issuer
@@ -129,9 +130,9 @@ class Process:
     @cached_property
     def cluster(self) -> Cluster:
         """The served cluster as a ``Cluster``. Raises RuntimeError if some of its components do not run here."""
-        if self.cluster_parts is None:
+        if self._config_and_plane is None:
             raise RuntimeError("--components omits a component; the Cluster API needs all of them")
-        config, parts = self.cluster_parts
+        config, parts = self._config_and_plane
         cluster = Cluster(config=config, parts=parts)
         cluster.supervisor = self.supervisor
         return cluster
@@ -141,7 +142,7 @@ class Process:
         """The supervisor that runs the user's controllers. If the cluster lacks components, it has access only to the apiserver."""
         server = self.app.server
         apiserver_only: Any = SimpleNamespace(kernel=server.kernel, apiserver=server, controller_names=(), hosts=None)
-        return Supervisor(self.cluster_parts[1] if self.cluster_parts else apiserver_only, self.app.faults)
+        return Supervisor(self._config_and_plane[1] if self._config_and_plane else apiserver_only, self.app.faults)
 
     def listen(self) -> None:
         """Bind the port. This is the first step of startup, so that a port in use is reported early. Raises CannotStart."""
@@ -185,7 +186,7 @@ class Process:
         kubelets = self._start_components(config, etcd, server, authorizer)
         has_storage = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
         has_storage |= snapshot is not None and not snapshot.lacks("StorageClass")
-        if flags.default_storage_class and self.cluster_parts is not None and saved is None and not has_storage:
+        if flags.default_storage_class and self._config_and_plane is not None and saved is None and not has_storage:
             add_storage(config, kernel, server)
         is_stepped = flags.time == "stepped"
         if remote is None:
@@ -193,6 +194,7 @@ class Process:
                 virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_idle=True)
                 kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
             self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
+            self._has_driver = True
         try:
             warnings = list(config.all_warnings())
             Applier(server, kubelets).apply(manifest, warnings)
@@ -248,7 +250,7 @@ class Process:
         server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.mark_stale()
-        if "kubelet" in flags.chosen_components():  # print the warnings about simulated webhooks; ``outside`` is the webhook client
+        if "kubelet" in flags.chosen_components():  # print the warnings about simulated webhooks
             server.outside.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
         if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
             _warn(bootstrap(server, self._served_bootstrap_requests(server)))
@@ -277,7 +279,8 @@ class Process:
         if kubelets is not None:
             kubelets.on_warning.append(lambda warning: _warn([str(warning)]))
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
-            self.cluster_parts = config, LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, links, config)
+            plane = LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, links, config)
+            self._config_and_plane = config, plane
         return kubelets
 
     def _publish_credentials(self, controllers: Iterable[object]) -> None:
@@ -305,11 +308,13 @@ class Process:
     def _start_outbound(self, server: ApiServer, runs_kubelets: bool) -> None:
         """Give the apiserver an HTTP client for webhooks and aggregated APIs."""
         flags = self.flags
-        pods = None  # Python functions that respond in place of simulated Pods, such as metrics-server
+        pod_functions = None  # Python functions that respond in place of simulated Pods, such as metrics-server
         if runs_kubelets:
-            pods = FunctionWebhooks(server.kernel)
-            pods.register(metrics_api.PATH, metrics_api.MetricsApi(server, self.cluster_parts[1].usage if self.cluster_parts else None))
-        client = server.outside = HttpOutboundClient(server, self.guest.wake, self.certificates.pair_files(certificates.FRONT_PROXY), pods)
+            pod_functions = FunctionWebhooks(server.kernel)
+            usage = self._config_and_plane[1].usage if self._config_and_plane else None
+            pod_functions.register(metrics_api.PATH, metrics_api.MetricsApi(server, usage))
+        client_certificate = self.certificates.pair_files(certificates.FRONT_PROXY)
+        client = server.outside = HttpOutboundClient(server, self.guest.wake, client_certificate, pod_functions)
         reserved = (flags.service_cluster_ip_range, Flags().advertise_address)  # addresses that exist only in the simulation
         client.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
 
@@ -342,7 +347,7 @@ class Process:
                 raise CannotStart(f"--audit-log-path {flags.audit_log_path}: {error.strerror}") from None
             self._cleanup.callback(app.audit.close)
         app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
-        served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self.cluster_parts else None, _warn)
+        served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self._config_and_plane else None, _warn)
         app.control = Control(server, self.guest, served_faults)
         try:
             served_faults.add_file(flags.api_faults)
@@ -380,6 +385,7 @@ class Process:
     ) -> RemoteServer:
         """Start an apiserver on an external etcd and ensure that the default objects exist. Raises CannotStart."""
         self.guest = Guest(kernel, loop, self.flags.time_scale)
+        self._has_driver = True
         remote.wake = self.guest.wake
         remote.on_compacted = self._exit_after_compaction
         server = RemoteServer(kernel, remote, **options)
@@ -396,7 +402,7 @@ class Process:
         flags = self.flags
         proxy_authority = self.certificates.proxy_authority.certificate.decode()
         network = (flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        return served_requests(server.now_text(), self._files.client_authorities, proxy_authority, *network)
+        return served_bootstrap_requests(server.now_text(), self._files.client_authorities, proxy_authority, *network)
 
     def _exit_after_compaction(self) -> None:
         print("kubesim serve: exiting because etcd compacted revisions that this server had not read; restart it", file=sys.stderr)
@@ -440,7 +446,7 @@ class Process:
 
     def close(self) -> None:
         """Stop the clock, close open resources and remove temporary files."""
-        if hasattr(self, "guest"):
+        if self._has_driver:
             self.guest.stop()
         self._cleanup.close()
         if hasattr(self, "socket"):

@@ -34,7 +34,7 @@ class ServedFaults:
         # Without a Cluster, this object is the injector's target: API faults need only ``kernel`` and ``api``.
         self._injector = injector or cache(lambda: Injector(cast(Target, self)))
         self._allowed_kinds = None if injector else {name: kind for name, kind in all_kinds().items() if name in api.KINDS}
-        self._fault_numbers: dict[int, int] = {}  # the id of a rule -> the number of its fault
+        self._fault_number_by_rule_id: dict[int, int] = {}
 
     def warn(self, problem: Problem) -> None:
         """Print a warning from the fault parser."""
@@ -61,18 +61,19 @@ class ServedFaults:
     def _begin(self, fault: Fault) -> Any:
         number = self._injector().begin(fault)
         if fault.kind.name in api.KINDS:
-            self._fault_numbers[self.api.faults[-1].id] = number  # the last rule is the one that this fault has just installed
+            installed_rule = self.api.faults[-1]
+            self._fault_number_by_rule_id[installed_rule.id] = number
         return self.api.faults[-1] if fault.is_rule else number
 
     def remove(self, rule_id: int) -> int:
         """End the API fault that has this rule id. Return 1, or 0 if there is no such rule."""
         count = self.api.remove(rule_id)
-        self._injector().end(self._fault_numbers.pop(rule_id, 0))
+        self._injector().end(self._fault_number_by_rule_id.pop(rule_id, 0))
         return count
 
     def clear(self) -> int:
         """End all faults, and return the number of API fault rules that were removed."""
         count = self.api.remove()
         self._injector().end_all()
-        self._fault_numbers.clear()
+        self._fault_number_by_rule_id.clear()
         return count

@@ -37,12 +37,12 @@ class Operator(Controller):
         self.supervisor = supervisor
         self.kernel = supervisor.kernel
         self.timeout = timeout
-        self.wakeup = Wakeup(self.kernel, self._on_wakeup, 0, PRIORITY_LATE)
+        self.wakeup = Wakeup(self.kernel, self._on_wakeup, 0, PRIORITY_LATE)  # runs a turn without delay, late in the same instant
         self.start_count = 0
         self.disruption_count = 0  # faults injected into it, other than request faults
         self._timer: int | None = None
-        self._turns = _Streak(0, 0)  # the turns at one virtual time, which is the key
-        self._exits = _Streak(0, 0)  # the exits since the last fault; the key is the number of faults so far
+        self._turns = _Streak(key=0, length=0)  # the turns at one virtual time, which is the key
+        self._exits = _Streak(key=0, length=0)  # the exits since the last fault; the key is the number of faults so far
 
     def turn(self) -> None:
         """Exchange requests and events once; set ``wakeup`` if there is more to do in this instant."""
@@ -60,13 +60,10 @@ class Operator(Controller):
             raise HotLoop(f"hot loop: {self.name} made {TURNS_MAX} round trips to the apiserver without a pause")
         self.turn()
         if self.kernel.next_time() != self.kernel.now_ns:
-            self._turns = _Streak(0, 0)
+            self._turns = _Streak(key=0, length=0)
 
-    def set_timer(self, time_ns: int | None, function: Callable[[], object] = bool) -> None:
-        """Replace the operator's single timer, or cancel it if ``time_ns`` is None. The timer does not keep the cluster from being idle.
-
-        The timer calls ``function``. The default, ``bool``, does nothing.
-        """
+    def set_timer(self, time_ns: int | None, function: Callable[[], object] = lambda: None) -> None:
+        """Replace the operator's single timer, or cancel it if ``time_ns`` is None. The timer does not keep the cluster from being idle."""
         if self._timer is not None:
             self.kernel.cancel(self._timer)
         self._timer = None if time_ns is None else self.kernel.at(max(time_ns, self.kernel.now_ns), function, priority=PRIORITY_BACKGROUND)

@@ -44,9 +44,9 @@ class ClusterPlayer(Player):
         self.cluster = cluster
         self.pods = TracePods(trace, cluster.kernel.now_ns)
         self._recorder = cluster.recorder  # keeps the history of every Pod and node
-        self._existing: dict[tuple[str, str], int] = {}  # (namespace, name) -> the Pod's index in the trace
-        self._refused: list[int] = []  # the Pods that a ResourceQuota rejected
-        self._retry = Wakeup(cluster.kernel, self._retry_refused)
+        self._index_by_pod_key: dict[tuple[str, str], int] = {}  # for the Pods that exist; the key is (namespace, name)
+        self._quota_rejected: list[int] = []
+        self._retry = Wakeup(cluster.kernel, self._retry_quota_rejected)
         cluster.apply(prerequisites(trace))  # priority classes, namespaces and service accounts
         for job in np.flatnonzero(trace.gang_J).tolist():
             group = self.pods.group(job)
@@ -81,8 +81,9 @@ class ClusterPlayer(Player):
         faults = cluster.faults.log if "faults" in vars(cluster) else ()  # ``cluster.faults`` is created on first use
         notes = [*warnings, *cluster.warnings]
         notes += self._stall_detector.warnings() if self._stall_detector else ()
-        if self._refused:
-            notes.append(f"a ResourceQuota still refuses {len(self._refused):,} Pods, the first at {self._location(self._refused[0])}")
+        if self._quota_rejected:
+            first_location = self._location(self._quota_rejected[0])
+            notes.append(f"a ResourceQuota still refuses {len(self._quota_rejected):,} Pods, the first at {first_location}")
         scaling = cluster.autoscaler.history if cluster.autoscaler else None
         return tabulate(self._recorder, self.kernel.now_ns, faults, notes, self.trace, self.origin_ns, scaling)
 
@@ -110,28 +111,28 @@ class ClusterPlayer(Player):
         """Create a Pod, or queue it for a retry if a ResourceQuota rejects it."""
         obj = self.pods.submitted_object(pod)
         if self._send_pod(obj):
-            self._existing[_key(obj)] = pod
+            self._index_by_pod_key[_key(obj)] = pod
         else:
-            self._refused.append(pod)
+            self._quota_rejected.append(pod)
 
-    def _retry_refused(self) -> None:
+    def _retry_quota_rejected(self) -> None:
         """Retry the rejected Pods in order. Skip a Pod that requests at least as much as a just-rejected Pod of the same template."""
         trace = self.trace
-        waiting, self._refused = self._refused, []
+        waiting, self._quota_rejected = self._quota_rejected, []
         refused_requests: dict[int, list[list[int]]] = {}  # by template
         for pod, template, requests in zip(waiting, trace.template_P[waiting].tolist(), trace.requests_PR[waiting].tolist()):
             if any(all(map(int.__ge__, requests, other)) for other in refused_requests.get(template, ())):
-                self._refused.append(pod)
+                self._quota_rejected.append(pod)
                 continue
             self._create(pod)
-            if self._refused[-1:] == [pod]:  # it was rejected again
+            if self._quota_rejected[-1:] == [pod]:  # it was rejected again
                 refused_requests.setdefault(template, []).append(requests)
 
     def _interrupt(self, pod: int, state: int) -> None:
         """End a Pod now, if it exists. ``state`` is the ``State`` that is recorded as the reason."""
         namespace, name = _key(self.trace.pod(pod))
-        if pod in self._refused and state == State.DELETED:
-            self._refused.remove(pod)
+        if pod in self._quota_rejected and state == State.DELETED:
+            self._quota_rejected.remove(pod)
             self.handle_end(pod, state)
             return
         with suppress(ApiError):  # it is gone already
@@ -143,7 +144,7 @@ class ClusterPlayer(Player):
             self._send(delete("pods", namespace, name, gracePeriodSeconds=0))
 
     def _on_pod_end(self, outcome: PodOutcome) -> None:
-        pod = self._existing.pop((outcome.namespace, outcome.name), None)
+        pod = self._index_by_pod_key.pop((outcome.namespace, outcome.name), None)
         if pod is not None:
             with suppress(ApiError):  # a preempted Pod is gone already
                 self._send(delete("pods", outcome.namespace, outcome.name, gracePeriodSeconds=0))
@@ -153,9 +154,9 @@ class ClusterPlayer(Player):
         """Run the player's callbacks for a write that the apiserver has stored."""
         if self.on_nodes_change and (request.resource == "nodes" or (request.resource == "pods" and self._is_foreign(request, obj))):
             self._nodes_changed()
-        if request.resource == "resourcequotas" and self._refused:
+        if request.resource == "resourcequotas" and self._quota_rejected:
             self._retry.set()
-        elif request.resource == "pods" and request.user == "kube-scheduler" and (pod := self._existing.get(_key(obj))) is not None:
+        elif request.resource == "pods" and request.user == "kube-scheduler" and (pod := self._index_by_pod_key.get(_key(obj))) is not None:
             if request.subresource == "binding":
                 for callback in self.on_bind:
                     callback(pod, obj["spec"]["nodeName"])
@@ -165,7 +166,7 @@ class ClusterPlayer(Player):
 
     def _is_foreign(self, request: Request, pod: Object) -> bool:
         """Return whether a write concerns a Pod that is not part of the trace."""
-        return request.user != "trace" and _key(pod) not in self._existing
+        return request.user != "trace" and _key(pod) not in self._index_by_pod_key
 
     def _is_assumed(self, pod: Object) -> bool:
         return self.engine.cache.is_assumed(pod["metadata"]["uid"])
@@ -173,10 +174,11 @@ class ClusterPlayer(Player):
     def pods_of_node(self, node_name: str) -> list[int]:
         """Return the Pods on a node. If ``node_name`` is empty, return the Pods that have no node."""
         stored = (record.state for record in self._recorder.pods.values() if record.ended_ns is None)
-        return [self._existing[_key(obj)] for obj in stored if obj["spec"].get("nodeName", "") == node_name and _key(obj) in self._existing]
+        keys = (_key(obj) for obj in stored if obj["spec"].get("nodeName", "") == node_name)
+        return [self._index_by_pod_key[key] for key in keys if key in self._index_by_pod_key]
 
     def _pod_of(self, info: PodInfo) -> int | None:
-        return self._existing.get(_key(info.obj))
+        return self._index_by_pod_key.get(_key(info.obj))
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 

@@ -30,12 +30,12 @@ class WaitTracker:
         self._player = player
         self._arrival_ns_P = memoryview(trace.arrival_ns_P)  # indexing gives Python ints, not numpy scalars
         self._weight_J = np.where(trace.gang_J & counts_gangs_once, 1, trace.size_J)  # how many Pods each job counts as
-        self._counts_all = not counts_gangs_once
+        self._counts_every_gang_member = not counts_gangs_once
         # For each Pod that has been bound at least once: when it was interrupted, or None while it runs.
         self._interrupted_ns: dict[int, int | None] = {}
-        self._arrived_count = 0  # how many job arrivals ``_waiting_count`` and ``_offset_ns`` include
+        self._arrived_count = 0  # how many job arrivals ``_waiting_count`` and ``_total_wait_offset_ns`` include
         self._waiting_count = 0  # how many Pods are waiting
-        self._offset_ns = 0  # the total wait is ``_waiting_count * now_ns + _offset_ns``
+        self._total_wait_offset_ns = 0  # the total wait is ``_waiting_count * now_ns + _total_wait_offset_ns``
         self.bound_seconds = 0.0
         player.on_bind.append(self._on_bind)
         player.on_end.append(self._on_end)
@@ -47,15 +47,15 @@ class WaitTracker:
         for job in range(self._arrived_count, player.arrived_count):
             weight = int(self._weight_J[job])
             self._waiting_count += weight
-            self._offset_ns -= weight * int(player.trace.arrival_ns_J[job])
+            self._total_wait_offset_ns -= weight * int(player.trace.arrival_ns_J[job])
         self._arrived_count = player.arrived_count
-        return (self._waiting_count * player.now_ns + self._offset_ns) / SECOND
+        return (self._waiting_count * player.now_ns + self._total_wait_offset_ns) / SECOND
 
     def _adjust_waiting(self, pod: int, delta: int, now_ns: int) -> None:
         """Record that a Pod starts (``delta=1``) or stops (``delta=-1``) waiting now."""
-        if self._counts_all or self._player.unit_pods(pod)[0] == pod:  # it is the first Pod of its gang, or belongs to none
+        if self._counts_every_gang_member or self._player.unit_pods(pod)[0] == pod:  # it is the first Pod of its gang, or belongs to none
             self._waiting_count += delta
-            self._offset_ns -= delta * now_ns
+            self._total_wait_offset_ns -= delta * now_ns
 
     def _on_bind(self, pod: int, node_name: str) -> None:
         now_ns = self._player.now_ns

@@ -17,8 +17,8 @@ from kubesim.types import Object
 from kubesim.workload.scheduler_perf.fields import CASE, COUNT, OPERATIONS, TEMPLATE_KINDS, WORKLOAD, duration
 from kubesim.workload.scheduler_perf.object_template import ObjectTemplate
 
-SHIPPED = Path(__file__).parent
-CASES = satisfying(lambda value: isinstance(value, list), "a list of test cases")
+BUNDLED_FOLDER = Path(__file__).parent
+LIST_OF_CASES = satisfying(lambda value: isinstance(value, list), "a list of test cases")
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class Case:
 
 def shipped() -> list[Path]:
     """Return the workload files that come with kubesim, sorted by name."""
-    return sorted(SHIPPED.glob("*.yaml"))
+    return sorted(BUNDLED_FOLDER.glob("*.yaml"))
 
 
 def read_cases(path: Path, refused: dict[str, list[Problem]] | None = None) -> list[Case]:
@@ -64,7 +64,7 @@ def read_cases(path: Path, refused: dict[str, list[Problem]] | None = None) -> l
     cases: list[Case] = []
     invalid: dict[str, list[Problem]] = {}
     for document in load_documents(path):
-        for index, entry in enumerate(check(strict(document, str(path)).value, CASES, str(path), document)):
+        for index, entry in enumerate(check(strict(document, str(path)).value, LIST_OF_CASES, str(path), document)):
             reader = _Reader(path, document)
             case = reader.case(f"[{index}]", entry)
             if case is None or reader.problems:

@@ -35,7 +35,7 @@ _UNITS = {
 }
 
 
-def _pairs(given: Pairs, what: str, example: str) -> list[tuple[str, Any]]:
+def _parse_pairs(given: Pairs, what: str, example: str) -> list[tuple[str, Any]]:
     """Return (key, value) pairs. A list in a dict gives one pair per item. ``what`` and ``example`` go into the error message."""
     if isinstance(given, Mapping):
         return [(str(key), each) for key, value in given.items() for each in (value if isinstance(value, list | tuple) else [value])]
@@ -49,7 +49,7 @@ def read_mapping(columns: Pairs) -> tuple[ColumnMapping, bool | None]:
     """Parse ``FIELD=HEADER[:UNIT]`` and ``ignore=HEADER`` pairs. Also return the value of ``gang=true|false``, or None."""
     mapping, ignored = [], []
     gang = None
-    for name, value in _pairs(columns, "a column mapping", "arrival=submitted:ms"):
+    for name, value in _parse_pairs(columns, "a column mapping", "arrival=submitted:ms"):
         text = str(value)
         if name == "ignore":
             ignored.append(text)
@@ -57,13 +57,13 @@ def read_mapping(columns: Pairs) -> tuple[ColumnMapping, bool | None]:
             gang = text.lower() == "true"
         elif name in POD_FIELDS or "/" in name:  # a standard field, or a qualified name such as that of an extended resource
             header, _, unit = text.rpartition(":") if ":" in text else (text, "", "")
-            mapping.append((header, _column(name, unit)))
+            mapping.append((header, _column_with_unit(name, unit)))
         else:
             raise ValueError(f"the column mapping has the field {name!r}; expected FIELD=HEADER with ignore, {', '.join(POD_FIELDS)}")
     return ColumnMapping(mapping, ignored), gang
 
 
-def _column(name: str, text: str) -> Column:
+def _column_with_unit(name: str, text: str) -> Column:
     """Parse the ``UNIT`` of the field ``name``: an optional factor and an optional unit, such as ``0.01``, ``ms`` or ``%``."""
     units = _UNITS.get(name, ())
     parts = _UNIT.fullmatch(text)
@@ -85,7 +85,7 @@ def _as_row(option: str, texts: dict[str, str]) -> Row:
 def read_machine(machine: Pairs) -> dict[str, int]:
     """Return a machine's cpu (millicores), memory (bytes), gpu and id, as far as they are given."""
     found = {}
-    for name, value in _pairs(machine, "machine", "cpu=64,memory=256Gi"):
+    for name, value in _parse_pairs(machine, "machine", "cpu=64,memory=256Gi"):
         row = _as_row("machine", {name: str(value)})
         if name in ("cpu", "memory"):
             found[name] = (quantity.milli_value if name == "cpu" else quantity.value)(cells.amount(row, name))

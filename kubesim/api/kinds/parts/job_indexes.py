@@ -45,7 +45,12 @@ def _interval(text: str, completions: int) -> Interval:
 def overlap(left: str, right: str, completions: int) -> int | None:
     """Return the first index that is in both strings. An unparsable string overlaps with nothing."""
     try:
-        pairs = [(a, b) for a in parse(left, completions) for b in parse(right, completions) if a[0] <= b[1] and b[0] <= a[1]]
+        overlap_starts = [
+            max(left_first, right_first)
+            for left_first, left_last in parse(left, completions)
+            for right_first, right_last in parse(right, completions)
+            if left_first <= right_last and right_first <= left_last
+        ]
     except ValueError:
         return None
-    return min((max(a[0], b[0]) for a, b in pairs), default=None)
+    return min(overlap_starts, default=None)

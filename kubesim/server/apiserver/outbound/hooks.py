@@ -41,19 +41,23 @@ class HttpOutboundClient:
     Args:
         server: The apiserver, in which Services are looked up.
         wake: Runs the simulation events that are due by now. It is called before a reply is delivered.
-        pair: The paths of the client certificate and key for aggregated APIs.
-        pods: Python functions that respond in place of simulated Pods, which cannot be dialled. None if Pods are not simulated.
+        client_certificate: The paths of the client certificate and key for aggregated APIs.
+        pod_functions: Python functions that respond in place of simulated Pods, which cannot be dialled. None if Pods are not simulated.
     """
 
     def __init__(
-        self, server: ApiServer, wake: Callable[[], object], pair: tuple[str, str] | None = None, pods: FunctionWebhooks | None = None
+        self,
+        server: ApiServer,
+        wake: Callable[[], object],
+        client_certificate: tuple[str, str] | None = None,
+        pod_functions: FunctionWebhooks | None = None,
     ) -> None:
-        self.dialer = Dialer(server.peek_all, runs_kubelets=pods is not None)
+        self.dialer = Dialer(server.peek_all, runs_kubelets=pod_functions is not None)
         self._functions = server.outside.functions
         self._server = server
         self._wake = wake
-        self._client_certificate = pair
-        self._pod_functions = pods
+        self._client_certificate = client_certificate
+        self._pod_functions = pod_functions
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
