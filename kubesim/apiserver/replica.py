@@ -12,6 +12,8 @@ from kubesim._core.store.revision_store import RevisionStore
 from kubesim.etcd.requests import READS, Request, execute
 from kubesim.etcd.state import State
 
+UNUSED_TIME_NS = 0  # ``execute`` takes the current time, but reads and compactions do not use it
+
 
 class Replica:
     """A read-only copy of etcd's keys and history. ``forward(request)`` is called to forward a compaction to etcd."""
@@ -27,15 +29,16 @@ class Replica:
 
     def fill(self, records: Sequence[KeyValue], revision: int) -> None:
         """Load the result of a full range read at ``revision``. Earlier revisions count as compacted. O(n log n)."""
+        # ``sub`` is a record's position among the changes of one revision.
         self.store.load(sorted(records, key=lambda record: (record.mod_revision, record.sub)), revision, revision)
 
     def execute(self, request: Request) -> Any:
         """Serve a read, or compact both the copy and etcd. Raises ValueError for any other write."""
         operation = request[0]  # a request is a tuple such as ("get", key)
         if operation in READS:
-            return execute(self.state, 0, request)  # the 0 is the current time, which reads and compactions do not use
+            return execute(self.state, UNUSED_TIME_NS, request)
         if operation != "compact":
             raise ValueError(f"{operation!r} must go to etcd; a replica serves only {', '.join(sorted(READS))}")
-        execute(self.state, 0, request)
+        execute(self.state, UNUSED_TIME_NS, request)
         self._forward(request)
         return None

@@ -1,4 +1,8 @@
-"""Drain a node for an autoscaler: evict its Pods, retry the evictions that a PodDisruptionBudget refuses, and wait for the Pods to end."""
+"""Drain a node for an autoscaler: evict its Pods, retry the evictions that a PodDisruptionBudget refuses, and wait for the Pods to end.
+
+The ``Environment`` sends the evictions and Events, and its ``kernel`` is the simulation's event loop. ``Node`` and ``Pod`` are the
+autoscaler's records of those objects, and ``pod.facts`` is a Pod's parsed spec.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -82,7 +86,7 @@ class Drain:
     def _evict(self, pods: list[Pod], now_ns: int) -> None:
         self._last_attempt_ns = now_ns
         is_forced = now_ns >= self._start_ns + self._policy.force_ns
-        for pod in sorted(pods, key=lambda each: each.order[2:]):  # by (creation time, sequence number), so the oldest first
+        for pod in sorted(pods, key=_oldest_first):
             if is_forced or self._policy.protects(pod) <= now_ns:
                 self._environment.evict(pod, self._policy.grace_seconds_max, partial(self._on_eviction_response, pod), is_forced)
 
@@ -91,6 +95,11 @@ class Drain:
             self.evicted[pod.uid] = pod
             self._environment.event(pod, "Normal", *self._policy.event)
             self._alarm.set(self._environment.kernel.now_ns + POLL_NS)
+
+
+def _oldest_first(pod: Pod) -> tuple[int, int]:
+    _, _, created_ns, sequence_number = pod.order
+    return created_ns, sequence_number
 
 
 def _is_stuck(pod: Pod, now_ns: int) -> bool:

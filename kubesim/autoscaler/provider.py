@@ -17,7 +17,7 @@ class CloudProvider:
     """Implements ``faults.contract.Provider``."""
 
     def __init__(self, autoscaler: Autoscaler) -> None:
-        self._autoscaler, self._cloud, self._view = autoscaler, autoscaler.cloud, autoscaler.view
+        self._autoscaler, self._cloud, self._node_table = autoscaler, autoscaler.cloud, autoscaler.view
 
     def places(self) -> list[tuple[str, str, str]]:
         """Return the (pool, zone, capacity type) of each offering."""
@@ -32,14 +32,13 @@ class CloudProvider:
 
     def spot_nodes(self, pool: str, zone: str) -> list[str]:
         """Return the sorted names of the running spot nodes in a pool and zone."""
-        # ``_view`` is the autoscaler's table of nodes, and ``at[row]`` is its record of one node.
-        nodes = (self._view.at[row] for row in self._view.rows(READY, UNREADY))
+        nodes = (self._node_table.at[row] for row in self._node_table.rows(READY, UNREADY))
         matching = ((node, node.offering) for node in nodes if node.offering and _matches_pool_and_zone(node.offering, pool, zone))
         return sorted(node.name for node, offering in matching if capacity_type_of(node.obj, offering.capacity_type) == SPOT)
 
     def interrupt(self, node: str, notice_ns: int) -> None:
         """Terminate a spot node after ``notice_ns``."""
-        self._autoscaler.interrupt(self._view.nodes[node], notice_ns)
+        self._autoscaler.interrupt(self._node_table.nodes[node], notice_ns)
 
 
 def _matches_pool_and_zone(offering: Offering, pool: str, zone: str) -> bool:

@@ -22,6 +22,7 @@ from kubesim.client.contract import Link
 from kubesim.kernel.time import format_micro_time
 from kubesim.types import Object
 
+NO_SUBRESOURCE = ""
 # The fields that vary between the Events of one recorder, in the order in which the compiled correlator supplies their values.
 FIELDS = ("involvedObject", "reason", "message", "firstTimestamp", "lastTimestamp", "type")
 SERIES_FIELDS = ("involvedObject", "reason", "message", "type", "eventTime", "action")
@@ -49,7 +50,7 @@ class EventRecorder(Correlator):
     def create(self, event: Object) -> None:
         """Send a new Event."""
         metadata = event["metadata"]
-        self.link.send(Request("create", "events", metadata["namespace"], metadata["name"], event, "", NO_OPTIONS, self.user))
+        self.link.send(Request("create", "events", metadata["namespace"], metadata["name"], event, NO_SUBRESOURCE, NO_OPTIONS, self.user))
 
     def on_repeat(self, event: Object) -> None:
         """Patch an Event that has recurred. Patches of one Event are sent one at a time, because concurrent ones would conflict."""
@@ -73,7 +74,8 @@ class EventRecorder(Correlator):
             else:
                 del self._patches[metadata["name"]]
 
-        self.link.send(Request("patch", "events", metadata["namespace"], metadata["name"], body, "", NO_OPTIONS, self.user), done)
+        request = Request("patch", "events", metadata["namespace"], metadata["name"], body, NO_SUBRESOURCE, NO_OPTIONS, self.user)
+        self.link.send(request, done)
 
 
 class SeriesRecorder(SeriesCorrelator):
@@ -96,4 +98,4 @@ class SeriesRecorder(SeriesCorrelator):
         series.
         """
         series = {"count": 2, "lastObservedTime": format_micro_time(self.link.now_ns)}
-        self.link.send(Request("patch", "events", namespace, name, {"series": series}, "", NO_OPTIONS, self.user))
+        self.link.send(Request("patch", "events", namespace, name, {"series": series}, NO_SUBRESOURCE, NO_OPTIONS, self.user))

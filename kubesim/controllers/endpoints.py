@@ -31,6 +31,7 @@ OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
 MANAGED_BY, MANAGER = "endpoints.kubernetes.io/managed-by", "endpoint-controller"
 Port = tuple[str, str, int, str]  # name, protocol, port, appProtocol
 AddressesByPorts = dict[PortsKey, tuple[list[Object], list[Object]]]  # ports -> (ready addresses, not-ready addresses)
+READY, NOT_READY = 0, 1  # the indexes in that pair; the bool ``is_not_ready`` is used as such an index too
 
 
 @triggered_by(SERVICE_ENDPOINTS)  # called only for the events that the ``ServiceEndpoints`` index has flagged
@@ -182,8 +183,8 @@ def _repack_subsets(by_ports: AddressesByPorts) -> list[Object]:
         ports_by_groups.setdefault(tuple(ports for ports in by_ports if port in ports), []).append(port)
     subsets = []
     for groups, ports in ports_by_groups.items():
-        ready = _merged([by_ports[group][0] for group in groups])
-        not_ready = _merged([by_ports[group][1] for group in groups])
+        ready = _merged([by_ports[group][READY] for group in groups])
+        not_ready = _merged([by_ports[group][NOT_READY] for group in groups])
         subsets.append(_subset(ports, ready, not_ready))
     return sorted(subsets, key=_hash) if len(subsets) > 1 else subsets
 

@@ -93,7 +93,7 @@ class LeaseManager:
             leases.check_again(lease_id, now_ns + REVOKE_AGAIN_NS)
             if member.observer is not None:
                 member.observer.expiring(member, lease_id)
-            member.propose(Proposal(None, ("revoke", lease_id)), 0)
+            member.propose(Proposal(None, ("revoke", lease_id)), size_bytes=0)
 
     # -- renewal
 

@@ -39,10 +39,10 @@ REFUSED = object()
 
 
 class Verdict(NamedTuple):
-    """The result of ``check``. Unless ``ok``, ``stuck`` is the longest valid order found, and ``rest`` has the other operations."""
+    """The result of ``check``. Unless ``ok``, ``longest_order`` is the longest valid order found, and ``rest`` has the other operations."""
 
     ok: bool
-    stuck: tuple[Operation, ...] = ()
+    longest_order: tuple[Operation, ...] = ()
     rest: tuple[Operation, ...] = ()
     configurations_count: int = 0
 
@@ -98,11 +98,11 @@ def _unlift(call: _Node) -> None:
     call.next.previous = call
 
 
-SLICE = 10_000  # configurations explored in one partition before switching to the next
+CONFIGURATIONS_PER_SLICE = 10_000  # the search switches to the next partition after each slice
 
 
 def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, None, Verdict]:
-    """Search for a valid order of one partition's operations. Yield after every ``SLICE`` configurations, and return the verdict.
+    """Search for a valid order of one partition's operations. Yield after every slice of configurations, and return the verdict.
 
     Sets of operations are bit masks, with bit i for ``operations[i]``.
     """
@@ -126,7 +126,7 @@ def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, N
                 applied_mask, state = configuration
                 _lift(node)
                 node = head.next
-                if not len(seen) % SLICE:
+                if not len(seen) % CONFIGURATIONS_PER_SLICE:
                     yield
             else:
                 node = node.next
@@ -149,7 +149,7 @@ def check(model: Model, operations: Sequence[Operation], slices_max: int = 0) ->
     """Decide whether the history is linearizable under ``model``.
 
     The partitions are searched round-robin, because one may fail quickly while another takes very long. If ``slices_max`` is given,
-    a partition that is undecided after ``slices_max * SLICE`` configurations counts as linearizable.
+    a partition that is undecided after that many slices counts as linearizable.
     """
     partitions = model.partition(operations) if model.partition else (operations,)
     searches = [_explore(model, partition) for partition in partitions]

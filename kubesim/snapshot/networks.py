@@ -1,6 +1,6 @@
 """Reconstruct the Service network of a cluster dump: its CIDR, and the cluster IPs that are already allocated.
 
-A ``Snapshot`` contains the dumped objects while they are prepared for loading. Its method ``stand_in`` adds an object if the dump lacks it.
+A ``Snapshot`` contains the dumped objects while they are prepared for loading.
 """
 
 from ipaddress import IPv4Address, IPv4Network

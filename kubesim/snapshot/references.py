@@ -60,7 +60,7 @@ def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:
         snapshot.stand_in(PRIORITIES, "", name, value=spec.get("priority", 0), preemptionPolicy=policy)
     if name := spec.get("runtimeClassName"):
         snapshot.stand_in(RUNTIMES, "", name, handler="stand-in", overhead={"podFixed": spec.get("overhead", {})})
-    for ref in required_refs(spec):  # the Secrets and ConfigMaps that the Pod requires
+    for ref in required_refs(spec):
         if ref.name != ROOT_CA:  # a controller publishes it
             found = snapshot.stand_in(ref.resource, namespace, ref.name)
             if ref.key and ref.key not in found.get("data", ()) and ref.key not in found.get("binaryData", ()):
@@ -70,8 +70,8 @@ def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:
 def _add_volumes(snapshot: Snapshot) -> None:
     """Add the missing PersistentVolumeClaims, PersistentVolumes and StorageClasses.
 
-    ``snapshot.lacks(kind)`` is true if the dump may have omitted that kind altogether. Otherwise, the missing claim of a pending Pod or a
-    missing StorageClass did not exist in the real cluster either, and is not added.
+    A pending Pod's claim, or a StorageClass, is added only if the dump may have omitted that kind altogether. Otherwise the object did
+    not exist in the real cluster either.
     """
     pods_with_claims = [pod for pod in snapshot.all("pods") if claims_of_pod(pod) and not is_terminal(pod)]
     for pod in sorted(pods_with_claims, key=lambda pod: "nodeName" not in pod["spec"]):  # bound Pods first, so that a shared claim is bound

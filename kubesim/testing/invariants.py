@@ -1,7 +1,6 @@
 """Checks of what must hold once a cluster's controllers have finished their work: ``assert not invariants.broken(cluster.objects)``.
 
 Each check returns one message per violation. Calling a rule, such as ``REPLICAS(text)``, adds the rule's code and name to the text.
-``is_over(pod)`` is true for a Pod that has succeeded or failed.
 """
 
 from collections.abc import Callable, Iterable

@@ -24,8 +24,8 @@ def _validate(claim: Object) -> Sequence[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
-        # Upstream's message shows the spec as its Go struct, which ``go_text`` imitates.
-        errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {go_text(new.get('spec') or {}, CLAIM_SPEC_LAYOUT)}: {IMMUTABLE}"))
+        error_value = go_text(new.get("spec") or {}, CLAIM_SPEC_LAYOUT)  # upstream's message shows the spec as its Go struct
+        errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
     return errs
 
 

@@ -85,7 +85,7 @@ class ClusterAutoscaler(Autoscaler):
             self.warn(UNHEALTHY)
             self.scale_down.reset()
             return
-        self.check_pools(())  # warns of pools whose nodes can never run a Pod
+        self.check_pools(pending_pods=())
         may_add = self.adds_nodes and self.may_act()  # ``may_act`` is false while the autoscaler is paused for flapping
         with Trial(self.view) as trial:
             unplaced, placed = filter_out_schedulable(trial, self.decision_stream)
@@ -99,7 +99,7 @@ class ClusterAutoscaler(Autoscaler):
         has_grown = chosen is not None and self._scale_up(*chosen)
         has_shrunk = self.scale_down.act(may_remove=not awaits_more_pods)
         if (may_add and self._grow_to_min()) or has_grown or has_shrunk:
-            self._alarm.set(self._loop_ns + TICK_NS)
+            self._alarm.set(self._loop_ns + TICK_NS)  # after a change of size, run again in 100 ms without waiting for the scan interval
 
     # ---- scale-up ------------------------------------------------------------------------------------------------------------
 
@@ -160,7 +160,7 @@ class ClusterAutoscaler(Autoscaler):
         for group in self.groups:
             if group.backoff_until_ns > self.kernel.now_ns:
                 is_too_slow = group.offering.provision_time_ns > self.options.max_node_provision_time_ns
-                self.wake_at(group.backoff_until_ns, is_too_slow or group.offering.stock_outs > 0)
+                self.wake_at(group.backoff_until_ns, is_background=is_too_slow or group.offering.stock_outs > 0)
 
     def _grow_to_min(self) -> bool:
         """With ``enforce-node-group-min-size``, grow the pools that are below their minimum. Return whether any has grown."""
@@ -169,13 +169,14 @@ class ClusterAutoscaler(Autoscaler):
             pool = group.offering.pool
             if (missing := pool.min - self.fleet.sizes[pool.name]) > 0:
                 planner = self._scale_up_planner()
-                if planner.obstacle(group):  # a reason why the group cannot grow
+                if planner.obstacle(group):
                     self._wake_after_backoffs()
                     continue
                 other_zones = [
                     each for each in self.groups if each.offering.pool is pool and each is not group and not planner.obstacle(each)
                 ]
-                has_grown |= self._scale_up(Option(group, missing, [], other_zones), "enforce-node-group-min-size is set")
+                option = Option(group, node_count=missing, pods=[], similar=other_zones)
+                has_grown |= self._scale_up(option, "enforce-node-group-min-size is set")
         return has_grown
 
     def _scale_up(self, option: Option, explanation: str) -> bool:
@@ -208,7 +209,7 @@ class ClusterAutoscaler(Autoscaler):
     def _scale_up_failed(self, group: Group, reason: str, message: str) -> None:
         group.back_off(self.options, self.kernel.now_ns)
         self.environment.event(None, "Warning", reason, message)
-        self.wake(False)
+        self.wake(has_new_pod=False)
 
     # ---- explanations --------------------------------------------------------------------------------------------------------
 
@@ -244,5 +245,4 @@ class ClusterAutoscaler(Autoscaler):
         groups_by_reason: dict[str, list[str]] = {}
         for name, objections in reasons.items():
             groups_by_reason.setdefault(", ".join(objections), []).append(name)
-        # ``some`` abbreviates a list of names, as in "a, b, c and 4 more".
         return "no pool can give it a node: " + "; ".join(f"{some(names)}: {reason}" for reason, names in groups_by_reason.items())

@@ -1,4 +1,6 @@
-"""The base class of the user's controllers in a cluster: reconcile functions, spawned functions, kopf operators and external processes.
+"""The base class of the user's controllers in a simulated cluster.
+
+Such a controller is a reconcile function, a function started with ``Cluster.spawn``, a kopf operator or an external process.
 
 The cluster's ``Supervisor`` uses this interface to start and crash them, and to decide when the cluster has converged (become idle).
 """
@@ -13,7 +15,7 @@ TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such
 # A controller that manages its own timers counts as converged after this long without a change. This exceeds kopf's default back-off.
 QUIET_NS = 70 * SECOND
 RESTART_NS = 10 * SECOND  # the delay before an exited controller is restarted, equal to the kubelet's first back-off
-EXITS_MAX = 3  # how many consecutive exits without a new fault are followed by a restart
+EXITS_MAX = 3  # how many times in a row an exited controller is restarted; injecting a new fault resets the count
 LOG_LINES_MAX = 10_000
 
 
@@ -32,12 +34,12 @@ class Controller:
         name: The user name of its API requests. Injected faults select it by this name (``user=``, ``component=``).
         last_error: The traceback of its last exception, or an operator's last error output.
         log: What an operator has logged or printed after its start-up, as pairs of the cluster's time in ns and a line.
-        patience: For a controller that runs on the real clock, how many seconds it may sleep before a retry. Otherwise 0.
+        patience: The longest retry delay to allow for, in seconds, if the controller runs on the real clock. Otherwise 0.
     """
 
     is_deterministic = True
     patience: float = 0
-    combinations = 50  # how many combinations of faults ``explore`` tries by default
+    combinations = 50  # the default number of fault combinations that ``explore``, the automatic fault search, tries on it
 
     def __init__(self, name: str) -> None:
         self.name = name

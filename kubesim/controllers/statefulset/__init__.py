@@ -235,14 +235,17 @@ class _Sync:
         if claim_creates:
             # A failed batch drops the actions after it, so in that case this batch must write the status itself.
             actions.append(
-                RequestBatch(claim_creates, self.on_claim_created, self.on_claim_failed, lambda error: write_status(error) if error else ())
+                RequestBatch(
+                    claim_creates, self.on_claim_created, self.on_claim_failed, after=lambda error: write_status(error) if error else ()
+                )
             )
         actions += repairs
         if pod_creates:
             on_created, on_failed = self.success_callback("Create"), self.failure_callback("Create", pod_creates)
-            actions.append(RequestBatch(pod_creates, on_created, on_failed, None if deletes else write_status))
+            actions.append(RequestBatch(pod_creates, on_created, on_failed, after=None if deletes else write_status))
         if deletes:
-            actions.append(RequestBatch(deletes, self.success_callback("Delete"), self.failure_callback("Delete", deletes), write_status))
+            on_deleted, on_failed = self.success_callback("Delete"), self.failure_callback("Delete", deletes)
+            actions.append(RequestBatch(deletes, on_deleted, on_failed, after=write_status))
         elif not pod_creates:
             actions += self.status_update(status)
         return actions

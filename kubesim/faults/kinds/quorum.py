@@ -49,7 +49,7 @@ def _check_member(target: Target, parameters: Parameters) -> Iterator[tuple[str,
 LOSS = Parameter("loss", ignoring_target(checker.number(0, 1)), 0.1)
 DUPLICATION = Parameter("duplication", ignoring_target(checker.number(0, DUPLICATION_MAX)), 0.0)
 REORDER = Parameter("reorder", ignoring_target(checker.number(0, 1)), 0.0)
-# The fraction by which the clock runs fast, or slow if it is negative. PARTS is one million.
+# The fraction by which the clock runs fast, or slow if it is negative.
 RATE = Parameter("rate", ignoring_target(checker.number(-RATE_PPM_MAX / PARTS, RATE_PPM_MAX / PARTS)), required=True)
 FAULTS = (
     Kind("partition-members", "etcd members reach only their own group", _partition, (GROUPS,)),

@@ -84,14 +84,14 @@ class GangTrial:
         table, pod = self._engine.table, queued.info
         decision = self._engine.decide(pod, brief=True)
         if decision.node_name:
-            placement = Candidate(table.find(decision.node_name), decision.node_name, (), 0)
+            placement = Candidate(table.find(decision.node_name), decision.node_name, victims=(), violation_count=0)
         else:
             self._rejections[queued] = decision
             if decision.post_filter is None or decision.post_filter.preemption is None:
                 return
             placement = decision.post_filter.preemption.chosen
         if placement.victims:
-            table.save_pods(placement.row)
+            table.save_pods(placement.row)  # so that the trial can put the victims back
         for victim in placement.victims:
             table.remove_pod(victim)
         refusal = trial.reserve(pod, placement.node_name)

@@ -3,10 +3,10 @@
 Kubernetes has no such plugin. kubesim enables it to replay a recorded trace of jobs that has fractional GPU requests (*shares*). Amounts
 are thousandths of a GPU, and ``WHOLE`` is one full GPU. A Pod's request is a pair: (whole GPUs, thousandths of one shared GPU).
 
-The scheduler's node table keeps the free amounts in arrays (``table.gpus``), which ``filter`` reads. ``free_row`` and ``reserve`` compute
-the same in plain Python, as the reference for those arrays and for the Cython version of the scheduling cycle.
+The scheduler's node table has one *row* per node, and keeps the free amounts in arrays (``table.gpus``), which ``filter`` reads.
+``free_row`` and ``reserve`` compute the same in plain Python, as the reference for those arrays and for the Cython scheduling cycle.
 
-A row is a node's index in the node table. Array shapes: K requested rows, G GPUs of the largest node.
+Array suffixes give shapes: K requested rows, G GPUs of the largest node, N all rows, R resources. ``pod.facts`` is a Pod's parsed spec.
 """
 
 from collections.abc import Hashable, Mapping, Sequence
@@ -111,7 +111,7 @@ class GpuDevices(Plugin):
             pod.gpus = tuple(device for device, remaining in enumerate(free) if remaining == WHOLE)[:whole], WHOLE
         elif milli:
             pod.gpus = (self.choose_shared(pod, row, free),), milli
-        self.table.rows.touch(row)
+        self.table.rows.touch(row)  # marks the row as changed
         return None
 
     def unreserve(self, pod: PodInfo, row: int) -> None:

@@ -63,7 +63,7 @@ class NodePorts(Plugin):
 
     def filter_row(self, state: Ports, row: int) -> int:
         taken = [port for info in self.table.pods[row].values() for port in info.facts.host_ports]
-        return int(any(collide(port, other) for port in state for other in taken))
+        return int(any(_ports_conflict(port, other) for port in state for other in taken))
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTION
@@ -72,15 +72,15 @@ class NodePorts(Plugin):
         return {ASSIGNED_POD_DELETE: _frees_a_port, NODE_ADD: always}
 
 
-def collide(one: PortKey, other: PortKey) -> bool:
+def _ports_conflict(one: PortKey, other: PortKey) -> bool:
     """Whether two Pods with these ports cannot share a node."""
-    return one[1:] == other[1:] and collides(one[0], other[0])  # the same protocol and port, and overlapping addresses
+    return one[1:] == other[1:] and collides(one[0], other[0])  # a port is (address, protocol, number)
 
 
 def _frees_a_port(pod: PodInfo, old: Object, new: None) -> bool:
     """Queueing hint: the deleted Pod held a port that this one needs."""
     freed = host_ports(old["spec"])
-    return any(collide(port, other) for port in pod.facts.host_ports for other in freed)
+    return any(_ports_conflict(port, other) for port in pod.facts.host_ports for other in freed)
 
 
 PLUGIN = NodePorts

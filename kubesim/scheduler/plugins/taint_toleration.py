@@ -41,6 +41,7 @@ from kubesim.types import Object
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) had untolerated taint(s)",))
 REJECTING = (NO_SCHEDULE, NO_EXECUTE)
+EFFECT = 2  # the index of the effect in a taint, which is (key, value, effect)
 
 
 class Tolerations(NamedTuple):
@@ -49,14 +50,13 @@ class Tolerations(NamedTuple):
     all_effects: tuple[Toleration, ...]
     for_scoring: tuple[Toleration, ...]
 
-    def code(self, taints: tuple[Taint, ...]) -> int:
+    def filter_code(self, taints: tuple[Taint, ...]) -> int:
         """Return the filter's reason code: 1 if a NoSchedule or NoExecute taint is not tolerated, else 0."""
         return int(first_untolerated(taints, self.all_effects, REJECTING) is not None)
 
     def intolerable_count(self, taints: tuple[Taint, ...]) -> int:
         """How many PreferNoSchedule taints are not tolerated."""
-        # A taint is (key, value, effect).
-        return sum(taint[2] == PREFER_NO_SCHEDULE and not tolerated(taint, self.for_scoring) for taint in taints)
+        return sum(taint[EFFECT] == PREFER_NO_SCHEDULE and not tolerated(taint, self.for_scoring) for taint in taints)
 
 
 # Keyed by a Pod's parsed tolerations. A hit avoids reading ``facts.spec``, which is built lazily for the Pods of a workload trace.
@@ -66,7 +66,7 @@ _tolerations_cache: dict[Hashable, Tolerations] = {}
 def _tolerations(pod: PodInfo) -> Tolerations:
     key = pod.facts.node_rules.tolerations
     if key not in _tolerations_cache:
-        make_room(_tolerations_cache, FACTS_MAX)  # evicts old entries if the cache is full
+        make_room(_tolerations_cache, FACTS_MAX)
         tolerations = tuple(pod.facts.spec.get("tolerations") or ())
         for_scoring = tuple(t for t in tolerations if (t.get("effect") or PREFER_NO_SCHEDULE) == PREFER_NO_SCHEDULE)
         _tolerations_cache[key] = Tolerations(tolerations, for_scoring)
@@ -93,11 +93,11 @@ class TaintToleration(Plugin):
         return Prepared(_tolerations(pod))
 
     def filter(self, state: Tolerations, rows: RowsOrAll) -> Ints:
-        return self._evaluate_per_taint_set(state.code, rows)
+        return self._evaluate_per_taint_set(state.filter_code, rows)
 
     def filter_row(self, state: Tolerations, row: int) -> int:
         node = self.table.nodes[row]
-        return state.code(taints_of(node)) if node is not None else 0
+        return state.filter_code(taints_of(node)) if node is not None else 0
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTION
@@ -127,9 +127,9 @@ class TaintToleration(Plugin):
 def _hint_for_node(pod: PodInfo, old: Object | None, new: Object) -> bool:
     """Queueing hint: the Pod tolerates the node's taints now and did not before."""
     tolerations = _tolerations(pod)
-    if old is not None and not tolerations.code(taints_of(old)):
+    if old is not None and not tolerations.filter_code(taints_of(old)):
         return False
-    return not tolerations.code(taints_of(new))
+    return not tolerations.filter_code(taints_of(new))
 
 
 PLUGIN = TaintToleration

@@ -1,7 +1,8 @@
 """Generates random test cases for the simulated etcd, and shrinks those that fail. ``tools/soak.py`` and the tests use it.
 
-A test case is a ``Schedule``: cluster settings (``Knobs``) and a list of steps. A step is an operation or a fault on a *target* (a member
-or client), followed by a wait whose length is its *pace*. ``stream.below(n)`` returns a random integer from 0 to n - 1.
+A test case is a ``Schedule``: a number of members, the cluster's settings (``knobs``) and a list of steps. A step is an operation or a
+fault on a ``target`` (a member or client), followed by a wait. Its ``pace`` is the index of that wait in ``PACES_NS``. A ``Stream`` is a
+random number generator, and ``stream.below(n)`` returns an integer from 0 to n - 1.
 
 Generation is swarm testing (Groce et al., 2012): each schedule uses only a random subset of the operations and faults, so rare combinations
 are tried often and no fault always hides another. Schedules may also contain *scenes*, which are prepared sequences of related steps.
@@ -37,14 +38,14 @@ class Failure(NamedTuple):
 
 def draw_schedule(seed: int) -> Schedule:
     """Generate a schedule. The same seed gives the same schedule."""
-    stream = Stream(seed, "schedule")  # a random number generator
-    operations = ["put", *_random_subset(stream, OPERATIONS[1:], 3)]
-    faults = _random_subset(stream, FAULTS, 4)
+    stream = Stream(seed, "schedule")
+    operations = ["put", *_random_subset(stream, OPERATIONS[1:], one_in=3)]
+    faults = _random_subset(stream, FAULTS, one_in=4)
     fault_percent = stream.choice((15, 30, 50)) if faults else 0
     paces = stream.choice(((0, 1, 2), (1, 2, 3, 4), tuple(range(len(PACES_NS)))))
     targets = (0, *(stream.below(6) for _ in range(1 + stream.below(4))))
     keys_count = 1 + stream.below(8)
-    scenes = _random_subset(stream, SCENES, 2)
+    scenes = _random_subset(stream, SCENES, one_in=2)
     scene_percent = stream.choice((0, 20, 50)) if scenes else 0
     steps: list[Step] = []
     steps_count = STEPS_MIN + stream.below(STEPS_SPAN)
@@ -54,8 +55,9 @@ def draw_schedule(seed: int) -> Schedule:
             continue
         kinds = faults if stream.below(100) < fault_percent else operations
         pace = stream.below(len(PACES_NS)) if stream.below(8) == 0 else stream.choice(paces)
-        steps.append(Step(stream.choice(kinds), stream.choice(targets), stream.below(keys_count), pace))
-    return Schedule(seed, stream.choice((1, 2, 3, 3, 3, 3, 4, 5)), _draw_knobs(stream), tuple(steps))
+        steps.append(Step(kind=stream.choice(kinds), target=stream.choice(targets), key=stream.below(keys_count), pace=pace))
+    member_count = stream.choice((1, 2, 3, 3, 3, 3, 4, 5))
+    return Schedule(seed, member_count, _draw_settings(stream), tuple(steps))
 
 
 def _random_subset(stream: Stream, kinds: tuple[T, ...], one_in: int) -> list[T]:
@@ -63,7 +65,7 @@ def _random_subset(stream: Stream, kinds: tuple[T, ...], one_in: int) -> list[T]
     return [kind for kind in kinds if stream.below(one_in) == 0]
 
 
-def _draw_knobs(stream: Stream) -> Knobs:
+def _draw_settings(stream: Stream) -> Knobs:
     snapshot_count = stream.choice((10_000, 5, 15))
     return Knobs(
         snapshot_count=snapshot_count,
@@ -85,37 +87,37 @@ def try_schedule(schedule: Schedule) -> tuple[Outcome | None, Failure | None]:
         return None, None
     except Broken as broken:
         return None, Failure(broken.rule, str(broken), schedule)
-    except Exception as failed:  # an assertion of the members, or any other exception
-        return None, Failure(type(failed).__name__, str(failed), schedule)
+    except Exception as error:  # an assertion of the members, or any other exception
+        return None, Failure(type(error).__name__, str(error), schedule)
 
 
-def shrink(found: Failure, runs_max: int = RUNS_MAX) -> Failure:
+def shrink(failure: Failure, runs_max: int = RUNS_MAX) -> Failure:
     """Return the smallest schedule that was found to break the same rule, within ``runs_max`` runs."""
     runs = 0
-    tried = {found.schedule}
+    tried = {failure.schedule}
 
     def still_fails(schedule: Schedule) -> bool:
-        nonlocal found, runs
+        nonlocal failure, runs
         if schedule in tried or runs >= runs_max:
             return False
         tried.add(schedule)
         runs += 1
         _, violation = try_schedule(schedule)
-        if violation is not None and violation.rule == found.rule:
-            found = violation
+        if violation is not None and violation.rule == failure.rule:
+            failure = violation
             return True
         return False
 
-    _drop_steps(found, still_fails)
-    for candidate in _simpler_schedules(lambda: found.schedule):
+    _drop_steps(failure, still_fails)
+    for candidate in _simpler_schedules(lambda: failure.schedule):
         still_fails(candidate)
-    _drop_steps(found, still_fails)
-    return found
+    _drop_steps(failure, still_fails)
+    return failure
 
 
-def _drop_steps(found: Failure, still_fails: Callable[[Schedule], bool]) -> None:
+def _drop_steps(failure: Failure, still_fails: Callable[[Schedule], bool]) -> None:
     """Remove halves, then quarters and finally single steps, as long as the rule stays broken."""
-    schedule = found.schedule
+    schedule = failure.schedule
     size = max(len(schedule.steps) // 2, 1)
     while True:
         position = 0

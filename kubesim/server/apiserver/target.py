@@ -31,7 +31,7 @@ def parse_target(method: str, path: str, is_watch: bool, name_in_selector: str =
     ``is_watch`` is the query's ``watch`` parameter, and ``name_in_selector`` is the ``metadata.name`` that its field selector requires.
     """
     segments = [unquote(segment) for segment in path.strip("/").split("/")] if path.strip("/") else []
-    non_resource = Target(False, method.lower(), path)
+    non_resource = Target(is_resource=False, verb=method.lower(), path=path)
     if len(segments) < 3 or segments[0] not in ("api", "apis"):
         return non_resource
     prefix, rest = segments[0], segments[1:]

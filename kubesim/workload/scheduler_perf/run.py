@@ -78,7 +78,7 @@ class _Run:
     def __init__(self, testbed: Testbed, outcome: Outcome, workload: Workload, clock_ns: Callable[[], int], scale: float) -> None:
         self._testbed, self._outcome, self._workload, self._scale = testbed, outcome, workload, scale
         self._collector = Collector(testbed, outcome, clock_ns)
-        self._index = 0  # the index of the current operation, where each createPods of a createPodSets counts as one
+        self._operation_index = 0  # the index of the current operation, where each createPods of a createPodSets counts as one
         self._created_uids: set[str] = set()  # the uids of the Pods that createPods made
         self._name_counts: Counter[tuple[str, str]] = Counter()  # (namespace, name) -> how often it has been used
         self._handlers: dict[str, Callable[[Object], object]] = {
@@ -108,7 +108,7 @@ class _Run:
                 for operation in self._expanded(raw_operation):
                     self._handlers[operation["opcode"]](operation)
                     self._testbed.sleep()  # just long enough for every component to see what was written
-                    self._index += 1
+                    self._operation_index += 1
             except (ApiError, ValueError) as error:
                 raise refusal(self._outcome.name, f"workloadTemplate[{position}] ({raw_operation['opcode']}): {error}") from error
         self._collector.finish()
@@ -154,7 +154,7 @@ class _Run:
     # ---- objects ---------------------------------------------------------------------------------------------------------------
 
     def _namespace(self, operation: Object) -> str:
-        return operation.get("namespace") or f"namespace-{self._index}"
+        return operation.get("namespace") or f"namespace-{self._operation_index}"
 
     def _with_unique_name(self, obj: Object, namespace: str = "") -> Object:
         """Return ``obj``, with a number appended to its name if that was used before. A Node also gets its defaults and a missing name."""
@@ -203,25 +203,26 @@ class _Run:
             raise ValueError(f"namespace {operation['namespace']} has {found} PodGroups; expected {operation['count']}")
 
     def _start_churn(self, operation: Object) -> None:
-        """Start creating one object of every template at each tick, for ``number`` ticks.
+        """Start creating one object of every template at each tick, for as many ticks as the operation's ``number``.
 
-        In the mode "recreate", the next ``number`` ticks delete those objects, and the cycle repeats.
+        In the mode "recreate", as many further ticks delete those objects, and the cycle repeats.
         """
         testbed, namespace = self._testbed, self._namespace(operation)
         recreates = operation["mode"] == "recreate"
-        number = operation.get("number") or (1 if recreates else COUNT_MAX)
+        tick_count = operation.get("number") or (1 if recreates else COUNT_MAX)
         interval_ns = (operation.get("intervalMilliseconds") or operation.get("intervalPods") or CHURN_INTERVAL_MILLISECONDS) * MILLISECOND
         sources = [template.objects(COUNT_MAX) for template in operation["templates"]]
-        alive: dict[int, list[Object]] = {}  # the objects that exist, by the number of the tick that created them, modulo ``number``
+        alive: dict[int, list[Object]] = {}  # the objects that exist, by the number of the tick that created them, modulo ``tick_count``
 
-        def tick(count: int) -> None:
-            if count % number in alive:
-                for obj in alive.pop(count % number):
+        def tick(tick_index: int) -> None:
+            slot = tick_index % tick_count
+            if slot in alive:
+                for obj in alive.pop(slot):
                     testbed.delete(obj)
             else:
-                alive[count % number] = [testbed.create(self._with_unique_name(next(source), namespace), namespace) for source in sources]
-            if count + 1 < (COUNT_MAX if recreates else number):
-                testbed.kernel.after(interval_ns, tick, count + 1)
+                alive[slot] = [testbed.create(self._with_unique_name(next(source), namespace), namespace) for source in sources]
+            if tick_index + 1 < (COUNT_MAX if recreates else tick_count):
+                testbed.kernel.after(interval_ns, tick, tick_index + 1)
 
         testbed.kernel.after(interval_ns, tick, 0)
 
@@ -269,7 +270,7 @@ class _Run:
         still_pending = [pod for uid, pod in self._testbed.pending.items() if uid in uids]
         if still_pending and not self._workload.expect:
             reason = (get_condition(still_pending[0], "PodScheduled") or {}).get("message", "no scheduler tried them")
-            self._outcome.problems.append(f"operation {self._index}: {len(still_pending)} Pods stay pending: {reason}")
+            self._outcome.problems.append(f"operation {self._operation_index}: {len(still_pending)} Pods stay pending: {reason}")
         return not still_pending
 
     def _barrier(self, operation: Object) -> None:

@@ -20,7 +20,7 @@ from kubesim.filesystem import FileSystem
 CA_COMMON_NAME = "kubesim-ca"
 VALID_DAYS = 3650
 # (not before, not after)
-TIMELESS_VALIDITY = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC), datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
+UNLIMITED_VALIDITY = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC), datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
 SERVER_DNS_NAMES = ("localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local")
 FRONT_PROXY = "front-proxy-client"  # the apiserver's client identity towards aggregated APIs
 Key = ec.EllipticCurvePrivateKey
@@ -45,7 +45,7 @@ def _key_pem(key: Key) -> bytes:
 
 def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_timeless: bool = False) -> x509.CertificateBuilder:
     now = datetime.datetime.now(datetime.UTC)
-    start, end = TIMELESS_VALIDITY if is_timeless else (now - datetime.timedelta(hours=1), now + datetime.timedelta(days=VALID_DAYS))
+    start, end = UNLIMITED_VALIDITY if is_timeless else (now - datetime.timedelta(hours=1), now + datetime.timedelta(days=VALID_DAYS))
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -61,8 +61,10 @@ def make_authority(common_name: str = CA_COMMON_NAME, is_timeless: bool = False)
     """Generate a self-signed CA."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _x509_name(common_name)
-    # digital signature, key encipherment, certificate signing and CRL signing
-    usage = x509.KeyUsage(True, False, True, False, False, True, True, False, False)
+    usage = x509.KeyUsage(
+        digital_signature=True, content_commitment=False, key_encipherment=True, data_encipherment=False, key_agreement=False,
+        key_cert_sign=True, crl_sign=True, encipher_only=False, decipher_only=False,
+    )  # fmt: skip
     certificate = (
         _builder(name, name, key, is_timeless)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)

@@ -19,7 +19,7 @@ def cel_authorizer(authorizer: Rbac | AlwaysAllow) -> Callable[[Mapping[str, Any
     def decide(user: Mapping[str, Any], check: Mapping[str, str]) -> Decision:
         subject = User(user.get("username", ""), tuple(user.get("groups") or ()), user.get("uid", ""), user.get("extra") or {})
         if "path" in check:
-            attributes = Attributes(check.get("verb", ""), False, path=check["path"])
+            attributes = Attributes(check.get("verb", ""), is_resource=False, path=check["path"])
         else:
             attributes = Attributes(is_resource=True, **{name: check.get(name, "") for name in RESOURCE_ATTRIBUTES})
         decision = authorizer.decide(subject, attributes)

@@ -15,7 +15,7 @@ from kubesim.apiserver.api_services import Backend
 from kubesim.apiserver.registry import no_such_method, no_such_resource
 from kubesim.server.apiserver.target import Target
 
-Row = dict[str, Any]  # a resource's entry in the discovery data: its names, verbs, subresources and so on
+DiscoveryEntry = dict[str, Any]  # a resource's entry in the discovery data: its names, verbs, subresources and so on
 # The API verb for each HTTP method, on the URL of one object and on the URL of a collection.
 ITEM_VERBS = {"GET": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 COLLECTION_VERBS = {"GET": "list", "POST": "create", "DELETE": "deletecollection"}
@@ -32,7 +32,7 @@ class Route(NamedTuple):
     verbs: frozenset[str]
     subresources: Mapping[str, Mapping[str, Any]]
     resource: str
-    row: Row
+    row: DiscoveryEntry
     view: Any = None  # the ``View`` that converts a custom resource, if this is not its storage version
 
     @property
@@ -46,7 +46,7 @@ class Route(NamedTuple):
         return f"{self.group}/{self.version}" if self.group else self.version
 
 
-def route_of(row: Row) -> Route:
+def route_of(row: DiscoveryEntry) -> Route:
     """Build a route from a resource's discovery entry."""
     group, plural = row["group"], row["plural"]
     resource = f"{plural}.{group}" if group else plural

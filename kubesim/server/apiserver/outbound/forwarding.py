@@ -47,7 +47,7 @@ def backend_request(call: Call, backend: Backend, server: ApiServer) -> Outbound
 async def forward(call: Call, backend: Backend, server: ApiServer) -> Response | StreamingResponse:
     """Proxy a call to the backend of its group version. Proxy failures produce upstream's plain-text errors."""
     request = backend_request(call, backend, server)
-    client = cast(HttpOutboundClient, server.outside)  # the server's client for webhooks and aggregated APIs
+    client = cast(HttpOutboundClient, server.outside)
     if request is None:
         return _unavailable("service unavailable")
     if client.knows(request):  # a Python function stands in for the backend

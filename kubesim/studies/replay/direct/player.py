@@ -30,11 +30,12 @@ from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
-LATENCIES_NS = (0, MILLISECOND)  # the supported watch latencies: the default with a batch queue, and the default without one
+LATENCIES_NS = (0, MILLISECOND)  # the supported watch latencies: the defaults with and without a batch job queue
 # A simulated cluster takes this long, plus one watch latency, to start. Direct mode starts the trace at the same clock time, because
 # scheduling back-offs end on whole seconds, and a different start would change the results.
 BOOT_NS = 10 * MILLISECOND
 KUBELET = KubeletConfig()
+NO_NODE = -1  # the node number of a Pod that is not bound
 
 
 class DirectPlayer(Player):
@@ -102,7 +103,7 @@ class DirectPlayer(Player):
     def pods_of_node(self, node_name: str) -> list[int]:
         """Return the Pods on a node. If ``node_name`` is empty, return the Pods that have no node."""
         if not node_name:
-            return self._store.pods_on(-1)
+            return self._store.pods_on(NO_NODE)
         row = self.engine.table.find(node_name)
         # The scheduler's table has a Pod from the moment it is assumed, so it includes every bound Pod of the node.
         scheduler_pods = self.engine.table.pods[row] if row >= 0 else None
@@ -125,7 +126,7 @@ class DirectPlayer(Player):
         number = self._store.node_numbers.setdefault(name, len(self._store.node_numbers))
         if with_kubelet_fields:
             node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
-        self._node_history.setdefault(name, []).append(NodeState(self.now_ns, node, True))
+        self._node_history.setdefault(name, []).append(NodeState(self.now_ns, node, ready=True))
         return node
 
     def set_node(self, node: Object) -> None:
@@ -141,11 +142,11 @@ class DirectPlayer(Player):
             # If they are the same, replace the last state but keep its time.
             is_same = recorded_node_fields(old) in (recorded_node_fields(new), recorded_node_fields({**node, "status": old["status"]}))
             since_ns = states.pop().time_ns if is_same else self.now_ns
-            states.append(NodeState(since_ns, new, True))
+            states.append(NodeState(since_ns, new, ready=True))
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, old, new)
         self._nodes_changed()
 
     def _remove_node(self, name: str) -> None:
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, self._current_node(name), None)
-        self._node_history[name].append(NodeState(self.now_ns, None, False))
+        self._node_history[name].append(NodeState(self.now_ns, node=None, ready=False))
         self._nodes_changed()

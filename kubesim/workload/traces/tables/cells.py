@@ -87,7 +87,7 @@ class Cells:
             numbers, codes = np.unique(self.array, return_inverse=True)
             texts = list(map(_text, numbers.tolist()))
         else:
-            index = _Index()
+            index = _AutoNumbering()
             codes, texts = np.fromiter(map(index.__getitem__, self.texts()), np.int64), list(index)
         return codes, ["" if text.lower() in EMPTY else text for text in texts]
 
@@ -99,7 +99,7 @@ class Cells:
         return Cells([JOINER.join(texts[start : start + CHUNK_ROWS]) for start in range(0, len(texts), CHUNK_ROWS)])
 
 
-class _Index(dict[str, int]):
+class _AutoNumbering(dict[str, int]):
     """A dict that assigns the next number to each new key."""
 
     def __missing__(self, text: str) -> int:
