@@ -14,7 +14,7 @@ DEFAULT_THRESHOLDS = ((700, 10, 10), (2000, 10, 10))  # CPython's defaults up to
 POSTPONED_OBJECTS_MAX = 2_000_000  # net allocations after which an older collection runs anyway, which bounds garbage in a long call
 
 
-class Postponement:
+class GcPostponement:
     """Raises the threshold of generation 1 while any kubesim call is in progress.
 
     One instance is shared by all threads. The first call to begin raises the threshold, and the last call to end restores it.
@@ -74,4 +74,4 @@ def _raised_thresholds(thresholds: tuple[int, int, int]) -> tuple[int, int, int]
     return thresholds[0], POSTPONED_OBJECTS_MAX // thresholds[0], thresholds[2]
 
 
-POSTPONEMENT = Postponement()
+POSTPONEMENT = GcPostponement()

@@ -15,10 +15,10 @@ class PicklableError(Error):
     """
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _blank, (type(self),), {**vars(self), "args": self.args}
+        return _new_uninitialized, (type(self),), {**vars(self), "args": self.args}
 
 
-def _blank(cls: type[Exception]) -> Exception:
+def _new_uninitialized(cls: type[Exception]) -> Exception:
     """Create an exception without calling its constructor."""
     return cls.__new__(cls)
 

@@ -115,7 +115,7 @@ class Task:
     def begin(self) -> None:
         """Start the request."""
         if self.may_retry and self.request.verb in ("get", "list"):
-            self._start_when_fresh()
+            self._start_when_caught_up()
         else:
             self._start(None)
 
@@ -126,7 +126,7 @@ class Task:
         else:
             self.quorum.submit(effect, partial(self.enter, self._on_etcd_response, handler))
 
-    def _start_when_fresh(self) -> None:
+    def _start_when_caught_up(self) -> None:
         """Start the handler once the replica has caught up. It will not be retried after that."""
         self.may_retry = False
         self.quorum.when_fresh(self._start)
@@ -152,6 +152,6 @@ class Task:
         except (ApiError, EtcdError) as failure:
             outcome = failure.with_traceback(None)  # the traceback would form a reference cycle
         if isinstance(outcome, ApiError) and self.may_retry:
-            self._start_when_fresh()
+            self._start_when_caught_up()
         else:
             self.done(ApiError(504, "Timeout", str(outcome)) if isinstance(outcome, EtcdError) else outcome)

@@ -16,7 +16,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.admission import DEFAULT_PROFILE, choose_plugins
 from kubesim.apiserver.admission.contract import Plugin
-from kubesim.apiserver.aggregated_requests import handle as aggregated
+from kubesim.apiserver.aggregated_requests import handle as handle_aggregated
 from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.apiserver.api_services import ApiServices
 from kubesim.apiserver.bootstrap import bootstrap_requests
@@ -69,8 +69,8 @@ class ApiServer(Driver):
         self._audit = [] if audit is None else audit  # several servers may share it
         self.registry = Registry(kinds)
         self.compactor = Compactor(kernel, etcd, compaction_ns)
-        log = CommitLog(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
-        storage = self.storage = Storage(kernel, name, self.registry, self.store, log, debug)
+        commit_log = CommitLog(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
+        storage = self.storage = Storage(kernel, name, self.registry, self.store, commit_log, debug)
         self.peek, self.peek_all = storage.peek, storage.peek_all  # read stored objects directly, without a request
         self.now_text = storage.now_text  # returns the current time as an API timestamp
         self.uid_stream = storage.uid_stream  # the random stream from which uids are drawn
@@ -79,19 +79,19 @@ class ApiServer(Driver):
         self.api_services = ApiServices(self)
         self._service_cidr = service_cidr
         converter = VersionConverter(self.custom_resources.served, self.custom_resources.convert)
-        api = self.pipeline = Pipeline(storage, choose_plugins(profile), converter, service_cidr, track_fields)
-        self.admission = api.admission  # the built-in admission plugins
-        self.dynamic = api.dynamic  # dynamic admission: webhooks and admission policies
-        self.fields = api.fields  # the management of ``managedFields``
-        self.event_leases = api.event_leases  # the etcd leases with which Events expire
-        # ``self.outside`` is the client that calls webhooks.
-        api.dynamic.skips = lambda webhook_call: is_skipped(self.outside, storage, webhook_call)
+        pipeline = self.pipeline = Pipeline(storage, choose_plugins(profile), converter, service_cidr, track_fields)
+        self.admission = pipeline.admission  # the built-in admission plugins
+        self.dynamic = pipeline.dynamic  # dynamic admission: webhooks and admission policies
+        self.fields = pipeline.fields  # the management of ``managedFields``
+        self.event_leases = pipeline.event_leases  # the etcd leases with which Events expire
+
+        pipeline.dynamic.skips = lambda webhook_call: is_skipped(self.outside, storage, webhook_call)
         # The Event sink is a fast path that stores Event objects without running the write pipeline.
         prefix = self.registry.resource(EVENTS).prefix
         leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
-        self._sink = ServerSink(prefix, log, self.store, self.uid_stream, api.event_leases, leases, api.admit_events_like)
+        self._sink = ServerSink(prefix, commit_log, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.admit_events_like)
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process
-        self._handlers = handlers(api, self._sink)
+        self._handlers = handlers(pipeline, self._sink)
         if bootstrap:  # otherwise ``ApiProcess`` does both, once it can write to etcd
             self.bootstrap()
             self.custom_resources.start()
@@ -114,7 +114,7 @@ class ApiServer(Driver):
         subresource = request.subresource
         handler = self._handlers.get((request.verb, subresource))
         if resource is None:
-            return aggregated(self.api_services, request)
+            return handle_aggregated(self.api_services, request)
         if subresource and subresource not in resource.kind.subresources:
             return _failing_handler(no_such_resource())
         if handler is None:

@@ -42,8 +42,8 @@ class Environment(Protocol):
 
 def with_taints(spec: Object, add: Sequence[Object], remove: Sequence[str]) -> list[Object]:
     """Return the taints of a node's spec after adding ``add`` and removing those whose keys are in ``remove``."""
-    gone = {*remove, *(taint["key"] for taint in add)}
-    return [*(taint for taint in spec.get("taints") or () if taint["key"] not in gone), *add]
+    dropped_keys = {*remove, *(taint["key"] for taint in add)}
+    return [*(taint for taint in spec.get("taints") or () if taint["key"] not in dropped_keys), *add]
 
 
 def whole_tick(time_ns: int) -> int:

@@ -61,11 +61,12 @@ class _ConnectionFailed(Exception):
 class Networking:
     """The network of a cluster, as its Pods see it. ``links`` are the links between nodes, ``proxies`` the kube-proxies."""
 
-    def __init__(self, parts: ControlPlane, proxy_mode: str = "iptables", links: NodeLinks | None = None) -> None:
-        self._parts = parts
+    def __init__(self, control_plane: ControlPlane, proxy_mode: str = "iptables", links: NodeLinks | None = None) -> None:
+        self._control_plane = control_plane
         self.links = links or NodeLinks()
-        self._factory = InformerFactory(parts.link("kube-proxy"))  # this kind of link is an API client, not a network link
-        self.proxies = Proxies(parts.kernel, self._factory.link, proxy_mode, self._factory)
+        api_client = control_plane.link("kube-proxy")
+        self._factory = InformerFactory(api_client)
+        self.proxies = Proxies(control_plane.kernel, self._factory.link, proxy_mode, self._factory)
         self._pods = self._factory.informer("pods")
         self._pods.add_index("address", _pod_addresses)
         self._nodes = self._factory.informer("nodes")
@@ -75,7 +76,7 @@ class Networking:
         self._services = self._factory.informer("services")
         self._slices = self._factory.informer("endpointslices.discovery.k8s.io")
         self._factory.start()
-        parts.wait(lambda: self._factory.synced)
+        control_plane.wait(lambda: self._factory.synced)
 
     # -- queries --
 
@@ -229,11 +230,11 @@ class Networking:
         return next(iter(self._nodes.indexed("address", ip)), "")
 
     def _is_up(self, node: str) -> bool:
-        kubelet = self._parts.kubelets.nodes.get(node)
+        kubelet = self._control_plane.kubelets.nodes.get(node)
         return kubelet is not None and kubelet.alive
 
     def _random_index(self, count: int) -> int:
-        return self._parts.kernel.rng("network").below(count) if count else 0
+        return self._control_plane.kernel.rng("network").below(count) if count else 0
 
 
 def parse_url(url: str) -> tuple[str, str, int]:

@@ -6,33 +6,35 @@ from kubesim.cluster.control_plane import ControlPlane
 from kubesim.kernel.time import DAY, HOUR, MINUTE, SECOND
 
 # Runs the cluster until a time, or until a predicate is true. Returns True if it stopped before that time.
-Drive = Callable[[int, Callable[[], bool]], bool]
+RunCluster = Callable[[int, Callable[[], bool]], bool]
 # Polling schedules, as (limit, interval) pairs. An interval applies until the time waited reaches its limit; after the last, it is an hour.
 # A condition that reads the clock is polled more often than other conditions.
-CLOCK_INTERVALS = ((2 * DAY, SECOND), (60 * DAY, MINUTE))
-OTHER_INTERVALS = ((10 * MINUTE, SECOND), (10 * HOUR, MINUTE))
+CLOCK_POLL_INTERVALS = ((2 * DAY, SECOND), (60 * DAY, MINUTE))
+DEFAULT_POLL_INTERVALS = ((10 * MINUTE, SECOND), (10 * HOUR, MINUTE))
 
 
-def run_until(plane: ControlPlane, drive: Drive, test: Callable[[], object], until_ns: int, clock_reads: Callable[[], int] | None) -> bool:
-    """Run until ``test()`` is true or the time is ``until_ns``; return whether it became true.
+def run_until(
+    plane: ControlPlane, run_cluster: RunCluster, condition: Callable[[], object], until_ns: int, clock_reads: Callable[[], int] | None
+) -> bool:
+    """Run until ``condition()`` is true or the time is ``until_ns``; return whether it became true.
 
-    ``test`` is called after each write and at intervals of virtual time. Polling schedules no events, so it does not change the run.
+    ``condition`` is called after each write and at intervals of virtual time. Polling schedules no events, so it does not change the run.
 
     Args:
-        clock_reads: Returns how often the cluster's clock has been read, which reveals whether ``test`` depends on the time. Pass None if
-            ``test`` reads only stored objects; it is then not polled at intervals.
+        clock_reads: Returns how often the cluster's clock has been read, which reveals whether ``condition`` depends on the time. Pass
+            None if ``condition`` reads only stored objects; it is then not polled at intervals.
     """
     kernel, start_ns = plane.kernel, plane.kernel.now_ns
     revision = -1  # the store's revision at the last check
     is_met = False
-    intervals = OTHER_INTERVALS
+    intervals = DEFAULT_POLL_INTERVALS
 
     def check() -> bool:
         nonlocal is_met, intervals
         before = clock_reads() if clock_reads else None
-        is_met = bool(test())
+        is_met = bool(condition())
         if clock_reads and clock_reads() != before:
-            intervals = CLOCK_INTERVALS
+            intervals = CLOCK_POLL_INTERVALS
         return is_met
 
     def check_after_write() -> bool:
@@ -45,6 +47,6 @@ def run_until(plane: ControlPlane, drive: Drive, test: Callable[[], object], unt
         waited_ns = kernel.now_ns - start_ns
         step_ns = next((interval_ns for limit_ns, interval_ns in intervals if waited_ns < limit_ns), HOUR)
         next_poll_ns = until_ns if clock_reads is None else min(kernel.now_ns + step_ns, until_ns)
-        is_stopped = drive(next_poll_ns, check_after_write)
+        is_stopped = run_cluster(next_poll_ns, check_after_write)
         if is_met or check() or is_stopped or kernel.now_ns >= until_ns:
             return is_met

@@ -33,10 +33,10 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.controllers.worker import Worker
 
-RELEASE_INTERVAL_NS = 250 * MILLISECOND  # longer rate-limiter delays are rounded up to end on a multiple of this interval
+DELAY_ROUNDING_NS = 250 * MILLISECOND  # longer rate-limiter delays are rounded up to end on a multiple of this interval
 READ_VERBS = ("get", "list")
 # The controllers that upstream makes wait for their own Pod creations and deletions, even before Kubernetes 1.36.
-WITH_POD_EXPECTATIONS = ("daemonset-controller", "job-controller", "replicaset-controller", "replicationcontroller-controller")
+CONTROLLERS_WITH_POD_EXPECTATIONS = ("daemonset-controller", "job-controller", "replicaset-controller", "replicationcontroller-controller")
 
 
 class Execution:
@@ -51,12 +51,12 @@ class Execution:
         "has_written",
         "is_stepping",
         "key",
-        "outstanding",
+        "pending_responses",
         "requeue",
         "round_size",
         "sent_count",
+        "token_wait_ns",
         "uncharged_updates",
-        "wait_ns",
         "worker",
         "written_revisions",
     )
@@ -66,13 +66,13 @@ class Execution:
         self.key = key
         self.requeue = Requeue(result.requeue_after_ns, result.is_background) if result.requeue_after_ns is not None else None
         self.actions: deque[Action] = deque(result.actions)
-        self.outstanding = 0  # requests that await a response
+        self.pending_responses = 0
         self.has_written = False
         self.written_revisions: dict[str, int] = {}  # resource -> the highest resourceVersion that a write returned
         # Whether an earlier reconcile reserved a rate-limiter token for this key's status update.
         self.has_reserved_token = has_reserved_token
         self.uncharged_updates = 0  # rate-limited updates that are not yet charged to the rate limiter
-        self.wait_ns = 0  # if a status update was dropped, the time until its token is available
+        self.token_wait_ns = 0  # if a status update was dropped, the time until its token is available
         self.error: ApiError | None = None  # the first failure; if set, the key is retried
         self.is_stepping = False  # guards against re-entering ``step`` from a synchronous response
         self.batch: RequestBatch | None = None  # the batch of requests in progress
@@ -85,7 +85,7 @@ class Execution:
         if self.is_stepping:
             return
         self.is_stepping = True
-        while not self.outstanding:
+        while not self.pending_responses:
             if self.batch is not None:
                 self._send_next_round(self.batch)
             elif self.actions:
@@ -100,7 +100,7 @@ class Execution:
         if isinstance(action, Request):
             if self.worker.controller.defers_status and self._defer_status_update(action):
                 return
-            self.outstanding += 1
+            self.pending_responses += 1
             self.worker.link.send(action, self._prepare_request(action, None))
         elif isinstance(action, RecordEvent):
             self.worker.recorder.event(action.regarding, action.type, action.reason, action.message)
@@ -123,12 +123,12 @@ class Execution:
         cached = worker.manager.caches.get(request.resource, self.key)
         if cached is None or cached["metadata"] is not request.obj["metadata"]:  # the request changes metadata too
             return False
-        self.wait_ns = worker.rate_limiter.reserve(1, worker.kernel.now_ns)
-        if self.wait_ns:
+        self.token_wait_ns = worker.rate_limiter.reserve(1, worker.kernel.now_ns)
+        if self.token_wait_ns:
             worker.queue.add(self.key)
         else:
             self.uncharged_updates -= 1  # this update is paid for, but ``_prepare_request`` will count it
-        return self.wait_ns > 0
+        return self.token_wait_ns > 0
 
     def _send_next_round(self, batch: RequestBatch) -> None:
         """Send the next 1, 2, 4, ... requests of the batch. After a failure or the last request, run its ``after`` callback instead."""
@@ -146,7 +146,7 @@ class Execution:
             if request is not previous_request:  # all Pods of one template are created with the same request object
                 previous_request = request
                 on_response = self._prepare_request(request, batch)
-            self.outstanding += 1
+            self.pending_responses += 1
             self.worker.link.send(request, on_response)
 
     def _prepare_request(self, request: Request, batch: RequestBatch | None) -> Callable[[Object | ApiError], None]:
@@ -160,7 +160,7 @@ class Execution:
         return partial(self._on_response, request, batch)
 
     def _on_response(self, request: Request, batch: RequestBatch | None, outcome: Object | ApiError) -> None:
-        self.outstanding -= 1
+        self.pending_responses -= 1
         if not isinstance(outcome, ApiError):
             self._record_write(request, outcome)
             if batch is not None:
@@ -171,7 +171,7 @@ class Execution:
                     self._add_follow_ups(batch.on_success(outcome))
         elif not _is_harmless(request, outcome):
             self._on_failure(batch, outcome)
-        if not (self.outstanding or self.is_stepping):
+        if not (self.pending_responses or self.is_stepping):
             self.step()
 
     def _on_failure(self, batch: RequestBatch | None, error: ApiError) -> None:
@@ -201,7 +201,7 @@ class Execution:
     def _record_write(self, request: Request, outcome: Object) -> None:
         """Record a successful write as an expectation, so that the key is not reconciled again until the informer caches show the write."""
         worker = self.worker
-        if not worker.reads_own_writes and not (request.resource == "pods" and worker.user in WITH_POD_EXPECTATIONS):
+        if not worker.reads_own_writes and not (request.resource == "pods" and worker.user in CONTROLLERS_WITH_POD_EXPECTATIONS):
             return
         verb, resource = request.verb, request.resource
         metadata = outcome.get("metadata") or {}
@@ -221,13 +221,13 @@ class Execution:
         If the controller defers status updates, a key that must wait also reserves a token for its next status update.
         """
         worker, now_ns = self.worker, self.worker.kernel.now_ns
-        wait_ns = worker.rate_limiter.reserve(self.uncharged_updates, now_ns) if self.uncharged_updates else self.wait_ns
+        wait_ns = worker.rate_limiter.reserve(self.uncharged_updates, now_ns) if self.uncharged_updates else self.token_wait_ns
         if wait_ns and worker.controller.defers_status:
             worker.keys_with_token.add(self.key)
-            if not self.has_reserved_token and not self.wait_ns:
+            if not self.has_reserved_token and not self.token_wait_ns:
                 wait_ns = worker.rate_limiter.reserve(1, now_ns)
-        if wait_ns > RELEASE_INTERVAL_NS:
-            wait_ns += -(now_ns + wait_ns) % RELEASE_INTERVAL_NS  # round up, so that delayed keys are released together
+        if wait_ns > DELAY_ROUNDING_NS:
+            wait_ns += -(now_ns + wait_ns) % DELAY_ROUNDING_NS  # round up, so that delayed keys are released together
         return wait_ns
 
     def _finish(self) -> None:

@@ -1,7 +1,7 @@
 """Computes the usage of each ResourceQuota incrementally, for the ResourceQuota controller.
 
 The first query of a quota scans its namespace. Later queries examine only the objects that changed since, and the terminating Pods whose
-grace period has expired. ``@looks_at`` lists the fields that an informer handler depends on; updates to other fields skip the handler.
+grace period has expired. An informer handler with ``@looks_at`` is skipped for updates to other fields.
 
 Upstream: apiserver/pkg/quota/v1/generic (CalculateUsageStats), which rescans all objects each time.
 """
@@ -21,10 +21,10 @@ from kubesim.types import Object
 class ResourceUsage:
     """The usage that the objects of one resource contribute to one quota."""
 
-    __slots__ = ("_amounts", "_by_object", "changed", "expiries")
+    __slots__ = ("_amounts", "_by_object", "dirty_keys", "expiries")
 
     def __init__(self, keys: Iterable[str]) -> None:
-        self.changed = dict.fromkeys(keys)  # the keys of the objects whose usage must be recomputed
+        self.dirty_keys = dict.fromkeys(keys)  # the keys of the objects whose usage must be recomputed
         self.expiries: list[tuple[int, str]] = []  # a heap of (when a terminating Pod stops counting, its key)
         self._by_object: dict[str, Usage] = {}  # object key -> its usage
         # (quota name, quantity format) -> total in nano-units. Formats are kept apart because a sum prints in its first term's format.
@@ -32,7 +32,7 @@ class ResourceUsage:
 
     def take_changed(self, now_ns: int) -> Iterable[str]:
         """Return the keys of the objects whose usage may have changed since the last call."""
-        changed, self.changed = self.changed, {}
+        changed, self.dirty_keys = self.dirty_keys, {}
         while self.expiries and self.expiries[0][0] < now_ns:
             changed[heappop(self.expiries)[1]] = None
         return changed
@@ -96,7 +96,7 @@ class QuotaUsage:
         @looks_at("spec", "metadata.annotations", "metadata.deletionTimestamp", "status.phase=Succeeded|Failed")
         def on_change(key: str, old: Object | None, new: Object | None) -> None:
             for resource_usage in by_namespace.get(key.partition("/")[0], {}).values():
-                resource_usage.changed[key] = None
+                resource_usage.dirty_keys[key] = None
 
         # ``while_any`` skips the handler while ``by_namespace`` is empty.
         self._caches.informer(resource).add_keyed_handler(on_change, while_any=by_namespace)

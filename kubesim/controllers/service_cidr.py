@@ -19,7 +19,7 @@ GRACE_NS = 10 * SECOND  # time for every apiserver to see that the range is term
 BLOCKED_MESSAGE = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
 
 
-def range_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def service_cidr_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the ServiceCIDR and all terminating ones, whose addresses it may now cover."""
     terminating = [each["metadata"]["name"] for each in view.list(SERVICE_CIDRS) if each["metadata"].get("deletionTimestamp")]
     return [*terminating, *([new["metadata"]["name"]] if new is not None else [])]
@@ -35,10 +35,10 @@ def address_to_keys(view: View, old: Object | None, new: Object | None) -> Itera
 class ServiceCidrController(ControllerBase):
     """Reconciles ServiceCIDRs by name."""
 
-    is_for_clients = True  # only external clients read what it writes, so it runs only when the API is served over HTTP
+    is_for_clients = True  # only clients of the HTTP API read what it writes
     name = "service-cidr-controller"
     resource = SERVICE_CIDRS
-    watches: Mapping[str, Mapper] = {SERVICE_CIDRS: range_to_keys, ADDRESSES: address_to_keys}
+    watches: Mapping[str, Mapper] = {SERVICE_CIDRS: service_cidr_to_keys, ADDRESSES: address_to_keys}
     delete_only_watches = frozenset((ADDRESSES,))
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

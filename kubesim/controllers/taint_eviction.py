@@ -101,7 +101,7 @@ class TaintEvictionController(ControllerBase):
             return Result(self._cancel(key, now_ns))
         metadata = pod["metadata"]
         if scheduled is not None and scheduled[0] != metadata["uid"]:
-            return Result(self._cancel(key, now_ns), 1)  # a new Pod with the same name: reconcile it again in 1 ns
+            return Result(self._cancel(key, now_ns), requeue_after_ns=1)  # a new Pod with the same name: reconcile it again
         taints = no_execute_taints(view.get("nodes", pod["spec"].get("nodeName", "")))
         seconds = tolerated_seconds(pod, taints) if taints else FOREVER
         if seconds is None:
@@ -112,7 +112,7 @@ class TaintEvictionController(ControllerBase):
         if seconds:
             _, due_ns = self._scheduled_evictions.setdefault(key, (metadata["uid"], now_ns + seconds * SECOND))
             if now_ns < due_ns:
-                return Result((), due_ns - now_ns)
+                return Result(requeue_after_ns=due_ns - now_ns)
         else:
             events = self._cancel(key, now_ns)
         events.append(_event(key, "Marking for deletion"))

@@ -75,7 +75,7 @@ class Faults:
         self._now_ns = now_ns
         self._added_count = 0
         self._lagging: dict[str, tuple[int, int]] = {}  # by user: (revision of its lagging apiserver, time when that catches up)
-        self.held_until_ns = 0  # the time until which some watch events are delayed by a fault
+        self.held_until_ns = 0
         self.effects: Effects | None = None
         self.observers: list[Callable[[RequestInfo, str], object]] = []
         self.faults: list[Fault] = []
@@ -83,7 +83,7 @@ class Faults:
 
     @property
     def is_armed(self) -> bool:
-        """Whether there is any fault or observer. If not, callers can skip ``hit``."""
+        """If this is false, callers can skip ``hit``."""
         return bool(self.faults or self.observers)
 
     def add(self, faults: Iterable[Fault]) -> list[Fault]:

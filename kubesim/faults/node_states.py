@@ -14,7 +14,7 @@ from kubesim.kubelet.kubelets import Kubelets
 from kubesim.kubelet.node_agent import NodeAgent
 
 # The first item of an effect's key.
-OFF, DISCONNECTED, ISOLATED, LEASE, SLOW = "off", "disconnected", "isolated", "lease", "slow"
+OFF, DISCONNECTED, ISOLATED, LEASE_STOPPED, SLOW_DISK = "off", "disconnected", "isolated", "lease", "slow"
 GRACEFUL, ABRUPT = 1, 2  # the levels of OFF; the higher wins, so a power cut interrupts a graceful shutdown
 
 
@@ -28,7 +28,7 @@ class NodeStates:
     def __init__(self, kubelets: Kubelets, effects: ActiveEffects) -> None:
         self._kubelets = kubelets
         self._effects = effects
-        self._to_boot: set[NodeAgent] = set()  # the nodes that a fault has switched off; a node that was already down stays down
+        self._powered_off_by_fault: set[NodeAgent] = set()  # only these boot on recovery; a node that was already down stays down
 
     def _if_present(self, agent: NodeAgent, function: Callable[..., object], *arguments: object) -> None:
         """Call ``function`` unless the node has been removed or replaced."""
@@ -40,7 +40,7 @@ class NodeStates:
 
         def switch_off(level: int) -> None:
             if agent.alive:
-                self._to_boot.add(agent)
+                self._powered_off_by_fault.add(agent)
                 if level == ABRUPT:
                     agent.fail()
                 else:
@@ -69,17 +69,17 @@ class NodeStates:
     def _recover(self, agent: NodeAgent) -> None:
         """Boot and reconnect a node, unless another fault still keeps it off or disconnected."""
         if self._kubelets.nodes.get(agent.name) is not agent:
-            self._to_boot.discard(agent)
+            self._powered_off_by_fault.discard(agent)
         elif (OFF, agent) not in self._effects and (DISCONNECTED, agent) not in self._effects:
-            if agent in self._to_boot:
-                self._to_boot.remove(agent)
+            if agent in self._powered_off_by_fault:
+                self._powered_off_by_fault.remove(agent)
                 agent.fail()  # a graceful shutdown may still be in progress
                 agent.restore()
             agent.reconnect()
 
     def lose_lease(self, agent: NodeAgent) -> Undo:
         """Stop the renewals of a node's Lease."""
-        return self._effects.hold((LEASE, agent), agent.stop_lease, partial(self._if_present, agent, agent.resume_lease))
+        return self._effects.hold((LEASE_STOPPED, agent), agent.stop_lease, partial(self._if_present, agent, agent.resume_lease))
 
     def fill(self, agent: NodeAgent, resource: str, percent: int) -> Undo:
         """Use up a percentage of a node's memory or disk. If several such faults are active, the largest applies."""
@@ -92,12 +92,12 @@ class NodeStates:
 
     def slow_disk(self, agent: NodeAgent, factor: int) -> Undo:
         """Slow down a node's disk by a factor. If several such faults are active, the largest applies."""
-        return self._effects.hold_level((SLOW, agent), factor, agent.slow_down, partial(agent.slow_down, 1))
+        return self._effects.hold_level((SLOW_DISK, agent), factor, agent.slow_down, partial(agent.slow_down, 1))
 
     def boot(self, agent: NodeAgent) -> None:
         """Power on a node, even if faults that switched it off are still active."""
         if not agent.alive:
-            self._to_boot.add(agent)
+            self._powered_off_by_fault.add(agent)
         self._effects.release((OFF, agent))
         self._recover(agent)
 

@@ -21,8 +21,8 @@ from kubesim.kubelet.worker.status_writer import WRITE_RETRY_NS
 from kubesim.types import Object
 
 HASH, MIRROR = "kubernetes.io/config.hash", "kubernetes.io/config.mirror"
-SEEN, SOURCE = "kubernetes.io/config.seen", "kubernetes.io/config.source"
-TOLERATION = {"operator": "Exists", "effect": "NoExecute"}
+SEEN_ANNOTATION, SOURCE_ANNOTATION = "kubernetes.io/config.seen", "kubernetes.io/config.source"
+NO_EXECUTE_TOLERATION = {"operator": "Exists", "effect": "NoExecute"}
 
 
 def is_mirror(pod: Object) -> bool:
@@ -38,8 +38,9 @@ def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
     if not (pod.get("spec") or {}).get("containers"):
         raise ValueError(f"static Pod {metadata['name']!r}: spec.containers: missing: expected at least one container")
     digest = blake2b(f"{node_name}/{metadata}/{pod['spec']}".encode(), digest_size=16).hexdigest()
-    annotations = {**(metadata.get("annotations") or {}), HASH: digest, SEEN: format_time(now_ns), SOURCE: "file"}
-    spec = {**pod["spec"], "nodeName": node_name, "tolerations": [*(pod["spec"].get("tolerations") or ()), TOLERATION]}
+    config_annotations = {HASH: digest, SEEN_ANNOTATION: format_time(now_ns), SOURCE_ANNOTATION: "file"}
+    annotations = {**(metadata.get("annotations") or {}), **config_annotations}
+    spec = {**pod["spec"], "nodeName": node_name, "tolerations": [*(pod["spec"].get("tolerations") or ()), NO_EXECUTE_TOLERATION]}
     copied_metadata = {key: metadata[key] for key in ("labels", "finalizers") if key in metadata}
     name, namespace = f"{metadata['name']}-{node_name}", metadata.get("namespace") or "default"
     full_metadata = {**copied_metadata, "name": name, "namespace": namespace, "uid": digest, "annotations": annotations}
@@ -71,7 +72,7 @@ class StaticPodWorker(PodWorker):
         if self.api_uid:
             super().write()
             return
-        self.queued = False  # this is the status write that was queued
+        self.queued = False  # creating the mirror Pod replaces the queued status write
         if self.in_flight or self.state.gone or not self.node.connected:
             return
         if "uid" not in self.node.node["metadata"]:  # the kubelet has not registered its Node object yet
@@ -142,4 +143,4 @@ def delete_mirror(node: PodHost, mirror: Object) -> None:
     """Delete a mirror Pod at once."""
     metadata = mirror["metadata"]
     options = {"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}}
-    node.link.send(Request("delete", "pods", metadata["namespace"], metadata["name"], None, "", options, node.user))
+    node.link.send(Request("delete", "pods", metadata["namespace"], metadata["name"], options=options, user=node.user))

@@ -24,7 +24,7 @@ TRACED_RESOURCES = ("deployments.apps", "replicasets.apps", "pods")
 RUNTIME_REASONS = frozenset(("Pulling", "Pulled", "Created", "Started", "Killing", "BackOff", "Failed"))
 RECONCILE_TEXT = "sees it on its watch and reconciles"
 REDUNDANT_EVENT_PREFIXES = tuple(f"event {reason}:" for reason in ("ScalingReplicaSet", "SuccessfulCreate", "Scheduled", "Created"))
-NODE_USER = "system:node:"
+NODE_USER_PREFIX = "system:node:"
 Peek = Callable[[str, str, str], Object | None]  # reads an object by (resource, namespace, name)
 
 
@@ -164,8 +164,8 @@ class Flow:
         if reconcile is not None:
             reconcile_ns, reconcile_text, reconciled_object = reconcile
             self._append(reconcile_ns, component, reconcile_text, reconciled_object, int(reconciled_object["metadata"]["resourceVersion"]))
-        if component.startswith(NODE_USER):
-            component = f"kubelet {component.removeprefix(NODE_USER)}"
+        if component.startswith(NODE_USER_PREFIX):
+            component = f"kubelet {component.removeprefix(NODE_USER_PREFIX)}"
         hops = "apiserver → etcd" if self._via is None else self._via()
         origin = component if text.startswith("event ") else f"{component} → {hops}"
         self._append(time_ns, origin, text, obj, revision)
@@ -201,8 +201,8 @@ def _main_steps(steps: Sequence[Step]) -> Iterator[Step]:
     reconciled: set[str] = set()
     for step in sorted(steps, key=lambda step: step.time_ns):
         # A status update of the Deployment or a ReplicaSet that changes only counters other than ``readyReplicas``.
-        is_count = step.text.startswith("update status") and not step.object.startswith("Pod ") and "readyReplicas" not in step.text
-        is_minor = is_count and "Failure" not in step.text and "Progressing=False" not in step.text
+        only_counters = step.text.startswith("update status") and not step.object.startswith("Pod ") and "readyReplicas" not in step.text
+        is_minor = only_counters and "Failure" not in step.text and "Progressing=False" not in step.text
         is_later_reconcile = step.text == RECONCILE_TEXT and step.component in reconciled
         if not (is_minor or step.text.startswith(REDUNDANT_EVENT_PREFIXES) or is_later_reconcile):
             yield step

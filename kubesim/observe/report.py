@@ -10,9 +10,9 @@ from kubesim.report import Report, Section
 from kubesim.report.units import counted, duration
 from kubesim.types import Object
 
-LISTED_MAX = 10  # a table of more Deployments or Services than this shows only the unhealthy ones
-RATE_PODS_MIN = 1000  # with fewer Pods, the speed is not reported, because it would mostly measure Python's start-up
-LATENCIES = {"create_to_scheduled": "bound to a node", "create_to_running": "Running"}
+TABLE_ROWS_MAX = 10  # a table of more Deployments or Services than this shows only the unhealthy ones
+SPEED_REPORT_PODS_MIN = 1000  # with fewer Pods, the speed is not reported, because it would mostly measure Python's start-up
+LATENCY_LABELS = {"create_to_scheduled": "bound to a node", "create_to_running": "Running"}
 
 
 def summary_report(result: Object, flow: Flow | None = None, title: str = "kubesim run") -> Report:
@@ -83,7 +83,7 @@ def _workload_sections(result: Object) -> Iterator[Section]:
 
 def _health_section(heading: str, columns: Sequence[str], rows: Sequence[Any], unhealthy: Sequence[Any], healthy_text: str) -> Section:
     """Return a table of all rows or, if there are many, of only the unhealthy rows with a count of the others."""
-    if len(rows) <= LISTED_MAX or len(unhealthy) == len(rows):
+    if len(rows) <= TABLE_ROWS_MAX or len(unhealthy) == len(rows):
         return Section(heading, columns, rows)
     if not unhealthy:
         return Section(heading, ("",), [(f"All {len(rows):,} {healthy_text}.",)])
@@ -93,7 +93,7 @@ def _health_section(heading: str, columns: Sequence[str], rows: Sequence[Any], u
 def _latency_section(result: Object) -> Section:
     rows = [
         (label, each["count"], *(f"{each[key]:,.3f}" for key in ("p50_seconds", "p99_seconds", "max_seconds")))
-        for name, label in LATENCIES.items()
+        for name, label in LATENCY_LABELS.items()
         if (each := result["latencies"][name])["count"]
     ]
     return Section("Pod start-up, in virtual seconds", ("from created to", "Pods", "median", "99th percentile", "longest"), rows)
@@ -108,7 +108,7 @@ def _run_statistics(result: Object) -> Iterator[tuple[str, str]]:
     if result.get("faults"):
         yield "faults", ", ".join(f"{count:,} {kind}" for kind, count in result["faults"].items())
     if "wall_seconds" in result:
-        if result["latencies"]["create_to_running"]["count"] >= RATE_PODS_MIN:
+        if result["latencies"]["create_to_running"]["count"] >= SPEED_REPORT_PODS_MIN:
             yield "speed", f"{result['pods_per_second']:,.0f} Pods started per second of real time"
         yield "peak memory", f"{result['peak_memory_bytes'] / 2**20:,.0f} MiB"
     yield "seed", str(result["seed"])

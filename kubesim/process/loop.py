@@ -15,6 +15,10 @@ from kubesim.process.clock import real_seconds
 RESOLUTION_SECONDS = 1e-6
 
 
+def _return_false() -> bool:
+    return False
+
+
 class _Selector(selectors.DefaultSelector):
     """A selector that lets its loop decide whether and how long to wait."""
 
@@ -27,8 +31,7 @@ class _Selector(selectors.DefaultSelector):
 class SteppedLoop(asyncio.SelectorEventLoop):
     """An event loop that stops when it is idle.
 
-    ``clock`` returns the time in seconds. ``on_work`` is called when a callback is scheduled while the loop is not running. As a default
-    callback, ``bool`` is simply a function that does nothing and returns False.
+    ``clock`` returns the time in seconds. ``on_work`` is called when a callback is scheduled while the loop is not running.
 
     Attributes:
         ports: The loopback ports on which this loop listens. A simulated process that blocks on a socket connected to one of them waits
@@ -36,13 +39,13 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         has_open_requests: Returns whether a client of this loop is waiting for a response.
     """
 
-    def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = bool) -> None:
+    def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = _return_false) -> None:
         selector = _Selector()
         selector.loop = self
         self.clock = clock
         self.on_work = on_work
         self.ports: set[int] = set()
-        self.has_open_requests: Callable[[], bool] = bool
+        self.has_open_requests: Callable[[], bool] = _return_false
         self.wait_seconds = self.deadline = 0.0  # see ``run_until_idle``
         self._time_floor = 0.0  # ``time()`` returns at least this
         self._keeps_waiting: Callable[[], bool] | None = None

@@ -120,7 +120,7 @@ class FaultMethods:
     def _end_faults(self, name: str, *kinds: str) -> None:
         """End the active faults of these kinds that target the host ``name``."""
         for number, fault in self.faults.active().items():
-            if fault.kind.name in kinds and _targets(fault, name):
+            if fault.kind.name in kinds and _targets_host(fault, name):
                 self.faults.end(number)
 
     # -- the network
@@ -188,7 +188,7 @@ def _is_quorum_fault(fault: Fault) -> bool:
     return fault.kind.name in KINDS or fault.parameters.get("component") == "etcd"
 
 
-def _targets(fault: Fault, name: str) -> bool:
+def _targets_host(fault: Fault, name: str) -> bool:
     """Whether a fault targets the member or the spawned function with this name."""
     process = fault.parameters.get("process") or fault.parameters.get("component")
     return fault.parameters.get("host") == name and process in ("etcd", PROCESS, None)

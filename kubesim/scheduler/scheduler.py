@@ -165,7 +165,7 @@ class Scheduler(SchedulingLoop):
         previous_spec = self._resizing.pop(new["metadata"]["uid"], None)
         info = self._bound_info(new)
         self.engine.cache.update(info)
-        if self.screen is not None:  # it skips those retries of unschedulable Pods that are certain to fail
+        if self.screen is not None:  # the ``BacklogScreen`` skips those retries of unschedulable Pods that are certain to fail
             self.screen.pod_changed(info)
         if previous_spec is not None or info.uid in self._resizing:
             # During a resize, compare the effective requests.

@@ -94,7 +94,8 @@ class Conformer:
             make_room(self._cache, CACHE_SIZE_MAX)
             conformed = self.struct(value, field.ref) if field.code == "@" else self._conform_non_struct(value, field)
             cached = self._cache[id(value)] = (value, field, conformed)
-        return cached[2]
+        _, _, result = cached
+        return result
 
     def _conform_non_struct(self, value: Any, field: Field) -> Any:
         if field.code == "q":

@@ -24,7 +24,7 @@ def template_from(pod: Object) -> Object:
     spec = {name: value for name, value in pod["spec"].items() if name not in ASSIGNED_FIELDS}
     for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
         spec[name] = without_label_key_terms(spec[name])
-    # The run time of a run-to-completion Pod is unknown, so the ENDLESS annotation makes its copy run forever.
+    # The run time of a run-to-completion Pod is unknown, so its copy runs forever.
     defaults = {} if spec.get("restartPolicy", "Always") == "Always" else ENDLESS
     annotations = {**defaults, **pod["metadata"].get("annotations", {})}
     return {"metadata": {"labels": dict(labels_of(pod)), **({"annotations": annotations} if annotations else {})}, "spec": spec}
@@ -59,7 +59,7 @@ class PodReplacer(ControllerBase):
 
     def __init__(self, owners: Collection[str], absent: Collection[str]) -> None:
         self._owners = owners
-        self._absent = absent
+        self._owners_not_in_dump = absent
         self._deleted_pods: dict[str, Object] = {}
         self.watches: Mapping[str, Mapper] = {"pods": self._on_pod}
 
@@ -94,7 +94,7 @@ class PodReplacer(ControllerBase):
     def _has_owner(self, pod: Object, view: View) -> bool:
         reference = controller_of(pod) or {}
         kind = view.derived(Discovery).find(reference["apiVersion"], reference["kind"])
-        if kind is None or reference["uid"] in self._absent:
+        if kind is None or reference["uid"] in self._owners_not_in_dump:
             return True
         owner = view.get(kind.resource, key(namespace_of(pod) if kind.namespaced else "", reference["name"]))
         return owner is not None and uid_of(owner) == reference["uid"] and not is_terminating(owner)

@@ -12,9 +12,9 @@ from kubesim.snapshot.owners import JOBS, STATEFUL_SETS
 from kubesim.snapshot.references import PRIORITIES
 from kubesim.types import Object
 
-JOB_LABEL = "batch.kubernetes.io/controller-uid"
-# The conditions of a served CustomResourceDefinition, as type -> (reason, message).
-ESTABLISHED = {
+JOB_UID_LABEL = "batch.kubernetes.io/controller-uid"
+# Condition type -> (reason, message).
+SERVED_CRD_CONDITIONS = {
     "NamesAccepted": ("NoConflicts", "no conflicts found"),
     "Established": ("InitialNamesAccepted", "the initial names have been accepted"),
 }
@@ -40,11 +40,12 @@ def _restore_job_selectors(snapshot: Snapshot) -> None:
     """Restore the selectors of Jobs. The apiserver generates them, so tools that clean manifests remove them."""
     jobs = {uid_of(job): job for job in snapshot.all(JOBS) if "selector" not in job["spec"]}
     for uid, job in jobs.items():
-        template = with_labels({"metadata": {}, **job["spec"]["template"]}, {JOB_LABEL: uid})
-        snapshot.put(JOBS, with_field(job, ("spec",), {**job["spec"], "selector": {"matchLabels": {JOB_LABEL: uid}}, "template": template}))
+        template = with_labels({"metadata": {}, **job["spec"]["template"]}, {JOB_UID_LABEL: uid})
+        selector = {"matchLabels": {JOB_UID_LABEL: uid}}
+        snapshot.put(JOBS, with_field(job, ("spec",), {**job["spec"], "selector": selector, "template": template}))
     for pod in snapshot.all("pods") if jobs else ():
         if (uid := (controller_of(pod) or {}).get("uid", "")) in jobs:
-            snapshot.put("pods", with_labels(pod, {JOB_LABEL: uid}))
+            snapshot.put("pods", with_labels(pod, {JOB_UID_LABEL: uid}))
 
 
 def _with_established_status(definition: Object) -> Object:
@@ -54,9 +55,9 @@ def _with_established_status(definition: Object) -> Object:
     if not stored:
         raise ValueError("none of its versions has storage: true")
     conditions = status.get("conditions") or []
-    if any(each["type"] in ESTABLISHED and each["status"] == "False" for each in conditions):
+    if any(each["type"] in SERVED_CRD_CONDITIONS and each["status"] == "False" for each in conditions):
         return definition
-    for type_, (reason, message) in ESTABLISHED.items():
+    for type_, (reason, message) in SERVED_CRD_CONDITIONS.items():
         condition = {"type": type_, "status": "True", "reason": reason, "message": message}
         conditions = set_condition(conditions, condition, definition["metadata"]["creationTimestamp"])
     new_status = {"conditions": conditions, "acceptedNames": spec["names"], "storedVersions": status.get("storedVersions") or stored}

@@ -82,8 +82,8 @@ class Outage(Answer):
 
     def __str__(self) -> str:
         worst = self.scenarios[0]
-        never, interrupted, pods = map(int, worst.severity[:3])
-        effect = f"interrupts {counted(interrupted, 'Service')} ({never} for good) and leaves {counted(pods, 'Pod')} unrecovered."
+        never_recovered, interrupted, pods = map(int, worst.severity[:3])
+        effect = f"interrupts {counted(interrupted, 'Service')} ({never_recovered} for good) and leaves {counted(pods, 'Pod')} unrecovered."
         effect += f" It takes {counted(len(worst.budgets), 'workload')} below a PodDisruptionBudget." if worst.budgets else ""
         effect += worst.scaling_sentence()
         stopping = [each.name for each in self.scenarios if each.stops_control_plane]
@@ -128,28 +128,28 @@ def outage(
     """
     groups, horizon_ns = _scenario_nodes(cluster, nodes, selector, each), duration_ns("horizon", horizon)
 
-    def run_scenario(observer: ImpactTracker, name: str, cluster: Cluster) -> Scenario:
+    def run_scenario(tracker: ImpactTracker, name: str, cluster: Cluster) -> Scenario:
         if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # no node can launch in a lost zone
             zones, cloud = {zone_of(cluster.get("Node", node)) for node in groups[name]}, cluster.autoscaler.cloud
             cloud.sell_out([offering for offering in cloud.offerings if offering.zone in zones])
         stops = stops_control_plane(cluster, groups[name])
         for node in groups[name]:
             cluster.fail_node(node)
-        observer.mark_nodes_down(groups[name])
+        tracker.mark_nodes_down(groups[name])
         run_until_idle(cluster, horizon_ns)
-        return Scenario(name=name, nodes=groups[name], settled=cluster.converged, stops_control_plane=stops, **vars(observer.impact()))
+        return Scenario(name=name, nodes=groups[name], settled=cluster.converged, stops_control_plane=stops, **vars(tracker.impact()))
 
     def experiment(show_progress: Progress) -> Outage:
         lost = [node for group in groups.values() for node in group]
-        observer = ImpactTracker(cluster)
+        tracker = ImpactTracker(cluster)
         scenarios = []
         pods = pods_on(cluster, lost)
         for number, name in enumerate(groups, 1):
             show_progress(f"outage {number:,} of {len(groups):,}: {name}")
-            scenarios.append(cluster.branch(partial(run_scenario, observer, name)))
+            scenarios.append(cluster.branch(partial(run_scenario, tracker, name)))
         scenarios.sort(key=lambda scenario: (scenario.blocks_recovery, scenario.severity), reverse=True)
-        points = [each.name for each in scenarios if each.services or each.budgets or each.blocks_recovery]
-        answer = Outage(single_points_of_failure=points, scenarios=scenarios)
+        single_points = [each.name for each in scenarios if each.services or each.budgets or each.blocks_recovery]
+        answer = Outage(single_points_of_failure=single_points, scenarios=scenarios)
         has_pending_pods = any(scenario.pending for scenario in scenarios)
         answer.warnings = [*_scenario_warnings(cluster, scenarios, horizon_ns), *(autoscaler_caveat(cluster) if has_pending_pods else ())]
         answer.warnings += placement_warnings(cluster, pods)

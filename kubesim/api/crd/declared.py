@@ -1,8 +1,8 @@
 """Map the structural schema of a CRD to CEL types, and convert values to those types, for the rules in ``x-kubernetes-validations``.
 
-A ``Declared`` (upstream's DeclType) holds a CEL type, the smallest size of such a value in bytes of JSON, and its largest number of items
+As in upstream, a ``Declared`` holds a CEL type, the smallest size of such a value in bytes of JSON, and its largest number of items
 or characters. The sizes serve to estimate the cost of a rule. If the schema sets no maximum, the bound is how many of the smallest items
-fit into one request. In the code, 2 bytes stand for the enclosing quotes, brackets or braces.
+fit into one request.
 
 Upstream: apiserver/pkg/cel/common/schemas.go, apiserver/pkg/cel/limits.go, escaping.go.
 """
@@ -17,8 +17,11 @@ from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
 
 REQUEST_BYTES_MAX = 3 * 1024 * 1024
+DELIMITER_BYTES = 2  # the quotes, brackets or braces that enclose a value
+CONTENT_BYTES_MAX = REQUEST_BYTES_MAX - DELIMITER_BYTES
+CHARACTER_BYTES_MAX = 4  # in UTF-8
 # The length of the shortest JSON text of each type, as upstream counts it.
-TEXT_BYTES_MIN = 2
+STRING_BYTES_MIN = 2
 BOOL_BYTES_MIN = 4
 NUMBER_BYTES_MIN = 1
 DURATION_BYTES_MIN = 3
@@ -35,7 +38,7 @@ _SCALARS = {
     "number": Declared(DOUBLE, NUMBER_BYTES_MIN),
     "integer": Declared(INT, NUMBER_BYTES_MIN),
 }
-MAP_KEY = Declared(STRING, TEXT_BYTES_MIN, 0)  # upstream gives the keys of maps no size
+MAP_KEY = Declared(STRING, STRING_BYTES_MIN, size_max=0)  # upstream gives the keys of maps no size
 TEXT: Object = {"type": "string"}
 ROOT_FIELDS: Object = {  # rules can always read these fields of a resource, whether top-level or embedded
     "apiVersion": TEXT, "kind": TEXT, "metadata": {"type": "object", "properties": {"name": TEXT, "generateName": TEXT}},
@@ -66,7 +69,7 @@ def declared(schema: Object, name: str = "selfType", is_root: bool = False) -> D
     """The CEL type of a schema, or None if it is not accessible to rules. ``name`` is the type name for an object."""
     if schema.get("x-kubernetes-int-or-string"):
         limit = schema.get("maxLength")
-        return Declared(DYN, NUMBER_BYTES_MIN, REQUEST_BYTES_MAX - 2 if limit is None else max(limit, 0) * 4)
+        return Declared(DYN, NUMBER_BYTES_MIN, CONTENT_BYTES_MAX if limit is None else max(limit, 0) * CHARACTER_BYTES_MAX)
     type_ = schema.get("type")
     if type_ == "array":
         return _list_type(schema, name)
@@ -84,8 +87,8 @@ def _list_type(schema: Object, name: str) -> Declared | None:
     if item is None:
         return None
     limit = schema.get("maxItems")
-    size = max(limit, 0) if limit is not None else (REQUEST_BYTES_MAX - 2) // (item.bytes_min + 1)  # 2 brackets; 1 comma per item
-    return Declared(list_of(item.type), 2, size, item=item)
+    size = max(limit, 0) if limit is not None else CONTENT_BYTES_MAX // (item.bytes_min + 1)  # 1 comma per item
+    return Declared(list_of(item.type), bytes_min=DELIMITER_BYTES, size_max=size, item=item)
 
 
 def _map_type(schema: Object, additional: Object, name: str) -> Declared | None:
@@ -93,8 +96,8 @@ def _map_type(schema: Object, additional: Object, name: str) -> Declared | None:
     if value is None:
         return None
     limit = schema.get("maxProperties")
-    size = max(limit, 0) if limit is not None else (REQUEST_BYTES_MAX - 2) // (value.bytes_min + 6)  # 6 for key and punctuation
-    return Declared(map_of(STRING, value.type), 2, size, key=MAP_KEY, item=value)
+    size = max(limit, 0) if limit is not None else CONTENT_BYTES_MAX // (value.bytes_min + 6)  # 6 for key and punctuation
+    return Declared(map_of(STRING, value.type), bytes_min=DELIMITER_BYTES, size_max=size, key=MAP_KEY, item=value)
 
 
 def _object_type(schema: Object, name: str, is_root: bool) -> Declared:
@@ -103,7 +106,7 @@ def _object_type(schema: Object, name: str, is_root: bool) -> Declared:
         properties = {**properties, **ROOT_FIELDS}
     required = schema.get("required") or ()
     fields: dict[str, Declared] = {}
-    bytes_min = 2
+    bytes_min = DELIMITER_BYTES
     for key, property_schema in properties.items():
         field = escaped(key)
         field_type = declared(property_schema, f"{name}.{field or key}", _is_embedded(property_schema))
@@ -113,7 +116,7 @@ def _object_type(schema: Object, name: str, is_root: bool) -> Declared:
             fields |= dict.fromkeys(_cel_names(key), field_type)
         if key in required and property_schema.get("default") is None:
             bytes_min += len(key.encode()) + field_type.bytes_min + 4  # two quotes, a colon and a comma
-    return Declared(Type("object", (), name), bytes_min, fields=fields)
+    return Declared(Type("object", of=name), bytes_min, fields=fields)
 
 
 def _has_root_fields(properties: Object) -> bool:
@@ -130,12 +133,12 @@ def _string_type(schema: Object) -> Declared:
     if format_name in _TIME_FORMATS:
         return Declared(*_TIME_FORMATS[format_name])
     if format_name == "byte":
-        return Declared(BYTES, TEXT_BYTES_MIN, max(limit, 0) if limit is not None else REQUEST_BYTES_MAX - 2)
+        return Declared(BYTES, STRING_BYTES_MIN, max(limit, 0) if limit is not None else CONTENT_BYTES_MAX)
     if limit is not None:
-        return Declared(STRING, TEXT_BYTES_MIN, max(limit, 0) * 4)  # up to 4 bytes per character
+        return Declared(STRING, STRING_BYTES_MIN, max(limit, 0) * CHARACTER_BYTES_MAX)
     if schema.get("enum"):
-        return Declared(STRING, TEXT_BYTES_MIN, max((len(each.encode()) for each in schema["enum"] if isinstance(each, str)), default=0))
-    return Declared(STRING, TEXT_BYTES_MIN, REQUEST_BYTES_MAX - 2)
+        return Declared(STRING, STRING_BYTES_MIN, max((len(each.encode()) for each in schema["enum"] if isinstance(each, str)), default=0))
+    return Declared(STRING, STRING_BYTES_MIN, CONTENT_BYTES_MAX)
 
 
 def cardinality_max(type_: Declared) -> int:

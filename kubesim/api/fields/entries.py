@@ -20,7 +20,7 @@ from kubesim.api.fields.versions import as_served, as_stored
 from kubesim.types import Object
 
 APPLY, UPDATE = "Apply", "Update"
-UPDATERS_MAX = 10  # an updater is a manager with the operation Update
+UPDATE_MANAGERS_MAX = 10
 ANCIENT_MANAGER = "ancient-changes"  # upstream's name for the manager into which the oldest updaters are merged
 _parse_paths: IdentityMemo[Paths] = IdentityMemo(from_fields, SETS_MAX)  # parses a ``fieldsV1`` value; cached by object identity
 
@@ -82,27 +82,27 @@ def _sort_key(entry: Mapping[str, Any]) -> tuple[str, ...]:
 
 def cap_updaters(managed: Managed) -> Managed:
     """Limit Update managers to UPDATERS_MAX by merging the oldest into one entry per version."""
-    updaters = [name for name, claim in managed.claims.items() if not claim.applied]
-    if len(updaters) <= UPDATERS_MAX:
+    update_managers = [name for name, claim in managed.claims.items() if not claim.applied]
+    if len(update_managers) <= UPDATE_MANAGERS_MAX:
         return managed
     claims, times = dict(managed.claims), dict(managed.times)
     oldest_by_version: dict[str, str] = {}
-    count = len(updaters)
-    for name in sorted(updaters, key=lambda each: (times.get(each, ""), each)):
-        if count <= UPDATERS_MAX:
+    count = len(update_managers)
+    for name in sorted(update_managers, key=lambda each: (times.get(each, ""), each)):
+        if count <= UPDATE_MANAGERS_MAX:
             break
         claim = claims[name]
         oldest = oldest_by_version.setdefault(claim.version, name)
         if oldest == name:
             continue
-        bucket = identity(ANCIENT_MANAGER, UPDATE, claim.version)
-        if bucket not in claims:
-            claims[bucket] = claims.pop(oldest)
-        claims[bucket] = claims[bucket]._replace(paths=claims[bucket].paths | claim.paths)
+        merged_manager = identity(ANCIENT_MANAGER, UPDATE, claim.version)
+        if merged_manager not in claims:
+            claims[merged_manager] = claims.pop(oldest)
+        claims[merged_manager] = claims[merged_manager]._replace(paths=claims[merged_manager].paths | claim.paths)
         del claims[name]
         count -= 1
         if name in times:
-            times[bucket] = times[name]
+            times[merged_manager] = times[name]
     return Managed(claims, times)
 
 

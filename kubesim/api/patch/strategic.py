@@ -156,7 +156,7 @@ def _merge_ordered_lists(result: Object, patch: Object, schema: Field) -> None:
         else:
             merged = _merge_list(original, patch_list, list_schema)
         patch.pop(name, None)
-        result[name] = _in_order(merged, order, _server_order(original, patch_list, merged, list_schema.merge_key), list_schema.merge_key)
+        result[name] = _in_order(merged, order, _live_order(original, patch_list, merged, list_schema.merge_key), list_schema.merge_key)
 
 
 def _as_list(value: Any) -> list[Any]:
@@ -165,7 +165,7 @@ def _as_list(value: Any) -> list[Any]:
     return value
 
 
-def _server_order(original: list[Any], patch_list: list[Any], merged: list[Any], merge_key: str) -> list[Any]:
+def _live_order(original: list[Any], patch_list: list[Any], merged: list[Any], merge_key: str) -> list[Any]:
     """The order of the live items that upstream sees after the merge.
 
     Upstream deletes in place and appends to the same slice, so each new item overwrites a deleted item's slot in the original list.
@@ -281,14 +281,14 @@ def _merge_items(original: list[Any], additions: list[Any], schema: Field) -> li
     return result
 
 
-def _in_order(items: list[Any], order: Sequence[Any], server_order: Sequence[Any], merge_key: str) -> list[Any]:
+def _in_order(items: list[Any], order: Sequence[Any], live_order: Sequence[Any], merge_key: str) -> list[Any]:
     """Interleave the patch's items with the live-only items, keeping the order of each.
 
     A live-only item precedes a patch item only if the live list had both, in that order.
     """
     identity = _identity(merge_key)
     patch_positions = {identity(item): index for index, item in reversed(list(enumerate(order)))}
-    live_positions = {identity(item): index for index, item in reversed(list(enumerate(server_order)))}
+    live_positions = {identity(item): index for index, item in reversed(list(enumerate(live_order)))}
     patch_items = sorted((item for item in items if identity(item) in patch_positions), key=lambda item: patch_positions[identity(item)])
     live_only = [item for item in items if identity(item) not in patch_positions]
     live_only = _sort_by_position(live_only, lambda item: live_positions.get(identity(item)))

@@ -15,7 +15,7 @@ from kubesim.api.memo import IdentityMemo, make_room
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
-TEMPLATES_MAX = 4096  # the size limit of each cache; ``make_room`` evicts from a full one
+CACHE_SIZE_MAX = 4096
 PROFILES_MAX = 16  # for how many distinct lists of plugins the tables are kept
 PluginGroups = tuple[tuple[bool, tuple[Plugin, ...]], ...]  # consecutive mutating plugins, as (whether they are cacheable, the plugins)
 
@@ -65,14 +65,14 @@ class AdmissionChain:
             return self._selected_plugins.get(key) or self._selected_plugins.setdefault(key, self._select(*key))
         entry = self._skipped.get(namespace)
         if entry is None or entry[0] != self.policy_revision:
-            make_room(self._skipped, TEMPLATES_MAX)
+            make_room(self._skipped, CACHE_SIZE_MAX)
             entry = self._skipped[namespace] = (self.policy_revision, self._skipped_in(namespace))
         _, skipped = entry
         key = (operation, resource, skipped)
         return self._selected_plugins.get(key) or self._selected_plugins.setdefault(key, self._select(*key))
 
     def _select(self, operation: str, resource: str, skipped: tuple[str, ...]) -> tuple[PluginGroups, tuple[Plugin, ...]]:
-        make_room(self._selected_plugins, TEMPLATES_MAX)
+        make_room(self._selected_plugins, CACHE_SIZE_MAX)
         matching = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
         matching = [plugin for plugin in matching if plugin.name not in skipped]
         if not matching:
@@ -88,7 +88,7 @@ class AdmissionChain:
         Otherwise return None; the caller must then run ``mutate`` and ``validate``.
         """
         template = self._template_of(resource, obj)
-        entry = self._results.get((0, resource, namespace, id(template)))
+        entry = self._results.get((0, resource, namespace, id(template)))  # group 0: a fully cached chain has only one group
         if entry is None:
             return None
         revision, _, admitted, is_complete = entry
@@ -142,9 +142,10 @@ class AdmissionChain:
         admitted = None if template is None else attributes.obj["spec"]
         groups, validating = self._plugins_for(CREATE, name, attributes.namespace)
         if key not in self._results:
-            make_room(self._results, TEMPLATES_MAX)
+            make_room(self._results, CACHE_SIZE_MAX)
+        is_complete = len(groups) == 1 and not validating
         # The entry keeps the template alive, so that its id is not reused.
-        self._results[key] = (self.policy_revision, template, admitted, len(groups) == 1 and not validating)
+        self._results[key] = (self.policy_revision, template, admitted, is_complete)
         return _with_admitted_spec(obj, template, admitted)
 
     def _template_of(self, resource: str, obj: Object) -> Any:

@@ -7,7 +7,7 @@ from kubesim.api.errors import not_found
 from kubesim.apiserver.admission.contract import CREATE, DELETE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
-IMMORTAL = ("default", "kube-system", "kube-public")
+SYSTEM_NAMESPACES = ("default", "kube-system", "kube-public")
 
 
 def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
@@ -29,7 +29,7 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
 
 def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny the deletion of a system namespace."""
-    if attributes.operation == DELETE and attributes.resource.name == "namespaces" and attributes.name in IMMORTAL:
+    if attributes.operation == DELETE and attributes.resource.name == "namespaces" and attributes.name in SYSTEM_NAMESPACES:
         raise refuse(attributes, "this namespace may not be deleted")
 
 

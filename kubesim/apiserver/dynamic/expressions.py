@@ -18,16 +18,16 @@ NAMES = ("object", "oldObject", "request", "params", "namespaceObject", "authori
 
 
 class Expression(NamedTuple):
-    """A compiled expression and its ``source`` text. If it failed to compile, ``program`` is None and ``problem`` is the error message."""
+    """A compiled expression and its ``source`` text. If it failed to compile, ``program`` is None and ``compile_error`` says why."""
 
     source: str
     program: cel.Program | None
-    problem: str = ""
+    compile_error: str = ""
 
     def evaluate(self, bindings: Mapping[str, Any], budget: Budget) -> Any:
         """Return the value. Raises CelError with upstream's message, or OutOfBudget."""
         if self.program is None:
-            raise cel.CelError(self.problem)
+            raise cel.CelError(self.compile_error)
         try:
             return self.program.evaluate(bindings, budget)
         except cel.CelError as error:
@@ -56,7 +56,7 @@ class Variables(Mapping[str, Any]):
             variable = self._expressions[name]
             try:
                 if variable.program is None:
-                    raise cel.CelError(variable.problem)
+                    raise cel.CelError(variable.compile_error)
                 self._values[name] = variable.program.evaluate(self._bindings, self._budget)
             except cel.CelError as error:
                 self._values[name] = cel.CelError(f'composited variable "{name}" fails to evaluate: {error}')

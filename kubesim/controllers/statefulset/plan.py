@@ -58,7 +58,7 @@ class _Planner:
         self.end = self.start + replicas_of(stateful_set)
         self.is_ordered = spec.get("podManagementPolicy", "OrderedReady") == "OrderedReady"
         self.min_ready_seconds = spec.get("minReadySeconds", 0)
-        self.plan = Plan([], [], [], [], None)
+        self.plan = Plan(create=[], delete=[], pending=[], repair=[], requeue_ns=None)
         self.requeue_ns: int | None = None
 
     def ordinals_to_visit(self) -> Iterable[int]:

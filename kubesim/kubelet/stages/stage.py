@@ -43,14 +43,14 @@ class Stage(NamedTuple):
     name: str
     api_version: str
     kind: str
-    tests: tuple[Test, ...]  # the selector: an object matches if all these predicates are true
+    predicates: tuple[Test, ...]  # the selector: an object matches if all these predicates are true
     weight: Callable[[Object], int | None]  # returns None if the weight is invalid
     delay_ns: Callable[[Object, int, Stream], int]  # takes (object, now_ns, random stream), and returns the delay in ns
     steps: tuple[Step, ...]
     is_immediate: bool  # immediateNextStage
 
 
-class _Reader:
+class _StageParser:
     """Parses one Stage, and collects its errors as (field path, message)."""
 
     def __init__(self, stage: Object, functions: Functions) -> None:
@@ -67,11 +67,11 @@ class _Reader:
         delay = self.compile_delay()
         steps = self.parse_steps()
         selector = spec.get("selector")
-        tests = self.compile_selector(selector or {})
+        predicates = self.compile_selector(selector or {})
         if self.problems or selector is None:
             return None
         is_immediate = spec.get("immediateNextStage") is True
-        return Stage(self.name, reference.get("apiGroup") or "v1", reference["kind"], tests, weight, delay, steps, is_immediate)
+        return Stage(self.name, reference.get("apiGroup") or "v1", reference["kind"], predicates, weight, delay, steps, is_immediate)
 
     def compile_selector(self, selector: Object) -> tuple[Test, ...]:
         predicates: list[Test] = []
@@ -91,10 +91,10 @@ class _Reader:
         """Compile the jq or CEL expression in a field such as ``weightFrom``. Return None if the field is absent or invalid."""
         if not given:
             return None
-        by_cel = (given.get("cel") or {}).get("expression")
-        by_jq = given.get("expressionFrom") or (given.get("jq") or {}).get("expression")
+        cel_source = (given.get("cel") or {}).get("expression")
+        jq_source = given.get("expressionFrom") or (given.get("jq") or {}).get("expression")
         try:
-            return read_cel(by_cel) if by_cel else read_jq(by_jq or "")
+            return read_cel(cel_source) if cel_source else read_jq(jq_source or "")
         except ValueError as error:
             self.problems.append((path, str(error)))
             return None
@@ -197,13 +197,13 @@ def read_stage(stage: Object, functions: Functions) -> tuple[Stage | None, list[
 
     The Stage is None if there are errors, and also if it has no selector, which is not an error.
     """
-    reader = _Reader(stage, functions)
+    reader = _StageParser(stage, functions)
     return reader.read(), reader.problems
 
 
 def choose(stages: Sequence[Stage], obj: Object, stream: Stream) -> Stage | None:
     """Draw one of the matching Stages by weight. If all weights are zero, draw uniformly, preferring Stages whose weight is valid."""
-    matching = [stage for stage in stages if all(test(obj) for test in stage.tests)]
+    matching = [stage for stage in stages if all(predicate(obj) for predicate in stage.predicates)]
     if len(matching) < 2:
         return matching[0] if matching else None
     weighted = [(stage, stage.weight(obj)) for stage in matching]

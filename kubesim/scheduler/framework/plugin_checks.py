@@ -25,7 +25,7 @@ from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 
 # Method name -> (the types that it may return, their description for the error message).
-RETURNS: dict[str, tuple[tuple[type, ...], str]] = {
+RETURN_TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     "pre_enqueue": ((str, NoneType), "None to admit the Pod, or a message"),
     "pre_filter": ((Prepared, Rejection, Skip), "Prepared(state), a Rejection or SKIP"),
     "filter_node": ((str, Rejection, NoneType), "None if the Pod fits, or else the reason as a string or Rejection"),
@@ -51,7 +51,8 @@ EXTENSION_POINT_OF = {
     "bind": "bind",
     "post_bind": "postBind",
 }
-NORMALIZERS = ("normalize", "normalize_score", "normalize_scores", "NormalizeScore")  # kubesim's name, then those of code ported from Go
+# kubesim's name for the method, followed by the names that code ported from Go may use.
+NORMALIZE_METHOD_NAMES = ("normalize", "normalize_score", "normalize_scores", "NormalizeScore")
 NOT_FINITE = -(2**62)  # replaces a NaN or infinite score; float64, in which scores are cached, represents it exactly
 
 
@@ -72,7 +73,7 @@ class PluginChecks:
         self._may_be_fractions = True  # all those scores lie between two neighbouring integers
         self._raw_score_max = SCORE_MAX if plugin.normalization is Normalization.NONE else np.inf
         overrides = vars(plugin)  # an instance attribute takes precedence over the class's method
-        for name, (types, expected) in RETURNS.items():
+        for name, (types, expected) in RETURN_TYPES.items():
             if _is_user_defined(type(plugin), name):
                 overrides[name] = self._with_type_check(name, getattr(plugin, name), types, expected)
         if _is_user_defined(type(plugin), "filter"):
@@ -186,7 +187,7 @@ def never_called_warnings(plugin: type[Plugin]) -> Iterator[str]:
             advice = f"define {method.removeprefix('pre_')}_node" if is_scalar else f"add {point!r} to `extends`"
             yield f"{method} is never called; {advice}"
     if plugin.normalization is not Normalization.CUSTOM:
-        for method in filter(partial(_is_user_defined, plugin), NORMALIZERS):
+        for method in filter(partial(_is_user_defined, plugin), NORMALIZE_METHOD_NAMES):
             yield f"{method} is never called; set `normalization = Normalization.CUSTOM` and define normalize(state, scores)"
 
 

@@ -83,5 +83,6 @@ def _scaled_down(old: Object, new: Object) -> bool:
     before, after = old["spec"], new["spec"]
     if before is after or all(before.get(part) is after.get(part) for part in ("containers", "initContainers", "resources")):
         return False
+    # ``real`` has the requests as written, without the non-zero defaults that scoring assumes.
     old_requests, new_requests = requests_of(before).real, requests_of(after).real
     return any(new_requests.get(name, 0) < amount for name, amount in old_requests.items())

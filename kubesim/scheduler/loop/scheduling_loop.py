@@ -48,11 +48,11 @@ class SchedulingLoop:
         plugins: Custom plugin classes.
         transport: The transport of extenders.
         name: Names the random stream that breaks ties.
-        has_whole_gangs: All Pods of a gang (a PodGroup) are created, bound and ended together, so no plugin needs to count them.
+        gangs_are_atomic: All Pods of a gang (a PodGroup) are created, bound and ended together, so no plugin needs to count them.
 
     Attributes:
-        held (QueuedPod | None): While ``pauses`` is set, the popped Pod for which external code may choose a node with ``resume``.
-        on_hold (Callable): Called after ``held`` is set. By default it stops the event loop.
+        paused_pod (QueuedPod | None): The popped Pod at which the loop has paused. External code may choose its node with ``resume``.
+        on_pause (Callable): Called after ``held`` is set. By default it stops the event loop.
     """
 
     def __init__(
@@ -73,7 +73,8 @@ class SchedulingLoop:
         )
         self.config = engine.config
         self._has_whole_gangs = has_whole_gangs
-        # The screen skips retries that are certain to fail. If a cycle takes time, those retries delay other Pods, so they must run.
+        # ``BacklogScreen`` skips those retries of unschedulable Pods that are certain to fail. If a cycle takes time, such retries delay
+        # other Pods, so they must run.
         self.screen = BacklogScreen(engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
         self.queue = self._new_queue()
         engine.gangs.activate = self.queue.activate
@@ -89,17 +90,17 @@ class SchedulingLoop:
 
     def _new_queue(self) -> SchedulingQueue:
         frameworks = self.engine.frameworks.values()
-        # Hints are collected lazily, except with custom plugins, so that an error in one of those is raised now.
+        # Queueing hints are collected lazily, except with custom plugins, so that an error in one of those is raised now.
         hints = self._hints() if any(framework.custom for framework in frameworks) else self._hints
         sort = next(iter(frameworks)).queue_sort  # all profiles have the same
         sort_key = None if sort is None or type(sort) is PrioritySort else sort.sort_key
         backlog = None if self.screen is None else self.screen.backlog
-        return SchedulingQueue(self.config, self._gate, hints, self.kernel.now_ns, sort_key, backlog)
+        return SchedulingQueue(self.config, self._pre_enqueue, hints, self.kernel.now_ns, sort_key, backlog)
 
     def _hints(self) -> Hints:
         return {scheduler_name: framework.hints() for scheduler_name, framework in self.engine.frameworks.items()}
 
-    def _gate(self, info: PodInfo) -> tuple[str, str] | None:
+    def _pre_enqueue(self, info: PodInfo) -> tuple[str, str] | None:
         return self.engine.frameworks[info.facts.scheduler_name].gate(info)
 
     def begin(self) -> None:
@@ -171,8 +172,8 @@ class SchedulingLoop:
         if self.batches.pauses:
             self.held, self.batches.is_busy = queued, True
             self.on_hold()
-        elif missing := self._required_gang_size(queued.info):
-            return self._attempt_gang(queued, missing)
+        elif required_count := self._required_gang_size(queued.info):
+            return self._attempt_gang(queued, required_count)
         elif self.config.cycle_ns:
             self.batches.is_busy = True
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, self._decide(queued))
@@ -184,7 +185,7 @@ class SchedulingLoop:
         return 1
 
     def held_pods(self) -> list[PodInfo]:
-        """Return the held Pod, or all Pods of its gang that are in the queue."""
+        """Return the Pod at which the loop has paused, or all Pods of its gang that are in the queue."""
         assert self.held is not None
         info = self.held.info
         if not self._required_gang_size(info):
@@ -199,8 +200,8 @@ class SchedulingLoop:
         """
         queued = self.held
         assert queued is not None
-        if missing := self._required_gang_size(queued.info):
-            self._resume_gang(queued, missing, node_names)
+        if required_count := self._required_gang_size(queued.info):
+            self._resume_gang(queued, required_count, node_names)
             return
         self.held = None
         node_name = None if node_names is None else node_names[0]
@@ -282,26 +283,26 @@ class SchedulingLoop:
         """How many Pods must be placed together with this one, itself included; 0 if it is placed alone."""
         if not info.facts.group or info.is_terminating:
             return 0
-        missing = len(self.engine.gangs.of(info).members) if self._has_whole_gangs else missing_member_count(self.engine, info)
-        return missing if missing > 1 else 0
+        required_count = len(self.engine.gangs.of(info).members) if self._has_whole_gangs else missing_member_count(self.engine, info)
+        return required_count if required_count > 1 else 0
 
-    def _resume_gang(self, popped: QueuedPod, missing: int, node_names: Sequence[str] | None) -> None:
+    def _resume_gang(self, popped: QueuedPod, required_count: int, node_names: Sequence[str] | None) -> None:
         infos = self.held_pods()
         self.held, self.batches.is_busy = None, False
         if node_names is None:
-            self._attempt_gang(popped, missing)
+            self._attempt_gang(popped, required_count)
         for info, node_name in zip(infos, node_names or ()):
             queued = popped if info.uid == popped.info.uid else self.queue.take(info.uid)
             if queued is not None:
                 self.outcomes.bind(queued, node_name)
         self.batches.run()
 
-    def _attempt_gang(self, popped: QueuedPod, missing: int) -> int:
-        """Schedule all pending Pods of a gang in one cycle: at least ``missing`` of them get a node, or none does. Return their number."""
+    def _attempt_gang(self, popped: QueuedPod, required_count: int) -> int:
+        """Schedule all pending Pods of a gang in one cycle, and return their number. At least ``required_count`` get a node, or none."""
         uids = self.engine.gangs.members(popped.info.namespace, popped.info.facts.group)
         taken = [popped if uid == popped.info.uid else self.queue.take(uid) for uid in uids]
         members = [queued for queued in taken if queued is not None]
-        trial = GangTrial(self.engine, members, missing)
+        trial = GangTrial(self.engine, members, required_count)
         if not trial.fits_now:
             self._reject_gang(members, trial)
             return len(members)

@@ -39,7 +39,7 @@ _tolerates_cache: dict[Hashable, bool] = {}  # keyed by a Pod's tolerations
 def _tolerates_cordon(pod: PodInfo) -> bool:
     key = pod.facts.node_rules.tolerations
     if key not in _tolerates_cache:
-        make_room(_tolerates_cache, FACTS_MAX)  # evict the oldest entries if the cache is full
+        make_room(_tolerates_cache, FACTS_MAX)
         _tolerates_cache[key] = tolerated(UNSCHEDULABLE_TAINT, pod.facts.spec.get("tolerations") or ())
     return _tolerates_cache[key]
 

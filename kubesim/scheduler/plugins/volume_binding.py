@@ -71,9 +71,9 @@ from kubesim.scheduler.state.node_selector import requirements_match_rows
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 from kubesim.types import Object
 
-CONFLICT, NO_VOLUME, NO_SPACE, VOLUME_MISSING = 1, 2, 4, 8  # the bits of the filter's reason code
+AFFINITY_CONFLICT, NO_VOLUME, NO_SPACE, VOLUME_MISSING = 1, 2, 4, 8  # the bits of the filter's reason code
 MESSAGES = {
-    CONFLICT: "node(s) didn't match PersistentVolume's node affinity",
+    AFFINITY_CONFLICT: "node(s) didn't match PersistentVolume's node affinity",
     NO_VOLUME: "node(s) didn't find available persistent volumes to bind",
     NO_SPACE: "node(s) did not have enough free storage",
     VOLUME_MISSING: "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)",
@@ -175,7 +175,7 @@ class VolumeBinding(Plugin):
             if volume is None:
                 codes_K[:] = VOLUME_MISSING
             else:
-                codes_K[~self._in_reach(reach_of(volume), rows)] = CONFLICT
+                codes_K[~self._in_reach(reach_of(volume), rows)] = AFFINITY_CONFLICT
         return codes_K
 
     def _unbound_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
@@ -211,27 +211,27 @@ class VolumeBinding(Plugin):
             if volume is None:
                 return VOLUME_MISSING
             if not node_matches(volume, labels):
-                return CONFLICT
+                return AFFINITY_CONFLICT
         return 0
 
     def bindings(self, state: Claims, row: int) -> Bindings:
         """Match or provision the unbound claims on one node."""
         labels, name = self.table.labels[row], self.table.names[row] or ""
         matched: list[tuple[Object, Object]] = []
-        chosen = [(claim, _selected_node(claim)) for claim in state.waiting]
-        if any(selected and selected != name for _, selected in chosen):
+        claims_with_node = [(claim, _selected_node(claim)) for claim in state.waiting]
+        if any(selected and selected != name for _, selected in claims_with_node):
             return Bindings((), (), NO_VOLUME)
-        provisioned = [claim for claim, selected in chosen if selected]
-        taken: dict[str, None] = {}
-        for claim, selected in chosen:
+        provisioned = [claim for claim, selected in claims_with_node if selected]
+        matched_volumes: dict[str, None] = {}
+        for claim, selected in claims_with_node:
             if selected:
                 continue
-            unused = (volume for volume in volumes_for(self.objects, claim) if volume["metadata"]["name"] not in taken)
+            unused = (volume for volume in volumes_for(self.objects, claim) if volume["metadata"]["name"] not in matched_volumes)
             volume = next((volume for volume in unused if node_matches(volume, labels)), None)
             if volume is None:
                 provisioned.append(claim)
             else:
-                taken[volume["metadata"]["name"]] = None
+                matched_volumes[volume["metadata"]["name"]] = None
                 matched.append((claim, volume))
         return Bindings(tuple(matched), tuple(provisioned), self._provision_code(provisioned, labels))
 

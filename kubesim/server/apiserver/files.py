@@ -44,7 +44,7 @@ class ServerFiles:
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.verify_mode = ssl.CERT_OPTIONAL
         self.context.set_alpn_protocols(["http/1.1"])
-        self.client_authorities = ""  # the CA certificates that verify clients, in PEM
+        self.client_authorities = ""  # the CA certificates that verify clients
         directory = Path(flags.cert_dir or data_dir / "pki").expanduser()
         with file_errors(f"the certificates in {directory}"):
             self.certificates = certificates.Directory(directory, [flags.bind_address, flags.advertise_address])

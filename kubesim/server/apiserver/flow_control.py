@@ -6,6 +6,7 @@ Upstream: apiserver/pkg/apis/flowcontrol/bootstrap/default.go, and util/flowcont
 """
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from kubesim.apiserver.reflector import Loopback, Reflector
 from kubesim.apiserver.requests import Request
@@ -18,15 +19,26 @@ CREATE_OPTIONS = {"defaultManager": "api-priority-and-fairness-config-producer-v
 STATUS_OPTIONS = {"defaultManager": "api-priority-and-fairness-config-consumer-v1"}
 _ANNOTATIONS = {"apf.kubernetes.io/autoupdate-spec": "true"}
 _BY_USER, _BY_NAMESPACE = {"type": "ByUser"}, {"type": "ByNamespace"}
-# name -> (concurrency shares, lendable percent, queues, hand size, queue length). A level with 0 queues rejects excess requests.
+
+
+class LevelLimits(NamedTuple):
+    """The settings of a priority level of type Limited. A level with 0 queues rejects excess requests."""
+
+    shares: int
+    lendable_percent: int
+    queues: int
+    hand_size: int
+    queue_length: int
+
+
 LIMITED_LEVELS = {
-    "catch-all": (5, 0, 0, 0, 0),
-    "global-default": (20, 50, 128, 6, 50),
-    "leader-election": (10, 0, 16, 4, 50),
-    "node-high": (40, 25, 64, 6, 50),
-    "system": (30, 33, 64, 6, 50),
-    "workload-high": (40, 50, 128, 6, 50),
-    "workload-low": (100, 90, 128, 6, 50),
+    "catch-all": LevelLimits(shares=5, lendable_percent=0, queues=0, hand_size=0, queue_length=0),
+    "global-default": LevelLimits(shares=20, lendable_percent=50, queues=128, hand_size=6, queue_length=50),
+    "leader-election": LevelLimits(shares=10, lendable_percent=0, queues=16, hand_size=4, queue_length=50),
+    "node-high": LevelLimits(shares=40, lendable_percent=25, queues=64, hand_size=6, queue_length=50),
+    "system": LevelLimits(shares=30, lendable_percent=33, queues=64, hand_size=6, queue_length=50),
+    "workload-high": LevelLimits(shares=40, lendable_percent=50, queues=128, hand_size=6, queue_length=50),
+    "workload-low": LevelLimits(shares=100, lendable_percent=90, queues=128, hand_size=6, queue_length=50),
 }
 
 
@@ -76,7 +88,7 @@ FLOW_SCHEMAS: tuple[FlowSchemaRow, ...] = (
         "system-node-high", "node-high", 400, _BY_USER, [_group("system:nodes")],
         {
             "resourceRules": [
-                _rule("*", "''", "nodes nodes/status", "", cluster=True),
+                _rule("*", "''", "nodes nodes/status", namespaces="", cluster=True),
                 _rule("*", "coordination.k8s.io", "leases", "kube-node-lease"),
             ]
         },
@@ -101,7 +113,7 @@ def flow_control_requests(user: str, now: str) -> Iterator[Request]:
         yield Request("create", SCHEMAS, "", name, schema, options=CREATE_OPTIONS, user=user)
     for name, schema in schemas:
         level = schema["spec"]["priorityLevelConfiguration"]["name"]
-        yield _dangling_patch(name, level, True, now, user)
+        yield _dangling_patch(name, level, exists=True, now=now, user=user)
 
 
 def _dangling_patch(name: str, level: str, exists: bool, now: str, user: str) -> Request:

@@ -142,9 +142,9 @@ class KopfOperator(Operator):
         if not runtime.ready.is_set():
             operator_timers.append(self._start_ns + TIMER_NS_MAX)
         self.set_timer(min((*operator_timers, *server_timers), default=None), self.wakeup.set)
-        progress = self.supervisor.progress  # the number of changes in the cluster, and the time of the last one
-        if self._seen_change_count != progress.count or progress.time_ns == self.kernel.now_ns:
-            self._seen_change_count = progress.count
+        changes = self.supervisor.progress  # the number of changes in the cluster, and the time of the last one
+        if self._seen_change_count != changes.count or changes.time_ns == self.kernel.now_ns:
+            self._seen_change_count = changes.count
             self._last_awaited_timer_ns = max((each for each in operator_timers if each <= self.kernel.now_ns + TIMER_NS_MAX), default=0)
 
     def busy_until_ns(self) -> int:

@@ -1,8 +1,7 @@
 """Validation of the CEL expressions in admission policies and match conditions.
 
 They are type-checked when the policy or webhook is written. The CEL variable ``object`` has the type ``dyn`` unless the caller provides a
-type. The request, the namespace and the policy's variables are always typed. ``Type("object", (), NAME)`` is the object type called NAME,
-and its attribute ``of`` is that name.
+type. The request, the namespace and the policy's variables are always typed.
 
 Upstream: pkg/apis/admissionregistration/validation/validation.go, apiserver/pkg/admission/plugin/cel (compile.go, composition.go) and
 apiserver/pkg/cel/mutation.
@@ -38,8 +37,12 @@ _FIELD_DECLARATIONS = {  # fields of the types available to every expression
 }
 
 
+def _object_type(type_name: str) -> Type:
+    return Type("object", of=type_name)
+
+
 def _parse_field_type(text: str) -> Type:
-    return Type("object", (), text) if text in _FIELD_DECLARATIONS else parse_type(text)
+    return _object_type(text) if text in _FIELD_DECLARATIONS else parse_type(text)
 
 
 def _parse_fields(text: str) -> dict[str, Type]:
@@ -48,15 +51,15 @@ def _parse_fields(text: str) -> dict[str, Type]:
 
 
 FIELDS: Mapping[str, Mapping[str, Type]] = {name: _parse_fields(text) for name, text in _FIELD_DECLARATIONS.items()}
-VARIABLES = Type("object", (), "kubernetes.variables")
+VARIABLES = _object_type("kubernetes.variables")
 AUTHORIZER = Type("kubernetes.authorization.Authorizer")
 REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 CONDITIONS_MAX, VALUE_SIZE_MAX = 64, 5 * 1024
 _UNSPECIFIED = "expression is not specified"
 _is_identifier = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*\Z").match
 # The result types of the two kinds of mutation.
-APPLY_CONFIGURATION_TYPE = Type("object", (), "Object")
-JSON_PATCH_LIST_TYPE = list_of(Type("object", (), "JSONPatch"))
+APPLY_CONFIGURATION_TYPE = _object_type("Object")
+JSON_PATCH_LIST_TYPE = list_of(_object_type("JSONPatch"))
 # The type names that a mutation can use to construct values, as in ``Object{...}``.
 CONSTRUCTIBLE_TYPES = {"Object": Type("type", (APPLY_CONFIGURATION_TYPE,)), "JSONPatch": Type("type", JSON_PATCH_LIST_TYPE.parameters)}
 
@@ -72,8 +75,8 @@ class Environment:
         self.variables: dict[str, Type] = {}
         self._objects = {name: fields for type_ in types.values() for name, fields in objects_of(type_).items()}
         self.names: dict[str, Type] = {
-            "object": DYN, "oldObject": DYN, "request": Type("object", (), "kubernetes.AdmissionRequest"),
-            "namespaceObject": Type("object", (), "kubernetes.Namespace"), "authorizer": AUTHORIZER,
+            "object": DYN, "oldObject": DYN, "request": _object_type("kubernetes.AdmissionRequest"),
+            "namespaceObject": _object_type("kubernetes.Namespace"), "authorizer": AUTHORIZER,
         }  # fmt: skip
         if has_params:
             self.names["params"] = DYN

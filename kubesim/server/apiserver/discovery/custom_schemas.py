@@ -10,7 +10,7 @@ REFERENCE = "#/components/schemas/"
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 DESCRIBED = "io.k8s.api.core.v1.ConfigMap"  # the descriptions of apiVersion, kind and metadata are copied from this type
 PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
-NOT_IN_VERSION_2 = ("allOf", "anyOf", "oneOf", "not", "nullable", "default")
+UNSUPPORTED_V2_KEYWORDS = ("allOf", "anyOf", "oneOf", "not", "nullable", "default")
 
 
 def custom_schemas(name: str, entry: Object, is_version_2: bool = False) -> Object:
@@ -39,7 +39,7 @@ def _with_standard_fields(source: Object, entry: Object, kind: str, metadata: st
 
 def _for_version_2(source: Object) -> Object:
     """Remove what OpenAPI v2 cannot express, and loosen the schema so that client-side validation rejects no valid object."""
-    result = {key: value for key, value in source.items() if key not in NOT_IN_VERSION_2}
+    result = {key: value for key, value in source.items() if key not in UNSUPPORTED_V2_KEYWORDS}
     if source.get("nullable") or source.get(PRESERVE_UNKNOWN) or source.get("x-kubernetes-embedded-resource"):
         return {key: value for key, value in result.items() if key not in ("type", "items", "properties")}
     for key in ("items", "additionalProperties"):

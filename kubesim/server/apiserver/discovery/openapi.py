@@ -21,7 +21,7 @@ from kubesim.server.apiserver.discovery.aggregated_openapi import NO_DOCUMENTS, 
 from kubesim.server.apiserver.discovery.custom_schemas import META, REFERENCE, custom_schemas
 from kubesim.server.apiserver.discovery.openapi_protobuf import version_2_protobuf
 from kubesim.server.apiserver.discovery.routes import Route, Routes
-from kubesim.server.apiserver.encoding.media import JSON, OFFERED, PROTOBUF, negotiate, not_acceptable
+from kubesim.server.apiserver.encoding.media import JSON, PROTOBUF, negotiate, not_acceptable
 from kubesim.server.apiserver.responses import TEXT, Response
 from kubesim.types import Object
 from kubesim.version import VERSION
@@ -94,8 +94,8 @@ class OpenApi:
             if fmt is None:
                 raise not_acceptable((JSON,))
             if fmt.media == JSON:
-                return Response(200, self._cached_document("v2", lambda: orjson.dumps(self._version_2())))
-            return Response(200, self._cached_document("v2.pb", lambda: version_2_protobuf(self._version_2())), VERSION_2_CONTENT_TYPE)
+                return Response(200, self._cached_document("v2", lambda: orjson.dumps(self._v2_document())))
+            return Response(200, self._cached_document("v2.pb", lambda: version_2_protobuf(self._v2_document())), VERSION_2_CONTENT_TYPE)
         if parts[:1] != ["v3"]:
             return None
         path = "/".join(parts[1:])
@@ -105,7 +105,7 @@ class OpenApi:
             return None
         fmt = negotiate(accept, (JSON, "application/com.github.proto-openapi.spec.v3@v1.0+protobuf"), ())
         if fmt is None or fmt.media == PROTOBUF:
-            raise not_acceptable(OFFERED[:1])
+            raise not_acceptable((JSON,))
         headers = (("Cache-Control", "public, immutable"),) if "hash" in call.query else ()
         return Response(200, self._cached_document(path, lambda: orjson.dumps(self._version_3(path))), JSON, headers)
 
@@ -152,21 +152,22 @@ class OpenApi:
             responses = {"200": {"description": "OK"}}
             paths[f"/{path}/" if path.startswith("api") else f"/{path}"] = {"get": {"responses": responses}}
         document = {"openapi": "3.0.0", "info": {"title": "Kubernetes", "version": KUBERNETES_VERSION}, "paths": paths}
-        return {**document, "components": {"schemas": self._schemas(referenced, self._routes.of_version(group, version), False)}}
+        definitions = self._schemas(referenced, self._routes.of_version(group, version), is_version_2=False)
+        return {**document, "components": {"schemas": definitions}}
 
     def _schemas(self, referenced: set[str], routes: Iterable[Route], is_version_2: bool) -> Object:
         """Return the ``referenced`` built-in schemas, together with those of the custom resources among ``routes``."""
         custom: Object = {}
         for route in routes:
             if route.is_custom:
-                custom |= custom_schemas(schema_of(route.group, route.version, route.kind, True), route.row, is_version_2)
+                custom |= custom_schemas(schema_of(route.group, route.version, route.kind, custom=True), route.row, is_version_2)
         if custom:
             referenced = referenced | {f"{META}ObjectMeta", f"{META}ListMeta"}
         return schemas(referenced, self._routes) | custom
 
     # -- version 2 --
 
-    def _version_2(self) -> Object:
+    def _v2_document(self) -> Object:
         """Build the OpenAPI v2 document, by converting the v3 form of all routes."""
         referenced: set[str] = set()
         v3_paths: Object = {}
@@ -174,7 +175,7 @@ class OpenApi:
             path = f"apis/{route.group}/{route.version}" if route.group else f"api/{route.version}"
             _add_route(v3_paths, route, referenced, path)
         # v2 keeps its schemas under another path. Replacing the prefix in the JSON text rewrites all references at once.
-        text = orjson.dumps(self._schemas(referenced, self._routes.all(), True)).replace(REFERENCE.encode(), b"#/definitions/")
+        text = orjson.dumps(self._schemas(referenced, self._routes.all(), is_version_2=True)).replace(REFERENCE.encode(), b"#/definitions/")
         paths = {path: {method: _to_v2_operation(operation) for method, operation in item.items() if method != "parameters"}
                  for path, item in v3_paths.items()}  # fmt: skip
         document = {"swagger": "2.0", "info": {"title": "Kubernetes", "version": KUBERNETES_VERSION}, "paths": paths,

@@ -20,7 +20,7 @@ from kubesim.server.http.spdy import BadFrame, Frames, Opened, Pinged, data_fram
 UPGRADE = b"spdy/3.1"
 VERSION_HEADER = b"x-stream-protocol-version"
 CHANNELS = {"stdin": STDIN, "stdout": STDOUT, "stderr": STDERR, "error": ERROR, "resize": RESIZE}
-STREAMS_SECONDS_MAX = 30.0  # how long the client may take to open its streams
+OPEN_STREAMS_TIMEOUT_SECONDS = 30.0
 CLOSE_SECONDS_MAX = 10.0  # how long the client may take to read the remaining output
 QUEUED_MESSAGES_MAX = 64
 Message = MutableMapping[str, Any]
@@ -118,7 +118,7 @@ class SpdySession(asyncio.Protocol):
                      f"X-Stream-Protocol-Version: {message['subprotocol']}", "", "")  # fmt: skip
             self.transport.write("\r\n".join(lines).encode())
             with suppress(TimeoutError):
-                async with asyncio.timeout(STREAMS_SECONDS_MAX):
+                async with asyncio.timeout(OPEN_STREAMS_TIMEOUT_SECONDS):
                     await self._streams_opened.wait()
         elif kind == "websocket.send":
             stream = self._streams.get(message["bytes"][0])

@@ -52,7 +52,7 @@ class Dialer:
         self._objects = objects
         self._runs_kubelets = runs_kubelets
         self._loopback_only = loopback_only
-        self._reserved = (POOL, *reserved, *([POD_RANGE] if runs_kubelets else []))  # POOL has the IPs of simulated load balancers
+        self._reserved = (POOL, *reserved, *([POD_RANGE] if runs_kubelets else []))
 
     async def __call__(self, host: str, port: int, context: ssl.SSLContext | None, server_name: str | None) -> Connection:
         """Connect to the first address of a host that accepts. Raises DialRefused or OSError."""

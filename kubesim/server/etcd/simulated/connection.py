@@ -33,9 +33,9 @@ class Pipe:
         self._queue: deque[tuple[int, Callable[[], object]]] = deque()  # (arrival time, callback)
         self._timer = 0  # the handle of the next delivery, or 0
 
-    def send(self, arrive: Callable[[], object]) -> None:
-        """Call ``arrive`` after the network link's latency, or later if the link is down."""
-        self._queue.append((self._kernel.now_ns + self._link.profile.latency_ns, arrive))
+    def send(self, on_arrival: Callable[[], object]) -> None:
+        """Call ``on_arrival`` after the network link's latency, or later if the link is down."""
+        self._queue.append((self._kernel.now_ns + self._link.profile.latency_ns, on_arrival))
         if not self._timer:
             self._deliver_at(self._queue[0][0])
 
@@ -46,8 +46,8 @@ class Pipe:
         queue, now_ns = self._queue, self._kernel.now_ns
         try:
             while queue and queue[0][0] <= now_ns and self._link.is_open:
-                _, arrive = queue.popleft()
-                arrive()
+                _, on_arrival = queue.popleft()
+                on_arrival()
         finally:
             self._timer = 0
             if queue:

@@ -40,11 +40,11 @@ class SchedulerTrials:
         If ``unit`` fits now, ``limit_N`` is overwritten with the number of its Pods that the trial put on each node.
         """
         running = self._running_pods()
-        with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placing:
-            if not placing.complete():
+        with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placement:
+            if not placement.complete():
                 return False
-            _remove_pods(placing.trial, running, ending_pods)
-            limit_N[:] = np.bincount(placing.rows, minlength=len(limit_N))
+            _remove_pods(placement.trial, running, ending_pods)
+            limit_N[:] = np.bincount(placement.rows, minlength=len(limit_N))
             return self.fits(blocked_unit, None)
 
     def earliest(self, unit: int, start_ns: int, ends: Sequence[tuple[int, int]]) -> tuple[int, list[int]]:
@@ -78,8 +78,8 @@ class SchedulerTrials:
 
     def _try_placement(self, unit: int, limit_N: Ints | None) -> list[int]:
         """Return the node row that the scheduler would choose for each Pod of a unit, or [] if the unit does not fit."""
-        with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placing:
-            return placing.rows if placing.complete() else []
+        with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placement:
+            return placement.rows if placement.complete() else []
 
     def _parsed_pods(self, unit: int) -> list[PodInfo]:
         """Return the parsed Pods of a unit, without their reference to a PodGroup."""

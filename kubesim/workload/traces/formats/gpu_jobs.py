@@ -19,14 +19,14 @@ from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_
 
 FILES, NODE_FILES = ("cluster_log",), ("cluster_gpu_number",)  # the usual file names, without suffixes
 DEFAULT_GPUS_PER_NODE = 8
-OUTCOMES = ("state", "queue", "gpu_time", "fail_time", "stop_time")  # columns about how a job fared in the real cluster
+OUTCOME_COLUMNS = ("state", "queue", "gpu_time", "fail_time", "stop_time")  # columns about how a job fared in the real cluster
 # Maps each known header to its field. ``headers_for(field, *headers)`` gives the entries for one field.
 COLUMNS = {
     **PODS.columns,
     **headers_for("nodes", "node_num"),
     **headers_for("memory_per_pod", "mem_per_pod_GB"),
     **headers_for("type"),
-    **ignored_headers(OUTCOMES),
+    **ignored_headers(OUTCOME_COLUMNS),
 }
 # The table of jobs: its columns, its required fields, and the headers to fall back on for a field that no other column supplies.
 LAYOUT = Layout(
