@@ -17,7 +17,7 @@ __all__ = ["DEPTH_MAX", "Interner", "NotJson", "copy", "is_object", "to_json_typ
 
 DEPTH_MAX = 128
 VALUES_MAX = 5_000_000  # the most values that one object may contain
-PARTS_MAX = 1 << 16  # the most dicts and lists that an interner caches
+CACHED_CONTAINERS_MAX = 1 << 16  # the most dicts and lists that an interner caches
 JSON_TYPES = (dict, list, str, int, float, bool, type(None))
 
 
@@ -29,7 +29,7 @@ class Interner(TreeInterner):
     True
     """
 
-    def __init__(self, size_max: int = PARTS_MAX) -> None:
+    def __init__(self, size_max: int = CACHED_CONTAINERS_MAX) -> None:
         super().__init__(to_json_type, size_max, DEPTH_MAX, VALUES_MAX)
 
 

@@ -190,7 +190,7 @@ class Pipeline:
             return with_version_of(obj, old) if revision else None
         extension = self.extensions.get(resource.name)
         if extension is not None:
-            obj = yield from extension.before_update(self.storage, obj, old, False)
+            obj = yield from extension.before_update(self.storage, obj, old, dry_run=False)
         stored = yield from self.storage.put(write.request, resource, record.key, obj, record.mod_revision, record.lease)
         if extension is not None:
             yield from (extension.after_failure(obj, old) if stored is None else extension.after_update(stored, old))

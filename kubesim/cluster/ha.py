@@ -4,6 +4,8 @@ Each host runs an apiserver, and a scheduler and a controller manager that take 
 through a virtual IP address that two load balancers share. An apiserver uses the etcd member on the same host (stacked topology) or all
 members (external topology). All kubelets share one network address that never fails; node faults act on the individual kubelets.
 
+A *link* (``NetworkLink``) is an API client on the simulated network. The ``Kernel`` is the simulation's event loop and virtual clock.
+
 Upstream: kubeadm's two topologies of highly available clusters; its load balancer is haproxy with keepalived.
 """
 
@@ -47,8 +49,8 @@ WATCH_PROGRESS_NS = 5 * SECOND  # how soon an apiserver notices that its watch o
 LEASE_KEYS = b"/registry/leases/"
 
 
-# A "link" is an API client on the simulated network. Successive links at one address number their connections, requests and watches in
-# separate ranges of this size, so that a late message for an old link is never mistaken for one of the new link's.
+# Successive links at one address number their connections, requests and watches in separate ranges of this size, so that a late message
+# for an old link is never mistaken for a message to the new link.
 IDS_PER_LINK = 1 << 40
 
 
@@ -67,21 +69,21 @@ class ComponentAddress:
             self.receiver(source, message)
 
 
-class Candidate:
-    """A scheduler or controller manager process that takes part in leader election on the host ``master``.
+class ElectionCandidate:
+    """A scheduler or controller manager process that takes part in leader election on one control plane host.
 
     The component runs only while the process holds the Lease. The process restarts when it loses the Lease.
     """
 
-    def __init__(self, plane: "HAControlPlane", master: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
+    def __init__(self, plane: "HAControlPlane", host_name: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
         self.name = name
-        self.master = master
+        self.master = host_name
         self.component: Any = None  # the Scheduler or ControllerManager while this process is the leader
         self.link: NetworkLink | None = None
         self.elector: LeaderElector | None = None
         self._plane = plane
         self._make_component = make
-        self._address = ComponentAddress(plane.network, f"{master}/{name}")
+        self._address = ComponentAddress(plane.network, f"{host_name}/{name}")
         self._restart_timer = 0
         self._start_count = 0
         self._is_paused = False
@@ -171,7 +173,7 @@ class HAControlPlane:
         )
         self.idle = IdlePlane(self)  # suspends periodic timers, such as Lease renewals, while the cluster is idle
         self.apiservers: dict[str, ApiProcess] = {}
-        self.candidates: list[Candidate] = []
+        self.candidates: list[ElectionCandidate] = []
         for name in names:
             self._add_control_plane_host(name, stacked=not config.etcd_members)
         for host in etcd_hosts if config.etcd_members else ():
@@ -207,10 +209,11 @@ class HAControlPlane:
             ("kube-controller-manager", self._make_controllers),
             ("kube-scheduler", self._make_scheduler),
         ]
-        candidates = [Candidate(self, name, component, make) for component, make in factories]
+        candidates = [ElectionCandidate(self, name, component, make) for component, make in factories]
         self.candidates += candidates
         processes = [etcd_process(self.etcd_cluster, name)] if stacked else []
-        processes.append(Process("kube-apiserver", (address, client.host), process.start, process.stop, process.pause, process.resume))
+        addresses = (address, client.host)
+        processes.append(Process("kube-apiserver", addresses, process.start, process.stop, process.pause, process.resume))
         for each in candidates:
             processes.append(Process(each.name, (f"{name}/{each.name}",), each.start, each.stop, each.pause, each.resume))
         self.hosts.add(name, processes)
@@ -262,7 +265,7 @@ class HAControlPlane:
     def _record_hops(self, hops: Hops) -> None:
         self.hops = hops
 
-    def record_leader(self, candidate: Candidate) -> None:
+    def record_leader(self, candidate: ElectionCandidate) -> None:
         """Record the component that a new leader runs."""
         self._last_leaders[candidate.name] = candidate.component
 

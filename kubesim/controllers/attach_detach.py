@@ -4,8 +4,9 @@ A volume that no non-terminal Pod on the node uses is detached once it has left 
 the node is not Ready. A ReadWriteOnce volume is attached to one node at a time. Attached volumes are reported in the node's
 ``status.volumesAttached``.
 
-The ``*_to_*`` functions map a watch event to work queue keys. Their decorators let the informer skip needless calls: ``looks_at`` names the
-fields that a function reads, ``only_for`` a spec field that an object must have, and ``only_while_any`` a resource that must have objects.
+The ``*_to_*`` functions map a watch event to work queue keys. Their decorators let the informer skip needless calls. ``looks_at`` skips
+updates that change none of the given fields. ``only_for`` skips objects whose spec lacks the given field. ``only_while_any`` skips all
+events while the given resource has no objects.
 
 Upstream: pkg/controller/volume/attachdetach (attach_detach_controller.go, reconciler, statusupdater).
 """
@@ -24,10 +25,10 @@ from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
 
 # The prefix of a work queue key selects the task.
-POD = "pod "  # attach a Pod's volumes
-ATTACHMENT = "attachment "  # detach a volume if it is unused
-NODE = "node "  # update a node's ``status.volumesAttached``
-ATTACH_RESULT = "news "  # record Events about the result of an attachment
+POD_PREFIX = "pod "  # attach a Pod's volumes
+ATTACHMENT_PREFIX = "attachment "  # detach a volume if it is unused
+NODE_PREFIX = "node "  # update a node's ``status.volumesAttached``
+ATTACH_RESULT_PREFIX = "news "  # record Events about the result of an attachment
 UNMOUNT_NS_MAX = 6 * MINUTE  # how long to wait for a node that is not Ready to unmount a volume
 SINGLE_NODE_MODES = frozenset(("ReadWriteOnce", "ReadWriteOncePod"))
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
@@ -36,7 +37,9 @@ OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 def needs_volumes(pod: Object) -> bool:
     """Whether a Pod has volumes, is bound to a node and is not in a terminal phase."""
     spec = pod["spec"]
-    return bool(spec.get("volumes") and spec.get("nodeName")) and (pod.get("status") or {}).get("phase") not in ENDED
+    if not (spec.get("volumes") and spec.get("nodeName")):
+        return False
+    return (pod.get("status") or {}).get("phase") not in ENDED
 
 
 @only_for("volumes")
@@ -63,10 +66,10 @@ def pod_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[
         return ()
     keys: list[str] = []
     if new is not None and node_needing_volumes(new) and (old is None or not node_needing_volumes(old)):
-        keys.append(f"{POD}{key_of(new)}")
+        keys.append(f"{POD_PREFIX}{key_of(new)}")
     if old is not None and node_needing_volumes(old) and (new is None or not node_needing_volumes(new)):
         attachments = view.indexed(ATTACHMENTS, "node", old["spec"]["nodeName"])
-        keys += [f"{ATTACHMENT}{name}" for name in attachments]
+        keys += [f"{ATTACHMENT_PREFIX}{name}" for name in attachments]
     return keys
 
 
@@ -74,7 +77,7 @@ def claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterabl
     """Enqueue the Pods that use a PVC when it becomes bound."""
     if new is None or not new["spec"].get("volumeName") or (old is not None and old["spec"].get("volumeName")):
         return ()
-    return [f"{POD}{key}" for key in view.indexed("pods", "claim", key_of(new))]
+    return [f"{POD_PREFIX}{key}" for key in view.indexed("pods", "claim", key_of(new))]
 
 
 @looks_at("status")
@@ -82,16 +85,16 @@ def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> It
     """Enqueue the attachment's node, and also the attachment (on add or status change) or the Pods that use its volume (on delete)."""
     attachment = new if new is not None else old
     assert attachment is not None
-    keys = [f"{NODE}{attachment['spec']['nodeName']}"]
+    keys = [f"{NODE_PREFIX}{attachment['spec']['nodeName']}"]
     if new is None:
         volume = view.get(VOLUMES, attachment["spec"]["source"].get("persistentVolumeName") or "")
         claim = {} if volume is None else volume["spec"].get("claimRef") or {}
         waiting = view.indexed("pods", "claim", f"{claim.get('namespace')}/{claim.get('name')}") if claim else ()
-        return [*keys, *(f"{POD}{key}" for key in waiting)]
+        return [*keys, *(f"{POD_PREFIX}{key}" for key in waiting)]
     if old is None:
-        keys.append(f"{ATTACHMENT}{new['metadata']['name']}")  # it may already be unused
+        keys.append(f"{ATTACHMENT_PREFIX}{new['metadata']['name']}")  # it may already be unused
     elif (new.get("status") or {}) != (old.get("status") or {}):
-        keys.append(f"{ATTACH_RESULT}{new['metadata']['name']}")
+        keys.append(f"{ATTACH_RESULT_PREFIX}{new['metadata']['name']}")
     return keys
 
 
@@ -102,7 +105,7 @@ def node_to_attachments(view: View, old: Object | None, new: Object | None) -> I
     node = new if new is not None else old
     if node is None or (old is None and new is not None):
         return ()
-    return [f"{ATTACHMENT}{name}" for name in view.indexed(ATTACHMENTS, "node", node["metadata"]["name"])]
+    return [f"{ATTACHMENT_PREFIX}{name}" for name in view.indexed(ATTACHMENTS, "node", node["metadata"]["name"])]
 
 
 @looks_at("spec")
@@ -135,13 +138,13 @@ class AttachDetachController(ControllerBase):
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Dispatch on the key's prefix: detach, update a node's status, record attach Events, or attach a Pod's volumes."""
-        if key.startswith(ATTACHMENT):
-            return self._detach(key.removeprefix(ATTACHMENT), view, now_ns)
-        if key.startswith(NODE):
-            return _sync_node_status(key.removeprefix(NODE), view)
-        if key.startswith(ATTACH_RESULT):
-            return Result(_attach_result_events(key.removeprefix(ATTACH_RESULT), view))
-        pod = view.get("pods", key.removeprefix(POD))
+        if key.startswith(ATTACHMENT_PREFIX):
+            return self._detach(key.removeprefix(ATTACHMENT_PREFIX), view, now_ns)
+        if key.startswith(NODE_PREFIX):
+            return _sync_node_status(key.removeprefix(NODE_PREFIX), view)
+        if key.startswith(ATTACH_RESULT_PREFIX):
+            return Result(_attach_result_events(key.removeprefix(ATTACH_RESULT_PREFIX), view))
+        pod = view.get("pods", key.removeprefix(POD_PREFIX))
         if pod is None or not node_needing_volumes(pod):
             return DONE
         requests: list[Request] = []

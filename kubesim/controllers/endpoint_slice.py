@@ -1,5 +1,6 @@
 """The EndpointSlice controller: publishes the addresses of a Service's Pods in slices of at most 100.
 
+The index ``ServiceEndpoints`` tracks each Service's desired and published endpoints, and this controller writes the difference.
 Every selected Pod with an IP is an endpoint, including unready and terminating ones. Selectorless and ExternalName Services are ignored.
 Not modelled: topology hints based on each zone's CPU (the topology-mode annotation).
 
@@ -36,7 +37,7 @@ RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY, HEADLESS_LABEL))
 @triggered_by(SERVICE_ENDPOINTS)
 def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
-    # The index has already processed the event. Through ``triggered_by``, this function is called only if the index signals a change.
+    # The index handles each event first. The decorator skips this function for events that affect no Service.
     return view.derived(ServiceEndpoints).touched
 
 
@@ -63,8 +64,8 @@ class EndpointSliceController(ControllerBase):
         requests: list[Request] = []
         for family in state.families.values():
             requests += _family_requests(service, family, trigger_time)
-        # ``unsupported`` has the keys of the slices whose address type is not one of the Service's IP families.
-        requests += [delete(SLICES, service["metadata"]["namespace"], name.partition("/")[2]) for name in state.unsupported]
+        for slice_key in state.unsupported:  # slices whose address type is not one of the Service's IP families
+            requests.append(delete(SLICES, service["metadata"]["namespace"], slice_key.partition("/")[2]))
         if service["metadata"].get("deletionTimestamp"):
             requests = [request for request in requests if request.verb != "create"]
         return Result(requests)

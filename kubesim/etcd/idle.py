@@ -23,7 +23,7 @@ from kubesim.kernel.timer import Timer, done_until_ns
 
 # The time between two checks for idleness, in heartbeat intervals. It covers two ticks of the slowest clock. It is not a whole number,
 # so that the checks do not always coincide with a heartbeat in flight.
-CHECK_HEARTBEATS = 4.37
+HEARTBEATS_PER_CHECK = 4.37
 
 
 class Peer(NamedTuple):
@@ -41,15 +41,14 @@ class Peer(NamedTuple):
 
 
 class IdleSkipper:
-    """Checks the members periodically, and suspends their ticks while they are idle. ``machines`` has each host's member and its service.
-    """
+    """Checks the members periodically, and suspends their ticks while they are idle. A ``Machine`` is a host with one member."""
 
     def __init__(self, network: Network, machines: Mapping[str, Machine], settings: MemberSettings) -> None:
         self._network = network
         self._kernel = network.kernel
         self._machines = machines
         self._settings = settings
-        self._interval_ns = int(settings.heartbeat_ns * CHECK_HEARTBEATS)
+        self._interval_ns = int(settings.heartbeat_ns * HEARTBEATS_PER_CHECK)
         self._timer = Timer(network.kernel)  # the next check, or while asleep the next lease expiry
         self._last_index = 0  # the last index of the leader's log at the previous check; 0 after a fault
         self._leader: Machine | None = None  # the leader's machine while asleep, and otherwise None
@@ -105,8 +104,9 @@ class IdleSkipper:
     def _idle_peers(self, machine: Machine) -> list[Peer] | None:
         """Return the peers of the leader on ``machine``, or None if a future heartbeat could change anything."""
         leader, raft = machine.member, machine.member.node.raft
-        # ``is_trusted`` means that the leader has ticked regularly, so its belief that it leads is recent.
-        if not (leader.is_idle and leader.is_trusted and machine.service.lease_manager.is_primary and raft.tracker.quorum_active()):
+        if not (leader.is_idle and leader.is_trusted):
+            return None
+        if not (machine.service.lease_manager.is_primary and raft.tracker.quorum_active()):
             return None
         if raft.transferee != NONE or raft.read_only.pending or raft.log.committed != raft.log.last_index:
             return None

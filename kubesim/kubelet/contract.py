@@ -21,7 +21,7 @@ class Worker(Protocol):
     uid: str
     pod: Object
     state: PodState
-    is_static: bool
+    is_static: bool  # whether it is a static Pod
     allocated: ParsedPodSpec | None  # the spec whose requests the node has allocated; None before admission and after termination
 
     def handle(self, event: Event) -> None:
@@ -31,7 +31,7 @@ class Worker(Protocol):
         """Evict the Pod. ``disruption`` is the message of its DisruptionTarget condition, or "" for none."""
 
     def kill_for_memory(self, index: int) -> None:
-        """OOM-kill a container."""
+        """OOM-kill the Pod's container with this index."""
 
 
 class Node(Protocol):
@@ -39,8 +39,8 @@ class Node(Protocol):
 
     name: str
     node: Object  # the Node API object
-    alive: bool  # it is powered on
-    connected: bool  # it can reach the apiserver
+    alive: bool  # whether the node is powered on
+    connected: bool  # whether its kubelet can reach the apiserver
     registered_ns: int
     kernel: Kernel  # the simulation's event loop and clock
     kubelets: SharedState  # the state that all kubelets of the cluster share
@@ -58,7 +58,7 @@ class Node(Protocol):
         """Update node conditions, by type."""
 
     def images_changed(self, done_ns: int) -> None:
-        """Schedule a node status update with the list of images, at the first regular update time after ``done_ns``."""
+        """Report the node's images in its first regular status update after the time ``done_ns``."""
 
     def fail(self) -> None:
         """Power off."""

@@ -19,7 +19,7 @@ from kubesim.kubelet.image_names import why_invalid
 from kubesim.types import Object
 
 INIT, SIDECAR, APP, EPHEMERAL = 0, 1, 2, 3  # the kinds of containers; APP is a regular container
-FIELDS = ("initContainers", "initContainers", "containers", "ephemeralContainers")  # the spec field of each kind
+SPEC_FIELD_BY_KIND = ("initContainers", "initContainers", "containers", "ephemeralContainers")  # the spec field of each kind
 STARTUP, READINESS, LIVENESS = 0, 1, 2  # the kinds of probes
 PROBE_FIELDS = ("startupProbe", "readinessProbe", "livenessProbe")
 PROBE_NAMES = ("Startup", "Readiness", "Liveness")
@@ -75,9 +75,6 @@ class ParsedContainerSpec:
         env_refs: The ConfigMaps and Secrets that its environment requires.
         predicted_exit: When and how its command exits, if it is a simple one such as ``sleep 5``.
         rules: Its ``restartPolicyRules``.
-        present_message: The message of the Event which reports that its image is on the node already.
-        creating: Its container status before the first start.
-        running: The template of its container status while it runs.
     """
 
     __slots__ = (
@@ -111,7 +108,7 @@ class ParsedContainerSpec:
         self.spec = spec
         self.name: str = spec["name"]
         self.image: str = spec.get("image", "")
-        self.field_path = f"spec.{FIELDS[kind]}{{{self.name}}}"
+        self.field_path = f"spec.{SPEC_FIELD_BY_KIND[kind]}{{{self.name}}}"
         self.pull_policy: str = spec.get("imagePullPolicy") or default_pull_policy(self.image)
         self.restart = _restart_policy(kind, spec, pod_restart)
         self.rules = tuple(map(_restart_rule, spec["restartPolicyRules"])) if spec.get("restartPolicyRules") else ()
@@ -254,7 +251,7 @@ class ParsedPodSpec:
         volume_refs: The ConfigMaps and Secrets that the volumes require.
         plugin_volumes: The volumes that need a ``VolumePlugin``, such as PersistentVolumeClaims.
         app_order: The indexes of the regular containers, in the order of their statuses.
-        creating_status: ``containerStatuses`` before any container has started.
+        initial_statuses: ``containerStatuses`` before any container has started.
         conditions_cache: Rendered Pod conditions, shared by all templates with the same container names.
     """
 
@@ -338,7 +335,9 @@ class ParsedPodSpec:
         self.app_order = tuple(each.index for each in ordered if each.kind == APP)
         self.ephemeral_order = tuple(each.index for each in ordered if each.kind == EPHEMERAL) if ephemeral else ()
         self.creating_status: list[Any] = [self.containers[index].creating for index in self.app_order]
-        self.init_creating_status: list[Any] = [each.creating for each in self.containers if each.kind in (INIT, SIDECAR)] if init else []
+        self.init_creating_status: list[Any] = []
+        if init:
+            self.init_creating_status = [each.creating for each in self.containers if each.kind in (INIT, SIDECAR)]
         self.conditions_cache: dict[Any, Any] = {}
 
     def matches(self, spec: Object) -> bool:
@@ -366,11 +365,11 @@ def _parse_containers(init: Any, regular: Any, ephemeral: Any, restart_policy: s
     containers: list[ParsedContainerSpec] = []
     for spec in init:
         kind = SIDECAR if spec.get("restartPolicy") == "Always" else INIT
-        containers.append(ParsedContainerSpec(len(containers), kind, spec, restart_policy, True))
+        containers.append(ParsedContainerSpec(len(containers), kind, spec, restart_policy, has_init=True))
     for spec in regular:
-        containers.append(ParsedContainerSpec(len(containers), APP, spec, restart_policy, bool(init)))
+        containers.append(ParsedContainerSpec(len(containers), APP, spec, restart_policy, has_init=bool(init)))
     for spec in ephemeral:
-        containers.append(ParsedContainerSpec(len(containers), EPHEMERAL, spec, restart_policy, False))
+        containers.append(ParsedContainerSpec(len(containers), EPHEMERAL, spec, restart_policy, has_init=False))
     return tuple(containers)
 
 

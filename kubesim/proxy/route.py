@@ -20,13 +20,13 @@ ACCEPT, REJECT, DROP, PASS = "accept", "reject", "drop", "pass"
 
 
 class Flow(NamedTuple):
-    """A new connection, as it arrives at a node's rules. ``is_inside``: it comes from a Pod or from the node itself."""
+    """A new connection, as it arrives at a node's rules. ``is_from_cluster`` is true if it comes from a Pod or from the node itself."""
 
     source_ip: str
     ip: str
     protocol: str
     port: int
-    is_inside: bool
+    is_from_cluster: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ def route(table: Table, flow: Flow, balancer: Balancer, now_ns: int, draw: Calla
     if rule.kind == LOAD_BALANCER and port.source_ranges and not _within(flow.source_ip, port.source_ranges):
         return Route(DROP, None, rule, f"{port.name} does not let {flow.source_ip} in (loadBalancerSourceRanges)")
     # externalTrafficPolicy: Local does not apply to connections that start inside the cluster.
-    is_local = rule.is_local and not (rule.kind != CLUSTER_IP and flow.is_inside)
+    is_local = rule.is_local and not (rule.kind != CLUSTER_IP and flow.is_from_cluster)
     endpoints = rule.usable.local if is_local else rule.usable.cluster
     if endpoints:
         return Route(ACCEPT, balancer.choose(port, endpoints, flow.source_ip, now_ns, draw), rule)

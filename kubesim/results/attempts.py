@@ -70,5 +70,5 @@ class Attempts(NamedTuple):
     node_A: Any  # the index of its node, or -1
     state_A: Any
     wait_reason_A: Any  # an index into wait_reasons
-    wait_reasons: Sequence[str]  # the scheduler's failure messages, from which ``cause`` has removed the node counts
+    wait_reasons: Sequence[str]  # the scheduler's failure messages, without their node counts (as returned by ``cause``)
     shared_gpu_A: Any = None  # the index of the GPU that it has a share of, or -1

@@ -25,7 +25,7 @@ def name_of(row: Row) -> str:
     return f"{row['kind']} {row['namespace']}/{row['name']}"
 
 
-def by_interest(services: Table) -> list[Row]:
+def most_noteworthy_first(services: Table) -> list[Row]:
     """Sort the rows so that the most noteworthy come first.
 
     Rows with a demand come first. Within each group the order is by unserved demand, then by downtime, and then by the range of the ready
@@ -44,7 +44,7 @@ def _format_metric(metric: str, values: Row) -> str:
 
 def answer(services: Table, metrics: Row) -> str:
     """Return the report's summary sentences: how well the demand was served, and how available the Services were."""
-    rows = by_interest(services)
+    rows = most_noteworthy_first(services)
     rows_with_demand = [row for row in rows if row["unserved_demand"] is not None]
     measured = [row for row in rows if row["availability"] is not None]
     availability_rows = [row for row in measured if row["kind"] == "Service"] or measured
@@ -82,28 +82,28 @@ def table_section(services: Table, charts: list[Chart] | None = None) -> Section
     metrics = [name for name in SERVICE_METRICS if any(value is not None for value in services[name])]
     rows = [
         (name_of(row), *(_format_metric(name, row) for name in metrics), number(row["ready_mean"]))
-        for row in by_interest(services)[:ROWS_MAX]
+        for row in most_noteworthy_first(services)[:ROWS_MAX]
     ]
     text = f"The first {ROWS_MAX} of {len(services):,}." if len(services) > ROWS_MAX else ""
     columns = ("", *(describe(name).label for name in metrics), "mean ready")
     return Section("Services and workloads", columns, rows, text, charts=charts or [])
 
 
-def lines(table: Table, row: Row, *columns: str, **more: str) -> dict[str, Line]:
+def lines(table: Table, row: Row, *columns: str, **required_values: str) -> dict[str, Line]:
     """Return chart lines for ``columns`` of a time series ``table``, for the Service or workload in ``row``.
 
-    ``more`` has further column values that rows must match. A column with missing values is left out.
+    ``required_values`` has further column values that rows must match. A column with missing values is left out.
     """
-    wanted = {name: row[name] for name in ("namespace", "kind", "name")} | more
+    wanted = {name: row[name] for name in ("namespace", "kind", "name")} | required_values
     masks = [table.coded(name).where(value.__eq__) for name, value in wanted.items()]  # per column: the rows that have the wanted value
     matching = table.take(np.logical_and.reduce(masks))
     return {name: thin(matching["time"], matching[name]) for name in columns if len(matching) and None not in matching[name]}
 
 
 def charts(services: Table, replicas: Table, demand: Table, spans: list[Span]) -> list[Chart]:
-    """Return charts of the replicas and the demand over time, for the first few rows of ``by_interest``. ``spans`` are periods to mark."""
+    """Return charts of the replicas and the demand over time, for the most noteworthy rows. ``spans`` are periods to mark."""
     found = []
-    for row in by_interest(services)[:CHARTED_MAX]:
+    for row in most_noteworthy_first(services)[:CHARTED_MAX]:
         for metric in dict.fromkeys(demand["metric"]) if row["unserved_demand"] is not None else ():
             if curves := lines(demand, row, "demand", "capacity", metric=metric):
                 found.append(time_chart(f"{name_of(row)}: demand for {metric}", curves, "", spans))

@@ -84,7 +84,7 @@ def waiting_demand(cluster: Cluster) -> dict[str, str]:
     """Return the workloads that will need capacity later, with the reason: suspended, gated, or waiting for another scheduler."""
     found = {_workload_key(job): "the Job is suspended" for job in cluster.objects("jobs.batch") if job["spec"].get("suspend")}
     for pod in cluster.objects("pods"):
-        if is_active(pod) and not node_of(pod) and not stays_with_node(pod):  # pending, and neither a DaemonSet's nor a mirror Pod
+        if is_active(pod) and not node_of(pod) and not stays_with_node(pod):
             if "schedulingGates" in pod["spec"]:
                 found[workload_of(cluster, pod)] = "its Pods have scheduling gates"
             elif not has_scheduler(cluster, pod):

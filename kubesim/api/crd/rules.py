@@ -62,9 +62,9 @@ def compile_rules(schema: Object) -> Rules | None:
 def _compile_rule(spec: Object) -> Rule:
     message = cel.compile_expression(spec["messageExpression"], ("self", "oldSelf")) if spec.get("messageExpression") else None
     try:
-        return Rule(spec, cel.compile_expression(spec["rule"], ("self",)), False, message)
+        return Rule(spec, cel.compile_expression(spec["rule"], ("self",)), is_transition=False, message=message)
     except cel.CompileError:  # a rule that compiles only with oldSelf is a transition rule
-        return Rule(spec, cel.compile_expression(spec["rule"], ("self", "oldSelf")), True, message)
+        return Rule(spec, cel.compile_expression(spec["rule"], ("self", "oldSelf")), is_transition=True, message=message)
 
 
 class _StopValidation(Exception):
@@ -78,7 +78,7 @@ class _StopValidation(Exception):
 def rule_errors(rules: Rules, value: Any, old: Any = None) -> Iterator[FieldError]:
     """Yield an error for each rule that an object violates. ``old`` is None on create. O(value · rules), within the cost budget."""
     try:
-        yield from _errors(rules, value, old, "", Budget(), True)
+        yield from _errors(rules, value, old, "", Budget(), is_root=True)
     except _StopValidation as stop:
         yield stop.error
 

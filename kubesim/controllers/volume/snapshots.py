@@ -1,7 +1,6 @@
 """The CustomResourceDefinitions of VolumeSnapshot, VolumeSnapshotClass and VolumeSnapshotContent, and a helper to read snapshots.
 
-``mapping(required, **properties)`` builds the OpenAPI schema of an object. TEXT, FLAG, WHOLE and TEXT_BY_TEXT are the schemas of a string,
-a boolean, a non-negative integer and a map of strings.
+``mapping(required, **properties)`` builds the OpenAPI schema of an object. A printer column is given as (name, type, JSON path).
 
 Upstream: kubernetes-csi/external-snapshotter, client/config/crd.
 """

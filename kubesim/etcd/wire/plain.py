@@ -36,10 +36,13 @@ RECORDS: dict[int, type] = {
     14: Permission,
 }
 NUMBERS = {kind: number for number, kind in RECORDS.items()}
-# The tag bytes, from 0 to 11. The encoder writes them as literals: b"\x03" is POSITIVE, b"\x05" BYTES, b"\x09" RECORD, b"\x0b" API, etc.
-# A RECORD is one of the named tuples above. API stands for the tuple ("api", message, encoded): a request to etcd's API as a dict, and
-# the same request in protobuf.
+# The tags. A RECORD is one of the named tuples above. API stands for the tuple ("api", message, encoded): a request to etcd's API as a
+# dict, and the same request in protobuf.
 NONE, FALSE, TRUE, POSITIVE, NEGATIVE, BYTES, TEXT, TUPLE, LIST, RECORD, KEY_VALUE, API = range(12)
+# The same tags as bytes, for the encoder.
+NONE_TAG, FALSE_TAG, TRUE_TAG, POSITIVE_TAG, NEGATIVE_TAG = (bytes([tag]) for tag in (NONE, FALSE, TRUE, POSITIVE, NEGATIVE))
+BYTES_TAG, TEXT_TAG, TUPLE_TAG, LIST_TAG = (bytes([tag]) for tag in (BYTES, TEXT, TUPLE, LIST))
+RECORD_TAG, KEY_VALUE_TAG, API_TAG = (bytes([tag]) for tag in (RECORD, KEY_VALUE, API))
 DEPTH_MAX = 32
 INTERNAL_RAFT_REQUEST = MESSAGES["InternalRaftRequest"]
 
@@ -58,38 +61,40 @@ def _pack_api_proposal(proposal: Proposal) -> bytes:
     assert proposal.number is not None
     member_id, epoch, count = proposal.number  # the proposal's ID; the epoch counts the member's starts
     encoded = proposal.request[2]
-    return b"".join((_proposal_head(member_id, epoch), _unsigned_varint(count), b"\x0b", varint(len(encoded)), encoded))
+    return b"".join((_proposal_head(member_id, epoch), _unsigned_varint(count), API_TAG, varint(len(encoded)), encoded))
 
 
 @lru_cache(16)
 def _proposal_head(member_id: int, epoch: int) -> bytes:
-    """Return the bytes before a proposal's counter: RECORD 7 with 2 fields, TUPLE of 3, the member ID, the epoch, and POSITIVE."""
-    return b"\x09\x07\x02\x07\x03\x03" + _unsigned_varint(member_id) + b"\x03" + _unsigned_varint(epoch) + b"\x03"
+    """Return the encoding of a proposal up to the last item of its ID, the counter, which follows the final tag."""
+    record_start = RECORD_TAG + varint(NUMBERS[Proposal]) + varint(2)  # a Proposal has two fields: its ID and its request
+    id_start = TUPLE_TAG + varint(3)  # the ID has three items
+    return record_start + id_start + POSITIVE_TAG + _unsigned_varint(member_id) + POSITIVE_TAG + _unsigned_varint(epoch) + POSITIVE_TAG
 
 
 def _pack(out: list[bytes], value: Any) -> None:
     kind = type(value)
     if value is None:
-        out.append(b"\0")
+        out.append(NONE_TAG)
     elif kind is bytes:
-        out += (b"\x05", varint(len(value)), value)
+        out += (BYTES_TAG, varint(len(value)), value)
     elif kind is bool:
-        out.append(b"\x02" if value else b"\x01")
+        out.append(TRUE_TAG if value else FALSE_TAG)
     elif kind is int:
-        out += (b"\x03", _unsigned_varint(value)) if value >= 0 else (b"\x04", _unsigned_varint(-value))
+        out += (POSITIVE_TAG, _unsigned_varint(value)) if value >= 0 else (NEGATIVE_TAG, _unsigned_varint(-value))
     elif kind is str:
         data = value.encode("utf-8", "surrogateescape")
-        out += (b"\x06", varint(len(data)), data)
+        out += (TEXT_TAG, varint(len(data)), data)
     elif kind is KeyValue:
         _pack_key_value(out, value)
     elif kind is tuple and len(value) == 3 and value[0] == "api":
-        out += (b"\x0b", varint(len(value[2])), value[2])  # only the protobuf bytes; the decoder rebuilds the message from them
+        out += (API_TAG, varint(len(value[2])), value[2])  # only the protobuf bytes; the decoder rebuilds the message from them
     elif kind in NUMBERS:
-        out += (b"\x09", varint(NUMBERS[kind]), varint(len(value)))
+        out += (RECORD_TAG, varint(NUMBERS[kind]), varint(len(value)))
         for item in value:
             _pack(out, item)
     elif kind is tuple or kind is list:
-        out += (b"\x07" if kind is tuple else b"\x08", varint(len(value)))
+        out += (TUPLE_TAG if kind is tuple else LIST_TAG, varint(len(value)))
         for item in value:
             _pack(out, item)
     else:
@@ -98,11 +103,11 @@ def _pack(out: list[bytes], value: Any) -> None:
 
 def _pack_key_value(out: list[bytes], record: KeyValue) -> None:
     """A fast path for key-values, which are most of a snapshot. Only the lease can be negative."""
-    out += (b"\x0a\x05", varint(len(record.key)), record.key)  # KEY_VALUE, BYTES
+    out += (KEY_VALUE_TAG, BYTES_TAG, varint(len(record.key)), record.key)
     _pack(out, record.value)
-    out += (b"\x03", varint(record.create_revision), b"\x03", varint(record.mod_revision), b"\x03", varint(record.version))
+    out += (POSITIVE_TAG, varint(record.create_revision), POSITIVE_TAG, varint(record.mod_revision), POSITIVE_TAG, varint(record.version))
     _pack(out, record.lease)
-    out += (b"\x03", varint(record.sub))
+    out += (POSITIVE_TAG, varint(record.sub))
 
 
 def _unsigned_varint(number: int) -> bytes:

@@ -49,7 +49,7 @@ class RestrictedVolumes(NamedTuple):
     """A Pod's inline disks, and its ReadWriteOncePod claims as "namespace/name"."""
 
     disks: tuple[Volume, ...]
-    exclusive: tuple[str, ...]
+    exclusive_claims: tuple[str, ...]
 
 
 class VolumeRestrictions(Plugin):
@@ -65,7 +65,7 @@ class VolumeRestrictions(Plugin):
         return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        exclusive: dict[str, None] = {}
+        exclusive_claims: dict[str, None] = {}
         for use in claim_uses(pod):
             if use.is_ephemeral:
                 continue
@@ -73,15 +73,15 @@ class VolumeRestrictions(Plugin):
             if claim is None:
                 return Rejection(UNRESOLVABLE, (not_found("persistentvolumeclaim", use.name),))
             if EXCLUSIVE in (claim["spec"].get("accessModes") or ()):
-                exclusive[f"{pod.namespace}/{use.name}"] = None
+                exclusive_claims[f"{pod.namespace}/{use.name}"] = None
         disks = tuple(v for v in pod.facts.spec.get("volumes") or () if any(kind in v for kind in DISK_KINDS))
-        if not disks and not any(self.table.claims.count(claim) for claim in exclusive):
+        if not disks and not any(self.table.claims.count(claim) for claim in exclusive_claims):
             return SKIP
-        return Prepared(RestrictedVolumes(disks, tuple(exclusive)))
+        return Prepared(RestrictedVolumes(disks, tuple(exclusive_claims)))
 
     def filter(self, state: RestrictedVolumes, rows: RowsOrAll) -> Ints:
         row_indexes = self.table.index(rows)
-        code = CLAIM_IN_USE if any(self.table.claims.count(claim) for claim in state.exclusive) else 0
+        code = CLAIM_IN_USE if any(self.table.claims.count(claim) for claim in state.exclusive_claims) else 0
         codes = np.full(len(row_indexes), code, np.int64)
         if state.disks:
             codes[[self._has_conflict(state, row) for row in row_indexes.tolist()]] = DISK_CONFLICT
@@ -93,7 +93,7 @@ class VolumeRestrictions(Plugin):
 
     def row_counts(self, state: RestrictedVolumes, row: int) -> tuple[int, int]:
         """Return how many of the Pod's ReadWriteOncePod claims are in use, and how many references to them the node's Pods have."""
-        return sum(self.table.claims.count(claim) > 0 for claim in state.exclusive), self._claim_reference_count(state, row)
+        return sum(self.table.claims.count(claim) > 0 for claim in state.exclusive_claims), self._claim_reference_count(state, row)
 
     def filter_changed(self, state: RestrictedVolumes, row: int, before: tuple[int, int]) -> int:
         """Return the reason code of a node after preemption has removed Pods from it, or nominated Pods were added to it.
@@ -107,7 +107,7 @@ class VolumeRestrictions(Plugin):
         return CLAIM_IN_USE if in_use_count + self._claim_reference_count(state, row) - references_before > 0 else 0
 
     def _claim_reference_count(self, state: RestrictedVolumes, row: int) -> int:
-        names = [claim.partition("/")[2] for claim in state.exclusive]
+        names = [claim.partition("/")[2] for claim in state.exclusive_claims]
         return sum(claim in names for info in self.table.pods[row].values() for claim in info.facts.claims)
 
     def filter_row(self, state: RestrictedVolumes, row: int) -> int:
@@ -121,7 +121,7 @@ class VolumeRestrictions(Plugin):
             for use in claim_uses(info)
             if not use.is_ephemeral
         }
-        return CLAIM_IN_USE if any(claim in in_use for claim in state.exclusive) else 0
+        return CLAIM_IN_USE if any(claim in in_use for claim in state.exclusive_claims) else 0
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTIONS[code]

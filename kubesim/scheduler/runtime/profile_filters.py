@@ -19,7 +19,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 FIT, PREEMPTION = "NodeResourcesFit", "DefaultPreemption"
 GPU_DEVICES = "GpuDevices"  # kubesim's plugin that assigns individual GPUs to Pods
 SPREAD, POD_AFFINITY = "PodTopologySpread", "InterPodAffinity"
-STATIC = ("NodeUnschedulable", "NodeName", "TaintToleration", "NodeAffinity")
+NODE_ONLY_FILTERS = ("NodeUnschedulable", "NodeName", "TaintToleration", "NodeAffinity")
 
 
 class ProfileFilters:
@@ -40,13 +40,13 @@ class ProfileFilters:
         usable = [plugin for plugin in framework.filter if "preFilter" not in plugin.extends or plugin in framework.pre_filter]
         built_in = {plugin.name: plugin for plugin in usable if _is_built_in(plugin)}
         self.fit = next((plugin for plugin in built_in.values() if isinstance(plugin, NodeResourcesFit)), None)
-        self.static = [built_in[name] for name in STATIC if name in built_in]
+        self.static = [built_in[name] for name in NODE_ONLY_FILTERS if name in built_in]
         self.gpu_devices = framework.gpu_devices
         self.verdicts = framework.verdicts
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self.preempts = any(plugin.name == PREEMPTION for plugin in framework.post_filter)
         self.has_custom_post_filter = not all(map(_is_built_in, framework.post_filter))
-        self._modelled_names = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, GPU_DEVICES, *STATIC}
+        self._modelled_names = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, GPU_DEVICES, *NODE_ONLY_FILTERS}
         self._node_local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
 
     def unmodelled_plugins(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:

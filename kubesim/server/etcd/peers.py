@@ -2,7 +2,7 @@
 
 Each pair of members has one gRPC stream in each direction. Its messages are serialized with ``pack`` and ``unpack``, not with protobuf.
 
-A member is addressed by its ``host``, which is its comma-separated peer URLs. A stream's headers carry the sender's cluster ID and host,
+A member is identified by its peer URLs, joined with commas into one string. A stream's headers carry the sender's cluster ID and URLs,
 and a member of another cluster is refused. A message that cannot be sent at once is dropped, since Raft retransmits. A second gRPC method
 lists the members, so that a joining member can learn its ID and the cluster's.
 """
@@ -23,11 +23,11 @@ from kubesim.server.http.grpc_messages import Messages, packed
 from kubesim.server.http.http2 import PREFACE, Connection, Stream
 from kubesim.server.http.http2_client import ClientConnection, ClientStream
 
-SEND, MEMBERS = "/kubesim.etcd.Peer/Send", "/kubesim.etcd.Peer/Members"
-HEADERS = hpack.encode([(":status", "200"), ("content-type", "application/grpc")])
-DONE = hpack.encode([("grpc-status", "0")])
-REFUSED = hpack.encode([("grpc-status", "9"), ("grpc-message", "the cluster is another one")])  # FAILED_PRECONDITION
-UNKNOWN = hpack.encode([("grpc-status", "12"), ("grpc-message", "unknown method")])  # UNIMPLEMENTED
+SEND_PATH, MEMBERS = "/kubesim.etcd.Peer/Send", "/kubesim.etcd.Peer/Members"
+RESPONSE_HEADERS = hpack.encode([(":status", "200"), ("content-type", "application/grpc")])
+OK_TRAILERS = hpack.encode([("grpc-status", "0")])
+WRONG_CLUSTER_TRAILERS = hpack.encode([("grpc-status", "9"), ("grpc-message", "the cluster is another one")])  # FAILED_PRECONDITION
+UNKNOWN_METHOD_TRAILERS = hpack.encode([("grpc-status", "12"), ("grpc-message", "unknown method")])  # UNIMPLEMENTED
 QUEUE_BYTES_MAX = 256 << 20
 REDIAL_SECONDS = 0.2
 REDIAL_SECONDS_MAX = 1.0
@@ -118,25 +118,25 @@ class Incoming(asyncio.Protocol):
         peers, headers = self._peers, stream.headers
         path, source = headers.get(":path"), headers.get("sender", "")
         if path == MEMBERS:
-            stream.send_headers(HEADERS)
+            stream.send_headers(RESPONSE_HEADERS)
             stream.send(packed(pack((peers.cluster_id, peers.members()))))
-            stream.end(DONE)
-        elif path != SEND:
-            stream.end(HEADERS + UNKNOWN)
+            stream.end(OK_TRAILERS)
+        elif path != SEND_PATH:
+            stream.end(RESPONSE_HEADERS + UNKNOWN_METHOD_TRAILERS)
         elif headers.get("cluster") != f"{peers.cluster_id:x}":
-            stream.end(HEADERS + REFUSED)
+            stream.end(RESPONSE_HEADERS + WRONG_CLUSTER_TRAILERS)
         else:
             return MessageReader(lambda value: peers.receive(source, value), self.close)
         return None
 
 
-class Outgoing(asyncio.Protocol):
+class OutgoingConnection(asyncio.Protocol):
     """The connection to another member. It is dialled again when it breaks."""
 
-    def __init__(self, peers: "Peers", host: str) -> None:
+    def __init__(self, peers: "Peers", peer_urls: str) -> None:
         self._peers = peers
-        self._host = host
-        self._urls = host.split(",")
+        self._peer_urls = peer_urls
+        self._url_list = peer_urls.split(",")
         self._attempt = 0
         self._transport: asyncio.Transport | None = None
         self._http: ClientConnection
@@ -146,7 +146,7 @@ class Outgoing(asyncio.Protocol):
 
     async def _dial(self) -> None:
         while self._is_open:
-            url = self._urls[self._attempt % len(self._urls)]
+            url = self._url_list[self._attempt % len(self._url_list)]
             self._attempt += 1
             name, port = address_of(url)
             context = self._peers.client_tls if url.startswith("https") else None
@@ -156,7 +156,7 @@ class Outgoing(asyncio.Protocol):
                 return
             except (OSError, ssl.SSLError, TimeoutError) as error:
                 if isinstance(error, ConnectionRefusedError):
-                    self._peers.on_refused(self._host)
+                    self._peers.on_refused(self._peer_urls)
                 await asyncio.sleep(min(REDIAL_SECONDS * self._attempt, REDIAL_SECONDS_MAX))
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -168,7 +168,7 @@ class Outgoing(asyncio.Protocol):
         self._http = ClientConnection(transport.write)
         self._http.begin()
         peers = self._peers
-        request = _request_headers(SEND, cluster=f"{peers.cluster_id:x}", sender=peers.host)
+        request = _request_headers(SEND_PATH, cluster=f"{peers.cluster_id:x}", sender=peers.own_urls)
         self._stream = self._http.open(request, MessageReader(lambda value: None, transport.close))
 
     def data_received(self, data: bytes) -> None:
@@ -211,52 +211,53 @@ class Peers:
         self,
         loop: asyncio.AbstractEventLoop,
         cluster_id: int,
-        host: str,
+        own_urls: str,
         receive: Receive,
         members: Callable[[], list[MemberInfo]],
         client_tls: ssl.SSLContext | None = None,
     ) -> None:
         self.loop = loop
         self.cluster_id = cluster_id
-        self.host = host
+        self.own_urls = own_urls
         self.receive = receive
         self.members = members
         self.client_tls = client_tls
-        self.on_refused: Callable[[str], object] = lambda host: None  # called when a host refuses the connection: its process is gone
+        # Called when a member refuses the connection, which means that its process is gone.
+        self.on_refused: Callable[[str], object] = lambda peer_urls: None
         self.incoming: dict[Incoming, None] = {}
-        self._outgoing: dict[str, Outgoing] = {}
+        self._outgoing: dict[str, OutgoingConnection] = {}
 
-    def send(self, host: str, message: Any) -> None:
-        """Send a message to the member at ``host``. A message to this member itself is delivered through the event loop."""
-        if host == self.host:
-            self.loop.call_soon(self.receive, host, message)
+    def send(self, peer_urls: str, message: Any) -> None:
+        """Send a message to the member at ``peer_urls``. A message to this member itself is delivered through the event loop."""
+        if peer_urls == self.own_urls:
+            self.loop.call_soon(self.receive, peer_urls, message)
             return
         if type(message) is Message and message.snapshot is not None:
-            self.loop.run_in_executor(None, _encode, message).add_done_callback(lambda done: self._send_encoded(host, done))
+            self.loop.run_in_executor(None, _encode, message).add_done_callback(lambda done: self._send_encoded(peer_urls, done))
         else:
-            self.connection(host).send(_encode(message))
+            self.connection(peer_urls).send(_encode(message))
 
-    def _send_encoded(self, host: str, done: "asyncio.Future[bytes]") -> None:
+    def _send_encoded(self, peer_urls: str, done: "asyncio.Future[bytes]") -> None:
         """Send a snapshot that was encoded in a thread.
 
         Encoding takes a second per 200,000 keys, and a leader must keep sending heartbeats meanwhile.
         """
-        if host in self._outgoing:
-            self._outgoing[host].send(done.result())
+        if peer_urls in self._outgoing:
+            self._outgoing[peer_urls].send(done.result())
 
-    def connection(self, host: str) -> Outgoing:
+    def connection(self, peer_urls: str) -> OutgoingConnection:
         """Return the connection to a member, making one if there is none."""
-        outgoing = self._outgoing.get(host)
+        outgoing = self._outgoing.get(peer_urls)
         if outgoing is None:
-            outgoing = self._outgoing[host] = Outgoing(self, host)
+            outgoing = self._outgoing[peer_urls] = OutgoingConnection(self, peer_urls)
         return outgoing
 
-    def keep(self, hosts: set[str]) -> None:
+    def keep(self, member_urls: set[str]) -> None:
         """Connect to these members and end the connections to all others."""
-        for host in sorted(hosts - {self.host}):
-            self.connection(host)
-        for host in [host for host in self._outgoing if host not in hosts]:
-            self._outgoing.pop(host).close()
+        for peer_urls in sorted(member_urls - {self.own_urls}):
+            self.connection(peer_urls)
+        for peer_urls in [peer_urls for peer_urls in self._outgoing if peer_urls not in member_urls]:
+            self._outgoing.pop(peer_urls).close()
 
     def close(self) -> None:
         """End all connections."""

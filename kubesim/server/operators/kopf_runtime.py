@@ -28,14 +28,15 @@ from kubesim.server.operators.environment import Environment
 from kubesim.server.operators.modules import top_package
 from kubesim.server.operators.program import SCRIPT
 
-KOPF_VERSIONS = (1, 45), (2,)  # the first supported version, and the first that is too new
+FIRST_SUPPORTED_KOPF = (1, 45)
+FIRST_UNSUPPORTED_KOPF = (2,)
 
 
 def check_kopf() -> None:
     """Raise OperatorError unless the installed kopf is a supported version and has the internals that kubesim patches."""
     version = str(getattr(kopf, "__version__", None))
     try:
-        is_supported = KOPF_VERSIONS[0] <= tuple(map(int, re.findall(r"\d+", version)[:2])) < KOPF_VERSIONS[1]
+        is_supported = FIRST_SUPPORTED_KOPF <= tuple(map(int, re.findall(r"\d+", version)[:2])) < FIRST_UNSUPPORTED_KOPF
         is_supported &= hasattr(import_module("kopf._cogs.aiokits.aioenums"), "SyncFlagWaiter") and hasattr(kopf, "AiohttpSession")
         is_supported &= hasattr(import_module("kopf._cogs.clients.scanning"), "_read_version")
     except ImportError:
@@ -144,5 +145,4 @@ class KopfRuntime(Runtime):
         """Return whether ``thread`` runs the operator's own code. A library's threads are kept for the next operator."""
         target = getattr(thread, "_target", None) or getattr(thread, "function", None) or type(thread).run
         module = getattr(target.func if isinstance(target, partial) else target, "__module__", None) or ""
-        # SCRIPT is the prefix of the module names under which the operator's files are loaded.
         return module.startswith(SCRIPT) or top_package(module) in self.environment.packages

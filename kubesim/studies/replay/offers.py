@@ -33,9 +33,9 @@ class PodOffers:
 
     def __init__(self, scheduler: SchedulingLoop, pod_of: Callable[[PodInfo], int | None], unit_pods: Callable[[int], range]) -> None:
         self._scheduler, self._engine = scheduler, scheduler.engine
-        self._pod_of, self._unit_pods = pod_of, unit_pods
+        self._trace_index_of, self._pods_of_unit = pod_of, unit_pods
         self._is_offering = False
-        self._limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
+        self._node_limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
         self._placement: TrialPlacement | None = None  # the tentative placement of the current unit
         self._overrides_scheduler = False  # whether a caller's choice or a limit has affected ``_placement``
         self.dead_end_count = 0
@@ -48,12 +48,12 @@ class PodOffers:
     def stop_offering(self) -> None:
         """Let the scheduler choose the node of the current Pod and of all later ones."""
         self._is_offering = False
-        self._scheduler.pauses = bool(self._limits)
+        self._scheduler.pauses = bool(self._node_limits)
         self._delegate_to_scheduler()
 
     def confine(self, unit: int, limit_N: Ints) -> None:
-        """Limit how many Pods of a unit each node may take, the next time that the scheduler tries the unit."""
-        self._limits[unit] = limit_N
+        """Limit how many Pods of a unit each node may take. The limits apply only to the scheduler's next attempt at that unit."""
+        self._node_limits[unit] = limit_N
         self._scheduler.pauses = True
 
     def next_offer(self) -> tuple[int, Bools] | None:
@@ -61,15 +61,15 @@ class PodOffers:
 
         Pods that fit nowhere, and Pods that are not part of the trace, are left to the scheduler.
         """
-        while (held := self._scheduler.held) is not None:
-            pod = self._pod_of(held.info)
-            is_in_gang = bool(held.info.facts.group)
-            if pod is not None and self._placement is None and (is_in_gang or self._limits):
+        while (paused := self._scheduler.held) is not None:
+            pod = self._trace_index_of(paused.info)
+            is_in_gang = bool(paused.info.facts.group)
+            if pod is not None and self._placement is None and (is_in_gang or self._node_limits):
                 self._placement = self._begin_placement(pod)
             if self._placement is not None:
-                pod, feasible_N = self._pod_of(self._placement.info), self._placement.feasible()
+                pod, feasible_N = self._trace_index_of(self._placement.info), self._placement.feasible()
             elif pod is not None and not is_in_gang:
-                feasible_N = self._engine.feasible_N(held.info)
+                feasible_N = self._engine.feasible_N(paused.info)
             else:
                 pod = None
             if pod is not None and b"\1" in feasible_N.tobytes():  # the same as feasible_N.any(), but several times as fast
@@ -95,9 +95,9 @@ class PodOffers:
 
     def _begin_placement(self, pod: int) -> TrialPlacement | None:
         """Start a tentative placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
-        pods = self._unit_pods(pod)
+        pods = self._pods_of_unit(pod)
         infos = self._scheduler.held_pods()
-        limit_N = self._limits.pop(pods[0], None)
+        limit_N = self._node_limits.pop(pods[0], None)
         self._overrides_scheduler = limit_N is not None
         if len(infos) != len(pods) or (limit_N is None and (len(pods) == 1 or not self._is_offering)):
             return None
@@ -108,7 +108,7 @@ class PodOffers:
         return TrialPlacement(self._engine, infos, limit_N)
 
     def _resume(self, node_names: list[str] | None) -> None:
-        self._scheduler.pauses = self._is_offering or bool(self._limits)
+        self._scheduler.pauses = self._is_offering or bool(self._node_limits)
         self._scheduler.resume(node_names)
 
     def _on_pause(self) -> None:
@@ -118,7 +118,7 @@ class PodOffers:
             self._scheduler.kernel.soon(self._delegate_to_scheduler)
 
     def _delegate_to_scheduler(self) -> None:
-        while (held := self._scheduler.held) is not None:
-            if self._placement is None and (pod := self._pod_of(held.info)) is not None:
+        while (paused := self._scheduler.held) is not None:
+            if self._placement is None and (pod := self._trace_index_of(paused.info)) is not None:
                 self._placement = self._begin_placement(pod)
             self.choose(None)

@@ -62,7 +62,7 @@ def parse(text: str) -> Schedule:
     if text.startswith("@every "):
         every = max(1, _duration_ns(text.removeprefix("@every ")) // 1_000_000_000)
         empty: frozenset[int] = frozenset()
-        return Schedule(empty, empty, empty, empty, empty, False, every)
+        return Schedule(empty, empty, empty, empty, empty, both_day_fields_must_match=False, every_seconds=every)
     if text.startswith("@"):
         if text not in _DESCRIPTORS:
             raise ValueError(f"unrecognized descriptor: {text}")

@@ -58,7 +58,7 @@ class Assignment:
 class DevicesInUse(NamedTuple):
     """The ids of exclusively allocated devices, and the consumed capacity of shared ones."""
 
-    whole: Sequence[str] = ()
+    exclusive: Sequence[str] = ()
     shares: Mapping[str, Sequence[Amounts]] = {}
 
 
@@ -73,13 +73,13 @@ class Constraint:
             raise DeviceError(f"claim {owner}, constraint #{index}: empty constraint (unsupported constraint type?)")
         self.values: list[Mapping[str, Any]] = []  # the attribute's value on each device that has been added
 
-    def concerns(self, device_request: DeviceRequest) -> bool:
+    def applies_to(self, device_request: DeviceRequest) -> bool:
         """Whether the constraint is about the request."""
         return not self.requests or device_request.parent_name in self.requests or device_request.name in self.requests
 
     def add(self, device_request: DeviceRequest, device: Device) -> bool:
         """Add a device; return False if it violates the constraint."""
-        if not self.concerns(device_request):
+        if not self.applies_to(device_request):
             return True
         value = attribute(device, self.name)
         # matchAttribute needs the value of the earlier devices, if there are any. distinctAttribute needs a new value.
@@ -91,7 +91,7 @@ class Constraint:
 
     def remove(self, device_request: DeviceRequest) -> None:
         """Undo the last ``add``."""
-        if self.concerns(device_request):
+        if self.applies_to(device_request):
             self.values.pop()
 
 
@@ -101,9 +101,9 @@ class Allocator:
     def __init__(self, pools: Sequence[Pool], in_use: DevicesInUse, classes: Mapping[str, Object], node_name: str = "") -> None:
         self._pools = pools
         self._candidates = [device for pool in pools if pool.is_complete and pool.is_valid for device in pool.devices]
-        self._in_use = dict.fromkeys(in_use.whole)
+        self._in_use = dict.fromkeys(in_use.exclusive)
         self._shares = {device: list(taken) for device, taken in in_use.shares.items()}  # includes the shares that this search takes
-        self._counters = Counters(pools, {*in_use.whole, *in_use.shares})
+        self._counters = Counters(pools, {*in_use.exclusive, *in_use.shares})
         self._traits_by_device: dict[str, Hashable] = {}
         self._try_count = 0
         self._classes = classes
@@ -190,28 +190,28 @@ class Allocator:
         if request_index == len(self._requests[claim_index]):
             return self._allocate_from_request(claim_index + 1, 0)
         alternatives = self._requests[claim_index][request_index]
-        return any(self._allocate_from_device(claim_index, request_index, each, 0, 0) for each in alternatives)
+        return any(self._allocate_from_device(claim_index, request_index, each, chosen_count=0, start=0) for each in alternatives)
 
-    def _allocate_from_device(self, claim_index: int, request_index: int, request: DeviceRequest, number: int, start: int) -> bool:
-        """Choose the device with index ``number`` for a request, then all remaining devices. Return whether a solution was found.
+    def _allocate_from_device(self, claim_index: int, request_index: int, request: DeviceRequest, chosen_count: int, start: int) -> bool:
+        """Choose the next device for a request that has ``chosen_count`` devices, then all remaining devices. Return whether it succeeded.
 
         The candidates before ``start`` are skipped, because they were tried for the request's previous device.
         """
         if request.takes_all and not request.matching_devices:
             return False
-        if number >= request.count:
+        if chosen_count >= request.count:
             return self._allocate_from_request(claim_index, request_index + 1)
-        if len(self._chosen[claim_index]) + request.count - number > RESULTS_MAX:
+        if len(self._chosen[claim_index]) + request.count - chosen_count > RESULTS_MAX:
             return False
         if request.takes_all:
-            return self._try_device(claim_index, request_index, request, number, 0, request.matching_devices[number])
+            return self._try_device(claim_index, request_index, request, chosen_count, 0, request.matching_devices[chosen_count])
         failed: set[Hashable] = set()
-        for at, device in enumerate(self._candidates[start:], start):
+        for position, device in enumerate(self._candidates[start:], start):
             if not self._is_free(claim_index, request, device) or not self._is_selectable(claim_index, request, device):
                 continue
             if failed and self._signature(device) in failed:
                 continue
-            if self._try_device(claim_index, request_index, request, number, at + 1, device):
+            if self._try_device(claim_index, request_index, request, chosen_count, position + 1, device):
                 return True
             failed.add(self._signature(device))
         return False
@@ -249,7 +249,9 @@ class Allocator:
             return claim_index not in taken
         return device.id not in self._in_use and not taken
 
-    def _try_device(self, claim_index: int, request_index: int, request: DeviceRequest, number: int, start: int, device: Device) -> bool:
+    def _try_device(
+        self, claim_index: int, request_index: int, request: DeviceRequest, chosen_count: int, start: int, device: Device
+    ) -> bool:
         """Take a device and continue the search; release it if no solution follows."""
         self._try_count += 1
         if self._try_count > TRIES_MAX:
@@ -271,7 +273,7 @@ class Allocator:
         self._counters.take(device)
         if is_share:
             self._shares.setdefault(device.id, []).append(share)
-        if self._allocate_from_device(claim_index, request_index, request, number + 1, start):
+        if self._allocate_from_device(claim_index, request_index, request, chosen_count + 1, start):
             return True
         self._chosen[claim_index].pop()
         self._taken_by_claims[device.id].pop()

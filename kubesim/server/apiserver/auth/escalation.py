@@ -54,7 +54,7 @@ def check(rbac: Rbac, call: Call, resource: str, obj: Object, old: Object | None
 
 def _is_allowed(rbac: Rbac, user: User, verb: str, plural: str, namespace: str, name: str) -> bool:
     """Return whether the user may use ``verb`` on the named role. ``plural`` is "roles" or "clusterroles"."""
-    return rbac.decide(user, Attributes(verb, True, GROUP, plural, "", namespace, name)).allowed
+    return rbac.decide(user, Attributes(verb, group=GROUP, resource=plural, namespace=namespace, name=name)).allowed
 
 
 def _not_found(plural: str, name: str) -> ApiError:

@@ -35,7 +35,7 @@ class WriteAuthorizer:
     def check_create(self, call: Call, resource: str) -> None:
         """Require the verb ``create``, for an update or a server-side apply that creates the object."""
         target = call.target
-        attributes = Attributes("create", True, target.group, target.resource, "", target.namespace, target.name)
+        attributes = Attributes("create", group=target.group, resource=target.resource, namespace=target.namespace, name=target.name)
         decision = self._authorizer.decide(call.user, attributes)
         if not decision.allowed:
             raise forbidden(resource, target.name, forbidden_message(call.user, attributes, decision.reason))
@@ -60,9 +60,8 @@ class WriteAuthorizer:
 
     def _check_signer(self, call: Call, verb: str, signer: str) -> None:
         names = (signer, f"{signer.partition('/')[0]}/*")
-        if not any(
-            self._authorizer.decide(call.user, Attributes(verb, True, CERTIFICATES_GROUP, "signers", name=n)).allowed for n in names
-        ):
+        requests = (Attributes(verb, group=CERTIFICATES_GROUP, resource="signers", name=name) for name in names)
+        if not any(self._authorizer.decide(call.user, attributes).allowed for attributes in requests):
             raise forbidden(CSR_RESOURCE, call.target.name, f'user not permitted to {verb} requests with signerName "{signer}"')
 
 

@@ -89,9 +89,7 @@ def _validated(queue: BatchQueue) -> BatchQueue:
 
 
 def _check_sort_keys(queue: BatchQueue) -> None:
-    """Raise ValueError if both ``order`` and ``rank`` are set, or if one is invalid. ``check_plain`` rejects async functions and
-    generators.
-    """
+    """Raise ValueError if both ``order`` and ``rank`` are set, or if one of them is invalid."""
     if queue.order is not None and queue.rank is not None:
         raise ValueError("a queue has both order and rank; expected one of them")
     if queue.order is not None:

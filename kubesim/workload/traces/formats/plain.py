@@ -34,7 +34,7 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
         grid = content.grid([*PODS.headers(), *titles.values()])
     frame = to_frame(grid, PODS if context.needs_times else PODS_WITHOUT_TIMES, context.warn, context.mapping)
     reject_totals_row(frame)
-    for field, *others in TIME_FIELDS:  # a missing arrival or duration is 0
-        if not any(each in frame for each in (field, *others)):
+    for field, *alternatives in TIME_FIELDS:  # a missing arrival or duration is 0
+        if not any(each in frame for each in (field, *alternatives)):
             frame.set(field, 0)
     return ParsedJobs(frame)

@@ -44,7 +44,7 @@ FIELDS = {  # SWF's 18 columns in order, and the field that each fills; None if 
     "think time": None,
 }
 LAYOUT = Layout({title: field and Column(field) for title, field in FIELDS.items()})  # type: ignore[misc]
-PARTIAL_RUNS = (2, 3, 4)  # the statuses of lines that describe one partial run of a preempted job
+PARTIAL_RUN_STATUSES = (2, 3, 4)  # the statuses of lines that describe one partial run of a preempted job
 COMPLETED, CANCELLED = 1, 5  # two other statuses
 # Without a usable node count in the header, each processor becomes a node. If there would be too many nodes, they get more cores.
 SINGLE_CORE_NODES_MAX, CORES_PER_NODE = 4096, 64
@@ -98,19 +98,20 @@ def _merge_partial_runs(frame: Frame, warn: Warn) -> None:
     In a log with "Preemption: Double", the job also has a summary line, which is kept. With "Preemption: Yes" it has none, so the run
     times are added to its first partial run.
     """
-    is_part = np.isin(frame.numbers("status"), PARTIAL_RUNS)
-    if not is_part.any():
+    is_partial = np.isin(frame.numbers("status"), PARTIAL_RUN_STATUSES)
+    if not is_partial.any():
         return
     job = frame.cells["name"].factorized[0]  # for each row, an integer that identifies its job
-    frame.skip(is_part & np.isin(job, job[~is_part]), "partial runs of jobs that have a line of their own", warn, are_parts=True)
-    # The remaining partial runs belong to jobs without a summary line. ``firsts`` are the positions in ``parts`` of each job's first run.
-    parts = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUNS))
-    _, firsts, job = np.unique(frame.cells["name"].factorized[0][parts], return_index=True, return_inverse=True)
+    has_summary_line = np.isin(job, job[~is_partial])
+    frame.skip(is_partial & has_summary_line, "partial runs of jobs that have a line of their own", warn, are_parts=True)
+    # The remaining partial runs belong to jobs without a summary line. ``first_runs`` are indexes into ``partial_rows``.
+    partial_rows = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUN_STATUSES))
+    _, first_runs, job = np.unique(frame.cells["name"].factorized[0][partial_rows], return_index=True, return_inverse=True)
     duration = frame.numbers("duration").copy()
-    duration[parts[firsts]] = np.bincount(job, np.nan_to_num(duration[parts]))
+    duration[partial_rows[first_runs]] = np.bincount(job, np.nan_to_num(duration[partial_rows]))
     frame.set("duration", duration, frame.headers["duration"][1])
-    is_later = np.isin(np.arange(len(frame)), np.delete(parts, firsts))
-    frame.skip(is_later, "further parts of preempted jobs, whose run time is added to the first part", warn, are_parts=True)
+    is_later_run = np.isin(np.arange(len(frame)), np.delete(partial_rows, first_runs))
+    frame.skip(is_later_run, "further parts of preempted jobs, whose run time is added to the first part", warn, are_parts=True)
 
 
 def _nodes(text: str, frame: Frame, context: ReadContext) -> list[Object]:

@@ -121,16 +121,16 @@ class Frame:
         self.origins = rows if self.origins is None else self.origins[rows]
         self.lines, self.cells = self.lines[rows], {field: cells.take(rows) for field, cells in self.cells.items()}
 
-    def warn_about_rows(self, is_found: Any, what: str, warn: Warn) -> None:
-        """Warn about the rows at which the array ``is_found`` is true, if any, with their count and the line of the first."""
-        if is_found.any():
-            warn(f"{self.location(is_found.argmax())}: {what} ({is_found.sum():,} of {len(self):,} rows)")
+    def warn_about_rows(self, is_affected: Any, what: str, warn: Warn) -> None:
+        """Warn about the rows at which the array ``is_affected`` is true, if any, with their count and the line of the first."""
+        if is_affected.any():
+            warn(f"{self.location(is_affected.argmax())}: {what} ({is_affected.sum():,} of {len(self):,} rows)")
 
     def skip(self, is_skipped: Any, what: str, warn: Warn, *, are_parts: bool = False) -> None:
         """Remove the rows at which the array ``is_skipped`` is true, with a warning. Raises ValueError if no row would remain.
 
-        ``what`` describes the rows in messages. ``are_parts`` means that the rows are parts of jobs that other rows describe, so their work
-        is not counted as left out.
+        ``what`` describes the rows in messages. Set ``are_parts`` if other rows describe the same jobs,
+        so that the work of the removed rows is not reported as left out.
         """
         if is_skipped.all():
             raise ValueError(f"{self.source}: there are only {what}; expected at least one job that ran")
@@ -138,8 +138,8 @@ class Frame:
         if is_skipped.any():
             rows = np.flatnonzero(is_skipped)
             cells = {name: self.cells[name].take(rows) for name in WORK_FIELDS if name in self and not are_parts}
-            part = replace(self, lines=self.lines[rows], cells=cells, headers=dict(self.headers), others=None, skipped=[])
-            self.skipped.append(SkippedRows(what, len(rows), None if are_parts else part))
+            removed = replace(self, lines=self.lines[rows], cells=cells, headers=dict(self.headers), others=None, skipped=[])
+            self.skipped.append(SkippedRows(what, len(rows), None if are_parts else removed))
             self.keep(np.flatnonzero(~is_skipped))
 
 

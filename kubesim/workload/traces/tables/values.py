@@ -20,7 +20,7 @@ from kubesim.workload.traces.tables.frame import Frame
 
 MISSING = np.iinfo(np.int64).min  # the time of an empty cell
 TIME_NS_MAX = 2**62  # later times are clipped to it
-DIGITS = 15  # the significant decimal digits of a float
+FLOAT_DIGITS = 15  # the significant decimal digits of a float
 _TIMESTAMP = r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d{1,6})?"
 _NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789-\0"
 
@@ -45,7 +45,7 @@ def _to_nanoseconds(values: Any, unit_ns: int) -> Any:
     """Convert to nanoseconds as exact decimal arithmetic would, by rounding away the digits beyond a float's precision."""
     whole = np.floor(values)
     digit_count = len(str(int(values.max(initial=0)))) + len(str(unit_ns)) - 1  # of the largest value, in nanoseconds
-    step = 10 ** max(digit_count - DIGITS, 0)  # the fractional parts are rounded to a multiple of this many nanoseconds
+    step = 10 ** max(digit_count - FLOAT_DIGITS, 0)  # the fractional parts are rounded to a multiple of this many nanoseconds
     return whole.astype(np.int64) * unit_ns + np.rint((values - whole) * (unit_ns / step)).astype(np.int64) * step
 
 
