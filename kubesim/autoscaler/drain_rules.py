@@ -23,8 +23,8 @@ from kubesim.kernel.time import SECOND, format_duration, parse_go_duration, pars
 from kubesim.kubelet.admission import tolerates
 from kubesim.types import Object
 
-LOCAL_VOLUMES = f"{CA_PREFIX}safe-to-evict-local-volumes"
-CUSTOM_CONTROLLERS = "skip-nodes-with-custom-controller-pods"
+SAFE_VOLUMES_ANNOTATION = f"{CA_PREFIX}safe-to-evict-local-volumes"
+CUSTOM_PODS_FLAG = "skip-nodes-with-custom-controller-pods"
 REPLICATING_KINDS = frozenset(("ReplicaSet", "ReplicationController", "StatefulSet", "Job"))
 Reason = Literal[
     "NotAutoscaled", "Starting", "CurrentlyBeingDeleted", "Removed", "Flapping", "NotEnoughPdb", "SeveralPdbs", "LosesWork",
@@ -95,7 +95,7 @@ def drain_blocker(
     safe_to_evict = pod.annotations.get(SAFE_TO_EVICT)
     if kind in REPLICATING_KINDS and options.skip_nodes_with_custom_controller_pods and not view.has_controller(pod):
         message = f"{pod_label} belongs to {kind} {owner}, but there is no built-in {kind} of that name"
-        return KeepReason("ControllerNotFound", message, setting=CUSTOM_CONTROLLERS)
+        return KeepReason("ControllerNotFound", message, setting=CUSTOM_PODS_FLAG)
     if safe_to_evict == "true":
         return None
     if safe_to_evict == "on-completion":
@@ -105,7 +105,7 @@ def drain_blocker(
     if not kind and not view.replaces_bare_pods:
         return KeepReason("NotReplicated", f"{pod_label} has no controller that would replace it", setting=SAFE_TO_EVICT)
     if kind and kind not in REPLICATING_KINDS and options.skip_nodes_with_custom_controller_pods:
-        return KeepReason("NotReplicated", f"{pod_label} belongs to a custom controller, {kind} {owner}", setting=CUSTOM_CONTROLLERS)
+        return KeepReason("NotReplicated", f"{pod_label} belongs to a custom controller, {kind} {owner}", setting=CUSTOM_PODS_FLAG)
     budgets = view.budgets_of(pod)
     if pod.info.namespace == "kube-system" and options.skip_nodes_with_system_pods and not budgets:
         return _system_pod_blocker(pod, options.blocking_system_pod_distruption_timeout_ns, now_ns)
@@ -128,7 +128,7 @@ def _system_pod_blocker(pod: Pod, age_ns: int, now_ns: int) -> KeepReason | None
 
 def local_volume(pod: Object) -> str:
     """Return the name of a Pod's first volume on the node's disk that is not annotated as safe to lose, or ""."""
-    safe = annotations_of(pod).get(LOCAL_VOLUMES, "").split(",")
+    safe = annotations_of(pod).get(SAFE_VOLUMES_ANNOTATION, "").split(",")
     for volume in pod["spec"].get("volumes") or ():
         is_local = "hostPath" in volume or ("emptyDir" in volume and (volume["emptyDir"] or {}).get("medium") != "Memory")
         if is_local and volume["name"] not in safe:

@@ -29,7 +29,7 @@ class Filters:
 
     Attributes:
         amounts_must_fit: Whether every profile checks all resource requests.
-        has_plain_pods: Whether the scheduler's configuration lets any Pod be plain. A custom filter, for example, does not.
+        allows_plain_pods: Whether the scheduler's configuration lets any Pod be plain. A custom filter, for example, does not.
         gpu_checker: Checks whether a Pod's GPU share fits on a node. None unless all profiles share GPUs and have no custom filter.
     """
 
@@ -42,7 +42,7 @@ class Filters:
         self.amounts_must_fit = all(map(_checks_all_resources, engine.frameworks.values()))
         gpu_sharing_settings = {each.gpu_devices is not None for each in engine.frameworks.values()}
         has_standard_filters = len(gpu_sharing_settings) == 1 and not any(map(_has_custom_filter, engine.frameworks.values()))
-        self.has_plain_pods = self.amounts_must_fit and has_standard_filters
+        self.allows_plain_pods = self.amounts_must_fit and has_standard_filters
         self.gpu_checker = GpuFitChecker(engine.table) if gpu_sharing_settings == {True} and has_standard_filters else None
 
     def _framework(self, pod: Pod) -> Framework:
@@ -66,7 +66,7 @@ class Filters:
     def assign_mask(self, pod: Pod) -> NodeVerdicts | None:
         """Set and return ``pod.mask``, and set ``pod.is_simple``. Return None if the Pod needs all filters."""
         facts = pod.facts
-        if facts.features or facts.node_rules.selects_by_name or not self.has_plain_pods:
+        if facts.features or facts.node_rules.selects_by_name or not self.allows_plain_pods:
             return None
         rules = facts.node_rules
         mask = self._framework(pod).verdicts.of(pod.info)
@@ -101,7 +101,7 @@ class Filters:
     def equivalence_key(self, pod: Pod) -> Hashable:
         """Return a key that is equal for Pods that all filters treat alike, or the Pod itself if a filter may read its name."""
         facts = pod.facts
-        is_unique = not self.has_plain_pods or facts.has_claims or facts.features & DEVICES
+        is_unique = not self.allows_plain_pods or facts.has_claims or facts.features & DEVICES
         return pod if is_unique else (facts, pod.info.group_key(), pod.owner)
 
     def _compute_feasible_N(self, pod: Pod) -> Any:

@@ -20,10 +20,10 @@ class ClusterTarget:
 
     def __init__(self, cluster: "Cluster") -> None:
         self._cluster = cluster
-        self._plane = cluster.parts
+        self._control_plane = cluster.parts
         self.kernel = cluster.kernel
         self.kubelets = cluster.parts.kubelets
-        self.slow_disk = self._plane.slow_disk
+        self.slow_disk = self._control_plane.slow_disk
         self._supervisor = cluster.supervisor  # runs the user's controllers
         self.api = cluster.supervisor.faults  # the interceptor that applies API faults to requests
         self.effects = ActiveEffects()
@@ -54,7 +54,7 @@ class ClusterTarget:
 
     def hosts(self) -> Sequence[str]:
         """The hosts of a highly available control plane."""
-        return list(self._plane.hosts or ())
+        return list(self._control_plane.hosts or ())
 
     def components(self) -> Sequence[str]:
         """The components that can crash or be paused."""
@@ -62,8 +62,8 @@ class ClusterTarget:
 
     def host(self, name: str) -> Host:
         """One machine of the control plane."""
-        assert self._plane.hosts is not None
-        return self._plane.hosts[name]
+        assert self._control_plane.hosts is not None
+        return self._control_plane.hosts[name]
 
     def controllers(self) -> Sequence[str]:
         """Return the names of the controllers that the user has added."""
@@ -71,12 +71,16 @@ class ClusterTarget:
 
     def crash(self, component: str, host: str) -> Undo:
         """Kill a component; return the function that restarts it."""
-        return self._plane.crash(component, host) if component in CONTROL_PLANE else self._supervisor.crash(component)
+        if component in CONTROL_PLANE:
+            return self._control_plane.crash(component, host)
+        return self._supervisor.crash(component)
 
     def pause(self, component: str, host: str) -> Undo:
         """Freeze a component; return the function that resumes it."""
-        return self._plane.pause(component, host) if component in CONTROL_PLANE else self._supervisor.controllers[component].pause()
+        if component in CONTROL_PLANE:
+            return self._control_plane.pause(component, host)
+        return self._supervisor.controllers[component].pause()
 
     def delete_pod(self, namespace: str, name: str) -> None:
         """Delete a Pod; one that is gone already is not an error."""
-        self._plane.send(Request("delete", "pods", namespace, name, user="fault"))
+        self._control_plane.send(Request("delete", "pods", namespace, name, user="fault"))

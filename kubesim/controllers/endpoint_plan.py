@@ -31,17 +31,17 @@ class Plan(NamedTuple):
     delete: list[str]
 
 
-def plan(family: FamilyEndpoints, foreign: frozenset[str] = frozenset()) -> Plan:
-    """Plan the writes for one IP family. ``foreign`` has the keys of slices owned by an earlier Service of the same name; they are deleted.
+def plan(family: FamilyEndpoints, orphaned_slices: frozenset[str] = frozenset()) -> Plan:
+    """Plan the writes for one IP family. The ``orphaned_slices``, which belong to an earlier Service of the same name, are deleted.
 
     O(Pods whose endpoint differs + endpoints in the slices that contain them + slices).
     """
-    contents = _changed_slice_contents(family, foreign)
-    delete = [key for key, slice_ in family.slices.items() if key in foreign or _is_obsolete(family, slice_, contents.get(key))]
+    contents = _changed_slice_contents(family, orphaned_slices)
+    delete = [key for key, slice_ in family.slices.items() if key in orphaned_slices or _is_obsolete(family, slice_, contents.get(key))]
     added: dict[PortsKey, list[Object]] = {}
     for key in family.out_of_sync:
         desired_endpoint = family.desired.get(key)
-        if desired_endpoint is not None and not _can_update_in_place(family, key, foreign):
+        if desired_endpoint is not None and not _can_update_in_place(family, key, orphaned_slices):
             added.setdefault(desired_endpoint.ports, []).append(desired_endpoint.value)
     changed_slices = {key: slice_endpoints for key, slice_endpoints in contents.items() if key not in delete}
     create: list[tuple[PortsKey, list[Object]]] = []
@@ -50,21 +50,21 @@ def plan(family: FamilyEndpoints, foreign: frozenset[str] = frozenset()) -> Plan
     update = [(key, slice_ports_key(family.slices[key]), slice_endpoints) for key, slice_endpoints in changed_slices.items()]
     if len(delete) == len(family.slices) and not create:  # no slice would be left, so keep or create an empty placeholder
         create.append(((), []))
-        if len(delete) == 1 and delete[0] not in foreign and _is_placeholder(family.slices[delete[0]]):
+        if len(delete) == 1 and delete[0] not in orphaned_slices and _is_placeholder(family.slices[delete[0]]):
             return Plan([], update, [])
-    return _merge_deletes_and_creates(Plan(create, update, delete), foreign)
+    return _merge_deletes_and_creates(Plan(create, update, delete), orphaned_slices)
 
 
-def _can_update_in_place(family: FamilyEndpoints, key: str, foreign: frozenset[str]) -> bool:
+def _can_update_in_place(family: FamilyEndpoints, key: str, orphaned_slices: frozenset[str]) -> bool:
     """Whether the Pod's endpoint is already in a slice with the right ports and can be updated in place."""
     actual, desired = family.actual.get(key), family.desired.get(key)
     if actual is None or desired is None:
         return False
     slice_key, published = actual
-    return slice_key not in foreign and published.ports == desired.ports
+    return slice_key not in orphaned_slices and published.ports == desired.ports
 
 
-def _changed_slice_contents(family: FamilyEndpoints, foreign: frozenset[str]) -> dict[str, list[Object]]:
+def _changed_slice_contents(family: FamilyEndpoints, orphaned_slices: frozenset[str]) -> dict[str, list[Object]]:
     """Return the new endpoints of each slice that contains a changed Pod, before additions."""
     changed_slices = dict(family.irregular_slices)  # slices with duplicate or non-Pod endpoints are always rewritten
     for key in family.out_of_sync:
@@ -74,7 +74,7 @@ def _changed_slice_contents(family: FamilyEndpoints, foreign: frozenset[str]) ->
             changed_slices[slice_key] = None
     contents: dict[str, list[Object]] = {}
     for slice_key in family.slices:  # in the order of the slices, as upstream fills them
-        if slice_key in changed_slices and slice_key not in foreign:
+        if slice_key in changed_slices and slice_key not in orphaned_slices:
             contents[slice_key] = _remaining_endpoints(family, slice_key)
     return contents
 
@@ -140,11 +140,11 @@ def _is_placeholder(slice_: Object) -> bool:
     return not slice_.get("endpoints") and not slice_.get("ports")
 
 
-def _merge_deletes_and_creates(unmerged: Plan, foreign: frozenset[str]) -> Plan:
+def _merge_deletes_and_creates(unmerged: Plan, orphaned_slices: frozenset[str]) -> Plan:
     """Turn pairs of a delete and a create into one update."""
     create, update, delete = list(unmerged.create), list(unmerged.update), []
     for key in unmerged.delete:
-        if create and key not in foreign:
+        if create and key not in orphaned_slices:
             ports, endpoints = create.pop()
             update.append((key, ports, endpoints))
         else:

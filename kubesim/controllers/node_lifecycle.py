@@ -71,7 +71,7 @@ class Health(NamedTuple):
 
     ready: Object | None  # the Ready condition, if there is one
     status: str  # its status, or ""
-    not_unknown: Sequence[str]  # the types in HEALTH_CONDITIONS whose status is not Unknown
+    known_conditions: Sequence[str]  # the types in HEALTH_CONDITIONS whose status is not Unknown
     taints: Sequence[str]  # keys of the NoSchedule taints that the conditions require
 
 
@@ -79,10 +79,10 @@ def _summarize(conditions: Sequence[Object]) -> Health:
     by_type = {condition["type"]: condition for condition in conditions}
     statuses = {type_: condition.get("status") for type_, condition in by_type.items()}
     return Health(
-        by_type.get("Ready"),
-        statuses.get("Ready") or "",
-        [type_ for type_ in HEALTH_CONDITIONS if statuses.get(type_) != "Unknown"],
-        [taint for (type_, status), taint in CONDITION_TAINTS.items() if statuses.get(type_) == status],
+        ready=by_type.get("Ready"),
+        status=statuses.get("Ready") or "",
+        known_conditions=[type_ for type_ in HEALTH_CONDITIONS if statuses.get(type_) != "Unknown"],
+        taints=[taint for (type_, status), taint in CONDITION_TAINTS.items() if statuses.get(type_) == status],
     )
 
 
@@ -149,9 +149,9 @@ class NodeLifecycleController(ControllerBase):
         self._last_seen[key] = node
         health = health_of(node)
         status = health.status
-        deadline_ns = heartbeat_deadline_ns(node, view.get(LEASES, f"{LEASE_NAMESPACE}/{key}")) if health.not_unknown else None
+        deadline_ns = heartbeat_deadline_ns(node, view.get(LEASES, f"{LEASE_NAMESPACE}/{key}")) if health.known_conditions else None
         if deadline_ns is not None and now_ns >= deadline_ns:
-            return Result([_mark_unknown_request(node, health.not_unknown, now_ns)])
+            return Result([_mark_unknown_request(node, health.known_conditions, now_ns)])
         actions = self._on_ready_status(key, node, status, view, now_ns)
         self._zones.update_node(key, node, status == "True")
         taints, wait_ns = self._desired_taints(key, node, health, now_ns)

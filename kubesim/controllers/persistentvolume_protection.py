@@ -29,7 +29,7 @@ class VolumeProtectionController(ControllerBase):
         terminating = bool(volume["metadata"].get("deletionTimestamp"))
         if terminating and (volume.get("status") or {}).get("phase") == "Bound":
             return DONE
-        updated = with_finalizer(volume, FINALIZER, not terminating)
+        updated = with_finalizer(volume, FINALIZER, present=not terminating)
         return DONE if updated is None else Result([update(VOLUMES, updated)])
 
 

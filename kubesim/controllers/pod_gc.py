@@ -25,7 +25,7 @@ from kubesim.types import Object
 
 PERIOD_NS = 20 * SECOND
 QUARANTINE_NS = 40 * SECOND
-ENDED_KEY = "ended"  # the work queue key for terminal (Succeeded or Failed) Pods; ``ENDED_MAX`` is their threshold
+TERMINAL_PODS_KEY = "ended"  # the work queue key for deleting surplus terminal (Succeeded or Failed) Pods
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 
@@ -66,7 +66,7 @@ def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[s
     elif is_terminating:
         keys.append(f"pod {metadata['namespace']}/{metadata['name']}")
     if len(view.derived(PodsByNode).ended) > ENDED_MAX:
-        keys.append(ENDED_KEY)
+        keys.append(TERMINAL_PODS_KEY)
     return keys
 
 
@@ -102,7 +102,7 @@ class PodGarbageCollector(ControllerBase):
             return Result([self._collect_orphaned(name, view, now_ns)])
         if task == "service":
             return Result(_collect_out_of_service(name, view, now_ns))
-        return Result(_collect_terminal(view) if task == ENDED_KEY else _collect_unscheduled(name, view, now_ns))
+        return Result(_collect_terminal(view) if task == TERMINAL_PODS_KEY else _collect_unscheduled(name, view, now_ns))
 
     def _collect_orphaned(self, node: str, view: View, now_ns: int) -> Action:
         """GET the node and, if it is NotFound, fail and delete its Pods."""
@@ -141,7 +141,7 @@ def _collect_unscheduled(key: str, view: View, now_ns: int) -> list[Action]:
     pod = view.get("pods", key)
     if pod is None or pod["spec"].get("nodeName") or not pod["metadata"].get("deletionTimestamp"):
         return []
-    return [*disruption_requests(pod, "", "", now_ns, fail=True, gracePeriodSeconds=0)]
+    return [*disruption_requests(pod, reason="", message="", now_ns=now_ns, fail=True, gracePeriodSeconds=0)]
 
 
 def _collect_out_of_service(node: str, view: View, now_ns: int) -> list[Action]:
@@ -153,7 +153,7 @@ def _collect_out_of_service(node: str, view: View, now_ns: int) -> list[Action]:
     return [
         each
         for pod in sorted(terminating, key=_deletion_order)
-        for each in disruption_requests(pod, "", "", now_ns, fail=True, gracePeriodSeconds=0)
+        for each in disruption_requests(pod, reason="", message="", now_ns=now_ns, fail=True, gracePeriodSeconds=0)
     ]
 
 

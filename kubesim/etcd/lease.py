@@ -30,14 +30,14 @@ class LeaseRecord(NamedTuple):
 class Lease:
     """One lease. ``keys`` has an entry for each put with this lease, even if the key was since deleted or given another lease."""
 
-    __slots__ = ("deadline_ns", "keys", "lease_id", "sweep_count", "ttl_seconds")
+    __slots__ = ("deadline_ns", "keys", "lease_id", "sweep_threshold", "ttl_seconds")
 
     def __init__(self, lease_id: int, ttl_seconds: int, deadline_ns: int) -> None:
         self.lease_id = lease_id
         self.ttl_seconds = ttl_seconds
         self.deadline_ns = deadline_ns
         self.keys: list[bytes] = []
-        self.sweep_count = KEYS_SWEPT_MIN  # drop stale keys when the list is this long: amortised O(1) per attach
+        self.sweep_threshold = KEYS_SWEPT_MIN  # drop stale keys when the list is this long: amortised O(1) per attach
 
     def __repr__(self) -> str:
         return f"<Lease {self.lease_id:x} of {self.ttl_seconds} s, {len(self.keys)} keys>"
@@ -84,9 +84,9 @@ class Leases:
     def attach(self, lease: Lease, key: bytes) -> None:
         """Attach a key. Call this after the put, or the key may be dropped as stale."""
         lease.keys.append(key)
-        if len(lease.keys) > lease.sweep_count:
+        if len(lease.keys) > lease.sweep_threshold:
             lease.keys = self.keys(lease.lease_id)
-            lease.sweep_count = max(2 * len(lease.keys), KEYS_SWEPT_MIN)
+            lease.sweep_threshold = max(2 * len(lease.keys), KEYS_SWEPT_MIN)
 
     def keys(self, lease_id: int) -> list[bytes]:
         """Return the keys that are attached now, in key order. An unknown lease has no keys."""

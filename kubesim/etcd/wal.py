@@ -86,7 +86,7 @@ def decode(data: bytes, is_last: bool = True) -> Segment:
     """Return the records of a segment. Raises Corrupt, also for a torn tail of a segment that is not the last."""
     if len(data) < _SEGMENT.size:
         if is_last and (not data or MAGIC.startswith(data[: len(MAGIC)])):
-            return Segment(0, [], 0, 0, True)
+            return Segment(number=0, records=[], size=0, crc=0, torn=True)
         raise Corrupt(0, "it is too short for its header")
     magic, number, crc = _SEGMENT.unpack_from(data)
     if magic != MAGIC:
@@ -97,13 +97,13 @@ def decode(data: bytes, is_last: bool = True) -> Segment:
         problem = _record_problem(data, offset, crc)
         if problem:
             if is_last and _is_torn(data, offset):
-                return Segment(number, records, offset, crc, True)
+                return Segment(number, records, size=offset, crc=crc, torn=True)
             raise Corrupt(offset, problem)
         length, type_and_check, crc = _RECORD.unpack_from(data, offset)
         offset += _RECORD.size
         records.append(Record(type_and_check & 0xFF, data[offset : offset + length]))
         offset += length
-    return Segment(number, records, offset, crc, False)
+    return Segment(number, records, size=offset, crc=crc, torn=False)
 
 
 def _header_check(length: int, type_: int) -> int:

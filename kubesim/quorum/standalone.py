@@ -39,7 +39,7 @@ class Timing:
 
 def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count: int, checks: Checks | None) -> Environment:
     """Start each member on a separate host, and run until they have a leader. Raises ValueError if they cannot elect one."""
-    link = LinkProfile(timing.latency_ns, timing.latency_ns)
+    link = LinkProfile(latency_ns=timing.latency_ns, jitter_ns=timing.latency_ns)
     network = Network(kernel, link)
     names = [f"etcd-{number}" for number in range(1, member_count + 1)]
     settings = MemberSettings(
@@ -54,7 +54,7 @@ def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count
         network,
         hosts=[name + ADDRESS_SUFFIX for name in names],
         settings=settings,
-        disk=DiskProfile(timing.fsync_ns, timing.fsync_ns),
+        disk=DiskProfile(fsync_ns=timing.fsync_ns, jitter_ns=timing.fsync_ns),
         link=replace(link, is_background=True),  # messages between members are background events, which idle detection ignores
         observer=checks,
     )

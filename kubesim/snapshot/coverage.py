@@ -3,18 +3,19 @@
 from kubesim.api.meta import namespace_of
 from kubesim.snapshot.model import Snapshot, some
 
-PARTIAL = "the dump may lack namespaces, whose Pods would take room and be harmed too"  # the start of the warning
+PARTIAL = "the dump may lack namespaces, whose Pods would take room and be harmed too"
 FULL_DUMP_COMMAND = "kubectl get all,pdb,pvc,ns -A -o json"
 
 
-def check_namespaces(snapshot: Snapshot, has_gathered_pods_only: bool) -> None:
-    """Add a warning to the snapshot if its Pods look like the output of kubectl without ``-A``, or if ``has_gathered_pods_only``.
+def check_namespaces(snapshot: Snapshot, is_from_must_gather: bool) -> None:
+    """Add a warning to the snapshot if its Pods seem to cover only some of the cluster's namespaces.
 
-    That argument means that all Pods come from an OpenShift must-gather, a support bundle that omits the namespaces of applications.
+    That is the case if they look like the output of kubectl without ``-A``, or if they all come from an OpenShift must-gather
+    (``is_from_must_gather``), a support bundle that omits the namespaces of applications.
     """
     namespaces = sorted(set(map(namespace_of, snapshot.all("pods"))))
     application_namespaces = [name for name in namespaces if name != "kube-system"]
-    if has_gathered_pods_only:
+    if is_from_must_gather:
         why = "a must-gather leaves out those of applications"
     elif namespaces and len(application_namespaces) <= 1 and snapshot.lacks("Namespace"):
         why = f"it has Pods only of {some(namespaces)}, as kubectl prints without -A"

@@ -63,7 +63,7 @@ class DumpedWorkload:
     def __init__(self, obj: Object, pods: Sequence[Object], revisions: Mapping[str, Object]) -> None:
         self.object, self.pods, self._revisions = obj, pods, revisions
         self.newest = next((pod for pod in reversed(pods) if self._is_current(pod)), pods[-1])
-        self._changes: dict[tuple[str, str], PodMutations] = {}
+        self._mutations: dict[tuple[str, str], PodMutations] = {}
 
     def _is_current(self, pod: Object) -> bool:
         """Whether a Pod was created from the current template. StatefulSets and DaemonSets may have Pods of older revisions."""
@@ -90,15 +90,15 @@ class DumpedWorkload:
         sample = replaced if self.object["kind"] == "StatefulSet" else self.newest
         has_other_labels = shared_labels(replaced) != shared_labels(sample)
         key = (uid_of(sample), uid_of(replaced) if has_other_labels else "")
-        if key not in self._changes:
+        if key not in self._mutations:
             template = self._template_of(sample)
             label_source = replaced if has_other_labels and self._is_current(replaced) else sample
             metadata = {"labels": labels_of(label_source), "annotations": annotations_of(sample)}
             metadata = {
                 field: template["metadata"].get(field, {}) | _reset_keys(values, {}, PER_POD_KEYS) for field, values in metadata.items()
             }
-            self._changes[key] = PodMutations(template, {"metadata": metadata, "spec": self._spec_of(sample, template["spec"])})
-        return self._changes[key]
+            self._mutations[key] = PodMutations(template, {"metadata": metadata, "spec": self._spec_of(sample, template["spec"])})
+        return self._mutations[key]
 
     def _template_of(self, pod: Object) -> Object:
         """Return the template that a Pod was created from, or ``NO_TEMPLATE`` if the dump lacks that revision.

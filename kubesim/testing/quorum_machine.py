@@ -19,7 +19,7 @@ from kubesim.testing.generate.quorum_faults import KINDS, process_faults, quorum
 from kubesim.testing.lengths import HealingMachine
 from kubesim.types import Object
 
-PAUSES = ("1s", "100ms", "2ms", "4s")
+TIME_STEPS = ("1s", "100ms", "2ms", "4s")
 WARM_UP = "100ms"  # before the first step, so that the first fault finds the functions at work
 SEED_MAX = 255  # a seed changes only small delays, and shrinking a large one takes many runs
 RECOVERY_TIMEOUT = "1m"  # after the faults, for a leader and for every member to catch up
@@ -77,7 +77,7 @@ class QuorumMachine(HealingMachine):
         self._seed = seed
         self.quorum.run_for(WARM_UP)
 
-    @rule(duration=st.sampled_from(PAUSES))
+    @rule(duration=st.sampled_from(TIME_STEPS))
     def pass_time(self, duration: str) -> None:
         """Run the quorum and the functions for a while."""
         self.quorum.run_for(duration)

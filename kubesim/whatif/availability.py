@@ -57,7 +57,7 @@ def of_services(cluster: Cluster) -> Availability:
     """Track Services, each of which needs one serving Pod."""
     replicas = cluster._replicas
     # ``desired`` is 0 for a Service that is deleted or has no selector.
-    needs = {key: 1 for key, group in replicas.groups.items() if key[1] == SERVICE and group.desired}
+    needs = {(namespace, kind, name): 1 for (namespace, kind, name), group in replicas.groups.items() if kind == SERVICE and group.desired}
     return Availability(replicas, needs, cluster.kernel.now_ns)
 
 

@@ -49,12 +49,13 @@ def add_warnings(
             specific.append(f"{assumption}: {some(relevant)}")
         else:
             answer.assumptions.append(text)
-    foreign = sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)})  # schedulers that are not simulated
-    if foreign:
-        specific.insert(0, f"Pods of other schedulers stay pending unless the scheduler configuration has such a profile: {some(foreign)}")
+    unsimulated_schedulers = sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)})
+    if unsimulated_schedulers:
+        effect = "Pods of other schedulers stay pending unless the scheduler configuration has such a profile"
+        specific.insert(0, f"{effect}: {some(unsimulated_schedulers)}")
     lacking = [f"the dump has no {kind}s; if the cluster has, {MISSING_KIND_EFFECTS[kind]}" for kind in kinds if snapshot.lacks(kind)]
-    partial = [text for text in general if text.startswith(PARTIAL)]  # "the dump may lack namespaces", which is shown early
-    answer.warnings = list(dict.fromkeys([*answer.warnings, *partial, *lacking, *specific, *general]))
+    partial_dump_warnings = [text for text in general if text.startswith(PARTIAL)]
+    answer.warnings = list(dict.fromkeys([*answer.warnings, *partial_dump_warnings, *lacking, *specific, *general]))
     if answer.assumptions:
         others = counted(len(answer.assumptions), "other assumption")
         answer.warnings.append(f"{others} about the dump should not affect this answer; --json and --report have them")

@@ -20,7 +20,7 @@ ROOT, ITEM, FIELD = "at the root", "for specified array items", "for specified o
 IMPLICIT_FIELDS = ("apiVersion", "kind", "metadata")  # a CRD may not set defaults for these
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
 INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
-UNSUPPORTED = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
+UNSUPPORTED_KEYWORDS = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
 AT_ROOT_WITH_STATUS = (  # the keywords allowed at the root if there is a status subresource; Go names, in upstream's order
     "Description", "Type", "Format", "Title", "Maximum", "ExclusiveMaximum", "Minimum", "ExclusiveMinimum", "MaxLength", "MinLength",
     "Pattern", "MaxItems", "MinItems", "UniqueItems", "MultipleOf", "Required", "Items", "Properties", "ExternalDocs", "Example",
@@ -83,7 +83,7 @@ def _root_errors(schema: Object, path: str) -> Iterator[FieldError]:
 
 def _is_unsupported(schema: Object) -> bool:
     """Whether a schema uses, at any depth, a keyword that structural schemas forbid. Structural validation is then skipped."""
-    if any(schema.get(name) for name in UNSUPPORTED) or isinstance(schema.get("items"), list):
+    if any(schema.get(name) for name in UNSUPPORTED_KEYWORDS) or isinstance(schema.get("items"), list):
         return True
     if schema.get("x-kubernetes-preserve-unknown-fields") is False:
         return True
@@ -123,7 +123,7 @@ def _field_errors(schema: Object, path: str, defaults_forbidden_in: str) -> Iter
         yield field.not_supported(f"{path}.type", type_, TYPES)
     if defaults_forbidden_in and schema.get("default") is not None:
         yield field.forbidden(f"{path}.default", f"must not be set {defaults_forbidden_in}")
-    for name in UNSUPPORTED:
+    for name in UNSUPPORTED_KEYWORDS:
         if schema.get(name):
             yield field.forbidden(f"{path}.{name}", f"{name} is not supported")
     if type_ == "null":
@@ -292,7 +292,7 @@ def _junctor_errors(schema: Object, path: str, skips_any_of: bool) -> Iterator[F
                 continue
             yield from _nested_errors(inner, f"{path}.{name}[{index}]", skips_any_of and name == "allOf" and index == 0)
     if isinstance(schema.get("not"), dict):
-        yield from _nested_errors(schema["not"], f"{path}.not", False)
+        yield from _nested_errors(schema["not"], f"{path}.not", skips_any_of=False)
     if schema.get("pattern"):
         try:
             compile_pattern(schema["pattern"])
@@ -304,9 +304,9 @@ def _nested_errors(schema: Object, path: str, skips_any_of: bool) -> Iterator[Fi
     """Validate a schema inside a logical junctor, where only value validations are allowed."""
     yield from _junctor_errors(schema, path, skips_any_of)
     if isinstance(schema.get("items"), dict):
-        yield from _nested_errors(schema["items"], f"{path}.items", False)
+        yield from _nested_errors(schema["items"], f"{path}.items", skips_any_of=False)
     for key, inner in sorted((schema.get("properties") or {}).items()):
-        yield from _nested_errors(inner, f"{path}.properties[{key}]", False)
+        yield from _nested_errors(inner, f"{path}.properties[{key}]", skips_any_of=False)
     for name, why in _FORBIDDEN_IN_JUNCTORS:
         if schema.get(name) not in (None, False, "", []):
             yield field.forbidden(f"{path}.{name}", why)

@@ -69,8 +69,8 @@ class DynamicAdmission:
 
         self._validating = compile_policies(objects_of(VALIDATING_POLICIES), objects_of(VALIDATING_BINDINGS), validating.validations_of)
         self._mutating = compile_policies(objects_of(MUTATING_POLICIES), objects_of(MUTATING_BINDINGS), mutating.mutations_of)
-        self._validating_hooks = webhooks.hooks_of(objects_of(VALIDATING_HOOKS), False)
-        self._mutating_hooks = webhooks.hooks_of(objects_of(MUTATING_HOOKS), True)
+        self._validating_hooks = webhooks.hooks_of(objects_of(VALIDATING_HOOKS), is_mutating=False)
+        self._mutating_hooks = webhooks.hooks_of(objects_of(MUTATING_HOOKS), is_mutating=True)
         self.is_on = bool(self._validating or self._mutating or self._validating_hooks or self._mutating_hooks)
 
     # -- mutating and validating --

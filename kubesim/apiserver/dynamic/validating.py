@@ -43,7 +43,7 @@ class Validation(NamedTuple):
 
 
 class Denial(NamedTuple):
-    """A failed validation, or an error that counts as one. ``position`` is the index of the validation."""
+    """A failed validation, or an error that counts as one. ``position`` is the index of the validation, or 0 if none is at fault."""
 
     position: int
     message: str
@@ -70,7 +70,7 @@ def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind
         policy = invocation.policy
         if invocation.problem:
             if policy.fails_closed:
-                denied.append((invocation, Denial(0, invocation.problem)))
+                denied.append((invocation, Denial(position=0, message=invocation.problem)))
             continue
         cel_variables = bind(invocation)
         actions = (invocation.binding or {})["spec"].get("validationActions") or ()
@@ -85,7 +85,7 @@ def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind
                     _audit_failure(operation, invocation, denial, actions)
         for key, value, problem in annotations:
             if problem:
-                denied.append((invocation, Denial(0, problem)))
+                denied.append((invocation, Denial(position=0, message=problem)))
             elif value and value not in annotation_values.setdefault(f"{policy.name}/{key}", []):
                 annotation_values[f"{policy.name}/{key}"].append(value.encode()[:ANNOTATION_BYTES_MAX].decode(errors="ignore"))
     operation.annotations |= {key: ", ".join(values) for key, values in annotation_values.items()}
@@ -112,16 +112,16 @@ Annotation = tuple[str, str, str]  # an audit annotation: (key, value, error mes
 def _evaluate(invocation: Invocation, cel_variables: Mapping[str, Any]) -> tuple[list[Denial], list[Annotation]]:
     """Evaluate one invocation, and return its failed validations and its audit annotations."""
     policy = invocation.policy
-    matched = match_conditions(policy.conditions, cel_variables, not policy.fails_closed)
+    matched = match_conditions(policy.conditions, cel_variables, ignores_errors=not policy.fails_closed)
     if matched.error:
-        return [Denial(0, matched.error)], []
+        return [Denial(position=0, message=matched.error)], []
     if not matched.matches:
         return [], []
     without_authorizer = {**cel_variables, "authorizer": None}  # messages and annotations cannot use the authorizer
     try:
         return _denials(policy, cel_variables, without_authorizer), [*_annotations(policy, without_authorizer)]
     except OutOfBudget as error:
-        denials = [Denial(0, str(error))] if policy.fails_closed else []
+        denials = [Denial(position=0, message=str(error))] if policy.fails_closed else []
         return denials, []
 
 

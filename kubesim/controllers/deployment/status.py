@@ -19,7 +19,8 @@ from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
 
 AVAILABLE, PROGRESSING, REPLICA_FAILURE = "Available", "Progressing", "ReplicaFailure"
-NEW_AVAILABLE, TIMED_OUT = "NewReplicaSetAvailable", "ProgressDeadlineExceeded"
+# Reasons of the Progressing condition.
+ROLLOUT_COMPLETE, TIMED_OUT = "NewReplicaSetAvailable", "ProgressDeadlineExceeded"
 PAUSED, RESUMED = "DeploymentPaused", "DeploymentResumed"
 Conditions = Sequence[Object]
 
@@ -143,11 +144,12 @@ def _with_progressing(rollout: Rollout, status: Object, conditions: Conditions) 
     """Return the conditions with Progressing updated: the rollout is complete, is progressing or has timed out."""
     deployment, now_ns = rollout.deployment, rollout.now_ns
     existing = find((deployment.get("status") or {}).get("conditions"), PROGRESSING)
-    if existing is not None and existing["reason"] == NEW_AVAILABLE and status.get("replicas", 0) == status.get("updatedReplicas", 0):
+    if existing is not None and existing["reason"] == ROLLOUT_COMPLETE and status.get("replicas", 0) == status.get("updatedReplicas", 0):
         return conditions  # already complete: scaling is not a rollout
     subject = f'ReplicaSet "{rollout.new["metadata"]["name"]}"' if rollout.new else f'Deployment "{deployment["metadata"]["name"]}"'
     if is_complete(deployment, status):
-        return with_condition(conditions, condition(PROGRESSING, "True", NEW_AVAILABLE, f"{subject} has successfully progressed.", now_ns))
+        message = f"{subject} has successfully progressed."
+        return with_condition(conditions, condition(PROGRESSING, "True", ROLLOUT_COMPLETE, message, now_ns))
     if _is_progressing(deployment, status):
         new = condition(PROGRESSING, "True", "ReplicaSetUpdated", f"{subject} is progressing.", now_ns)
         if existing is not None and existing["status"] == "True":
@@ -168,7 +170,7 @@ def _is_progressing(deployment: Object, status: Object) -> bool:
 
 
 def _is_timed_out(rollout: Rollout, existing: Object | None) -> bool:
-    if existing is None or existing["reason"] == NEW_AVAILABLE:
+    if existing is None or existing["reason"] == ROLLOUT_COMPLETE:
         return False
     if existing["reason"] == TIMED_OUT:
         return True
@@ -183,7 +185,9 @@ def _deadline_check_delay_ns(rollout: Rollout, status: Object) -> int | None:
     """
     deadline = progress_deadline_seconds(rollout.deployment)
     existing = find((rollout.deployment.get("status") or {}).get("conditions"), PROGRESSING)
-    if deadline is None or existing is None or existing["reason"] in (TIMED_OUT, NEW_AVAILABLE) or is_complete(rollout.deployment, status):
+    if deadline is None or existing is None:
+        return None
+    if existing["reason"] in (TIMED_OUT, ROLLOUT_COMPLETE) or is_complete(rollout.deployment, status):
         return None
     return max(parse_time(existing["lastUpdateTime"]) + deadline * SECOND - rollout.now_ns, 0) + SECOND
 

@@ -21,7 +21,10 @@ from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.kubelet.models.settings import parse_codes, parse_span
 from kubesim.types import Object
 
-INSTANT = Latencies((0, 0), (0, 0), (0, 0), (0, 0), (0, 0), (0, 0), (0, 0))
+NO_TIME = (0, 0)  # the (low, high) range of a latency
+INSTANT = Latencies(
+    sandbox_ns=NO_TIME, start_ns=NO_TIME, resolve_ns=NO_TIME, stop_ns=NO_TIME, hook_ns=NO_TIME, init_run_ns=NO_TIME, work_run_ns=NO_TIME
+)
 COMPLETION_INDEX = "batch.kubernetes.io/job-completion-index"
 
 
@@ -62,7 +65,10 @@ class RecordedModel(DefaultModel):
     def run(
         self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
-        """Return (run time, exit code), or None if the container runs forever, as all but init containers do without ``fake/run-for``."""
+        """Return (run time, exit code), or None if the container runs forever. ``stays`` is true if it is expected to keep running.
+
+        Without ``fake/run-for``, only init containers finish.
+        """
         if behaviour.run_for_ns is None and container.kind != INIT:
             return None
         return super().run(stream, behaviour, container, restarts, stays)

@@ -2,8 +2,7 @@
 
 kwok (Kubernetes WithOut Kubelet) simulates nodes and Pods. A Stage selects objects, waits for a delay, and then changes or deletes them.
 
-In the schema helpers, ``mapping`` is an object (its first argument lists the required fields), ``listing`` an array, ``TEXT`` a string,
-``TEXTS`` a list of strings, ``TEXT_BY_TEXT`` a map of strings, ``WHOLE`` an integer and ``FLAG`` a boolean.
+The keyword arguments of ``mapping`` are the object's fields, and its optional first argument lists the required ones.
 """
 
 from kubesim.api.crd.build import FLAG, TEXT, TEXT_BY_TEXT, TEXTS, WHOLE, definition, listing, mapping

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 # Volume types that the kubelet mounts by itself. All others need a driver on the node.
 LOCAL_VOLUMES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "image", "projected", "secret"))
-NEEDS_CLAIMS = "the scheduler, which needs"  # the start of the reason of a Pod that waits for its ResourceClaims
+CLAIM_WAIT_PREFIX = "the scheduler, which needs"  # the start of the reason of a Pod that waits for its ResourceClaims
 # Matches the start of an API error, up to and including the quoted name of the claim.
 _CLAIM_NAME = re.compile(r'^.*?"[^"]*"(?: is forbidden| is invalid)?: ')
 
@@ -67,7 +67,7 @@ class _ClaimExplainer:
     def extend_reason(self, pod: Object, reason: str) -> str:
         if "cannot allocate all claims" in reason or "invalid resource pools" in reason:
             return f"{reason} {self._devices.of(pod)}"
-        awaits_claim = reason.startswith(NEEDS_CLAIMS) and not pod["status"].get("resourceClaimStatuses")
+        awaits_claim = reason.startswith(CLAIM_WAIT_PREFIX) and not pod["status"].get("resourceClaimStatuses")
         error = self._creation_errors.get(uid_of(pod)) if awaits_claim else None
         return f"{reason}; creating it fails: {error}" if error else reason
 
@@ -145,7 +145,7 @@ def _unscheduled_reason(pod: Object, status: Object) -> str:
             lacks_zones = "missing required label" in message and "topology.kubernetes.io/zone" in keys
             return f"a node: {message}" + (" Give the nodes zones with --zones N (zones=N)." if lacks_zones else "")
     if claims := pod["spec"].get("resourceClaims"):
-        return f"{NEEDS_CLAIMS} {', '.join(map(_claim_source, claims))}"
+        return f"{CLAIM_WAIT_PREFIX} {', '.join(map(_claim_source, claims))}"
     return "the scheduler"
 
 

@@ -1,10 +1,10 @@
-"""A Pod's resource requests as the scheduler counts them. ``api.resources`` has the rules.
+"""A Pod's resource requests as the scheduler counts them. The general rules, such as those for init containers, are in ``api.resources``.
 
-Filters use the *real* requests. Scores use *nominal* ones (upstream's NonZeroRequested), in which a container without a cpu or memory
-request gets a default.
+Filter plugins use the Pod's real requests. Score plugins use its *non-zero* requests (upstream's NonZeroRequested), in which a container
+without a cpu or memory request gets a default.
 
-Upstream computes nominal requests in two places: for the Pod that is being scored, and for the Pods that are already on a node. The results
-differ only with pod-level requests (``spec.resources``). A Pod on a node then gets a default only if neither the Pod nor any of its
+Upstream computes non-zero requests in two places: for the Pod that is being scored, and for the Pods that are already on a node. The
+results differ only with pod-level requests (``spec.resources``). A Pod on a node then gets a default only if neither the Pod nor any of its
 containers requests that resource.
 
 Upstream: pkg/scheduler/framework/types.go (calculateResource), plugins/noderesources/resource_allocation.go.
@@ -35,7 +35,7 @@ DEFAULTS = {CPU: CPU_DEFAULT_MILLICORES, MEMORY: MEMORY_DEFAULT_BYTES}
 
 
 class PodRequests(NamedTuple):
-    """A Pod's requests by resource name; the nominal pairs are (cpu millicores, memory bytes)."""
+    """A Pod's real requests by resource name, and its non-zero requests as pairs of (cpu millicores, memory bytes)."""
 
     real: Amounts
     nominal_used: tuple[int, int]  # what the Pod adds to its node once it is there
@@ -48,10 +48,10 @@ def is_sidecar(container: Object) -> bool:
 
 
 def requests_of(spec: Object) -> PodRequests:
-    """Return the real and both nominal requests of a spec; O(containers)."""
+    """Return the real and the non-zero requests of a Pod spec; O(containers)."""
     if not (spec.get("initContainers") or spec.get("overhead") or spec.get("resources")):
-        real, nominal = summed_requests(spec.get("containers") or (), amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
-        return PodRequests(real, nominal, nominal)
+        real, nonzero = summed_requests(spec.get("containers") or (), amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
+        return PodRequests(real, nonzero, nonzero)
     scored = pod_scored_requests(spec)
     pod_level = amounts_of((spec.get("resources") or {}).get("requests"))
     used = _used_with_pod_level(spec, pod_level) if pod_level else scored
@@ -59,7 +59,7 @@ def requests_of(spec: Object) -> PodRequests:
 
 
 def _used_with_pod_level(spec: Object, pod_level: Amounts) -> Amounts:
-    """Return the nominal requests that a Pod with the pod-level requests ``pod_level`` adds to its node."""
+    """Return the non-zero requests that a Pod with the pod-level requests ``pod_level`` adds to its node."""
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     requested_names = {name for container in containers for name in _container_requests(container)}
     missing = {name: amount for name, amount in DEFAULTS.items() if name not in requested_names and name not in pod_level}

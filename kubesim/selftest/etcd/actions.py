@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 KEYS = (b"a", b"b", b"c")
 LEASED_KEYS = (b"leased/1", b"leased/2")
-PAIR = (b"pair/1", b"pair/2")
+TXN_KEYS = (b"pair/1", b"pair/2")
 MEMBERS_MAX = 7
 
 # -- clients
@@ -99,13 +99,13 @@ def _revoke(run: Run, step: Step) -> None:
 def _put_pair(run: Run, step: Step) -> None:
     """Write two keys in one revision."""
     value = run.new_value()
-    run.send(step.target, "txn", TxnRequest((), tuple(PutRequest(key, value) for key in PAIR)))
+    run.send(step.target, "txn", TxnRequest((), tuple(PutRequest(key, value) for key in TXN_KEYS)))
 
 
 def _read_and_put(run: Run, step: Step) -> None:
     """Send a transaction that writes a key and reads at an old revision, which may be compacted by the time it is applied."""
     old = max(run.checks.reference.state.store.revision - step.key, 1)
-    operations = (RangeRequest(b"a", b"z", revision=old), PutRequest(PAIR[0], run.new_value()))
+    operations = (RangeRequest(b"a", b"z", revision=old), PutRequest(TXN_KEYS[0], run.new_value()))
     run.send(step.target, "txn", TxnRequest((), operations))
 
 

@@ -13,8 +13,13 @@ Counts = st.SearchStrategy[int]
 ZONE, HOSTNAME = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 IMAGES = ("docker.io/library/nginx:1.27", "docker.io/library/redis:7.4", "docker.io/library/httpd:2.4")
 STRATEGIES: tuple[Object | None, ...] = (
-    None, {"type": "Recreate"}, builders.rolling(1, 0), builders.rolling(0, 1), builders.rolling(2, 2), builders.rolling("50%", "10%"),
-)  # fmt: skip
+    None,
+    {"type": "Recreate"},
+    builders.rolling(surge=1, unavailable=0),
+    builders.rolling(surge=0, unavailable=1),
+    builders.rolling(surge=2, unavailable=2),
+    builders.rolling(surge="50%", unavailable="10%"),
+)
 NAMES = st.text("abcdefgh", min_size=1, max_size=4)
 REPLICAS = st.integers(0, 4)
 
@@ -109,7 +114,8 @@ def stateful_sets(names: Names = NAMES, replicas: Counts = REPLICAS, *, constrai
 
 def daemon_sets(names: Names = NAMES, *, constraints: bool = False) -> Objects:
     """Generate DaemonSets, with various update strategies."""
-    return _workload("DaemonSet", names, constraints, updateStrategy=_one_of(None, {"type": "OnDelete"}, builders.rolling(1, 0)))
+    update_strategies = _one_of(None, {"type": "OnDelete"}, builders.rolling(surge=1, unavailable=0))
+    return _workload("DaemonSet", names, constraints, updateStrategy=update_strategies)
 
 
 @st.composite

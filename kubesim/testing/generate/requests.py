@@ -57,7 +57,7 @@ class _ControllerRequestFault(api.Fault):
     __slots__ = ()
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
-        # Spare Events and Leases (NOISE). Also spare the requests of the kopf framework itself, except from watch faults and 500 errors.
+        # Spare Events and Leases. Also spare the requests of the kopf framework itself, except from watch faults and 500 errors.
         is_exempt = resource in NOISY_RESOURCES or (verb != "watch" and agent.startswith(KOPF_AGENT) and self.kind != api.INTERNAL)
         return not is_exempt and super().matches(verb, resource, user, agent)
 

@@ -1,7 +1,7 @@
 """Read the quotas of a trace replay, and convert them to the arrays that the compiled ``Quota`` uses. The model follows Kueue.
 
-Each job has an owner (a user or team). A job waits until its whole request fits its owner's nominal quota or, with borrowing, the unused
-quota of the cohort. All owners with a quota form one cohort. Borrowed quota is not reclaimed by preemption, but jobs that need not
+Each job has an owner (a user or team). A job waits until its whole request fits its owner's quota or, with borrowing, the unused
+quota of the cohort, the group of all owners that have a quota. Borrowed quota is not reclaimed by preemption, but jobs that need not
 borrow go first.
 
 An array's suffix gives its shape: J jobs, O owners, K resources that some quota limits. So ``demand_JK`` has one row per job.
@@ -22,7 +22,7 @@ from kubesim.report.units import counted
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.workload.traces.trace import Trace
 
-OTHERS = "*"  # the key of the quota that each owner without an entry gets
+WILDCARD_OWNER = "*"  # the key of the quota that each owner without an entry gets
 UNLIMITED = -1
 AMOUNT_MAX = 2**62  # quotas and their sums are capped here, to stay within int64
 Quotas = dict[str, dict[str, int]]  # owner -> resource -> thousandths
@@ -56,21 +56,21 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     trace = columns.trace
     known_resources = tuple(dict.fromkeys((*trace.resources, GPU, PODS)))
     names = [name for name in known_resources if any(name in each for each in quotas.values())] or [PODS]
-    limits = [_limits(quotas.get(owner, quotas.get(OTHERS, {})), names) for owner in trace.owners]
-    limits_without_jobs = [_limits(each, names) for owner, each in quotas.items() if owner != OTHERS and owner not in trace.owners]
+    limits = [_limits(quotas.get(owner, quotas.get(WILDCARD_OWNER, {})), names) for owner in trace.owners]
+    limits_without_jobs = [_limits(each, names) for owner, each in quotas.items() if owner != WILDCARD_OWNER and owner not in trace.owners]
     limits_by_resource = zip(*limits, *limits_without_jobs)  # an owner without jobs still lends its quota to the cohort
-    total_K = np.array([min(sum(max(each, 0) for each in column), AMOUNT_MAX) for column in limits_by_resource], np.int64)
-    nominal_OK = np.array(limits, np.int64)
+    cohort_quota_K = np.array([min(sum(max(each, 0) for each in column), AMOUNT_MAX) for column in limits_by_resource], np.int64)
+    owner_quota_OK = np.array(limits, np.int64)
     owner_J = np.ascontiguousarray(trace.owner_J, np.int64)
     demand_JK = np.column_stack([columns.gpu_milli_J if name == GPU else columns.request_J(name) for name in names]).astype(np.int64)
-    demand_JK[nominal_OK[owner_J] == UNLIMITED] = 0  # a request counts only if the job's owner has a limit for that resource
-    nominal_OK = np.maximum(nominal_OK, 0)
+    demand_JK[owner_quota_OK[owner_J] == UNLIMITED] = 0  # a request counts only if the job's owner has a limit for that resource
+    owner_quota_OK = np.maximum(owner_quota_OK, 0)
     warnings = _mismatch_warnings(quotas, known_resources, trace)
-    is_too_large_J = (demand_JK > (total_K if borrowing else nominal_OK[owner_J])).any(axis=1)
+    is_too_large_J = (demand_JK > (cohort_quota_K if borrowing else owner_quota_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):
         first = trace.location(int(is_too_large_J.argmax()))
         warnings.append(f"quotas: {counted(count, 'job')} can never run within the quota, the first at {first}")
-    return Quota(owner_J, demand_JK, nominal_OK, total_K, borrowing), warnings
+    return Quota(owner_J, demand_JK, owner_quota_OK, cohort_quota_K, borrowing), warnings
 
 
 def _limits(quota: Mapping[str, int], names: list[str]) -> list[int]:
@@ -83,9 +83,9 @@ def _mismatch_warnings(quotas: Quotas, known_resources: tuple[str, ...], trace: 
     found = []
     if unknown := sorted({name for each in quotas.values() for name in each} - set(known_resources)):
         found.append(f"quotas: no job requests {', '.join(unknown)}; the trace has {', '.join(known_resources)}")
-    if absent := [owner for owner in quotas if owner != OTHERS and owner not in trace.owners]:
+    if absent := [owner for owner in quotas if owner != WILDCARD_OWNER and owner not in trace.owners]:
         found.append(f"quotas: the trace has no jobs of {', '.join(absent)}")
-    if unlimited := [owner or "(none)" for owner in trace.owners if owner not in quotas and OTHERS not in quotas]:
+    if unlimited := [owner or "(none)" for owner in trace.owners if owner not in quotas and WILDCARD_OWNER not in quotas]:
         found.append(
             f'quotas: {counted(len(unlimited), "owner")} without a quota, such as {unlimited[0]}, run unlimited; "*" gives each one'
         )
