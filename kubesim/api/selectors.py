@@ -19,7 +19,7 @@ Labels = Mapping[str, str]
 Matcher = Callable[[Labels], bool]
 IN, NOT_IN, EQUALS, DOUBLE_EQUALS, NOT_EQUALS = "in", "notin", "=", "==", "!="
 EXISTS, DOES_NOT_EXIST, GREATER, LESS = "exists", "!", "gt", "lt"
-_MEMO_MAX = 8192
+_CACHE_SIZE = 8192
 _BINARY_OPERATORS = "in, notin, =, ==, !=, gt, lt"
 _OPERATORS = {"In": IN, "NotIn": NOT_IN, "Exists": EXISTS, "DoesNotExist": DOES_NOT_EXIST, "Gt": GREATER, "Lt": LESS}
 _TOKEN = re.compile(r"\s*(==|=|!=|!|\(|\)|,|>|<|[^\s=!(),><]+)")
@@ -145,7 +145,7 @@ def _is_integer(text: str | None) -> bool:
     return text is not None and _INTEGER.match(text) is not None and -(2**63) <= int(text) < 2**63
 
 
-selector_of = lru_cache(_MEMO_MAX)(Selector)  # one compiled selector for equal requirements
+selector_of = lru_cache(_CACHE_SIZE)(Selector)  # one compiled selector for equal requirements
 EVERYTHING = Selector(())
 NOTHING = Selector(None)
 
@@ -286,7 +286,7 @@ class _Parser:
                 raise ValueError(f"found '{token}', expected: ',', or identifier")
 
 
-@lru_cache(_MEMO_MAX)
+@lru_cache(_CACHE_SIZE)
 def parse(text: str) -> Selector:
     """Compile a label selector string; the empty string selects everything.
 
@@ -393,7 +393,7 @@ def _unescape(text: str) -> str:
     return "".join(out)
 
 
-@lru_cache(_MEMO_MAX)
+@lru_cache(_CACHE_SIZE)
 def parse_fields(text: str) -> tuple[FieldRequirement, ...]:
     """Split a field selector into ANDed terms. The caller checks that the kind supports the fields.
 

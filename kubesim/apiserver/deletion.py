@@ -65,7 +65,7 @@ def begin_graceful_deletion(resource: Resource, obj: Object, options: Mapping[st
     """Start a graceful deletion, or shorten one that is under way. A kind without grace periods is left unchanged."""
     default = resource.kind.default_grace_period_seconds
     if default is None:
-        return GraceDecision(False, False, obj)
+        return GraceDecision(graceful=False, pending=False, obj=obj)
     requested: int | None = options.get("gracePeriodSeconds")
     if requested is not None and requested < 0:
         requested = 1
@@ -77,7 +77,7 @@ def begin_graceful_deletion(resource: Resource, obj: Object, options: Mapping[st
     if finished or not obj["spec"].get("nodeName"):
         grace = 0
     grace = 1 if grace < 0 else min(grace, GRACE_SECONDS_MAX)
-    return GraceDecision(True, False, marked_for_deletion(obj, now_ns, grace))
+    return GraceDecision(graceful=True, pending=False, obj=marked_for_deletion(obj, now_ns, grace))
 
 
 def _shorten(obj: Object, requested: int | None) -> GraceDecision:
@@ -85,13 +85,13 @@ def _shorten(obj: Object, requested: int | None) -> GraceDecision:
     metadata = obj["metadata"]
     current = metadata.get("deletionGracePeriodSeconds")
     if not current:
-        return GraceDecision(False, False, obj)  # the grace period is zero already, so delete now
+        return GraceDecision(graceful=False, pending=False, obj=obj)  # the grace period is zero already, so delete now
     if requested is None or requested >= current:
-        return GraceDecision(False, True, obj)
+        return GraceDecision(graceful=False, pending=True, obj=obj)
     due_ns = parse_time(metadata["deletionTimestamp"]) + (requested - current) * SECOND
     due = format_time(max(due_ns, 0))
     new_metadata = {**metadata, "deletionTimestamp": due, "deletionGracePeriodSeconds": requested, "resourceVersion": ""}
-    return GraceDecision(True, False, {**obj, "metadata": new_metadata})
+    return GraceDecision(graceful=True, pending=False, obj={**obj, "metadata": new_metadata})
 
 
 def marked_for_deletion(obj: Object, now_ns: int, grace_seconds: int) -> Object:

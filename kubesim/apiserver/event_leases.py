@@ -22,8 +22,7 @@ class EventLeases(SharedLease):
     """Tracks the lease that new Events are attached to.
 
     The inherited ``current()`` counts one more use of that lease and returns its ID. It returns 0 if the lease may not be reused any more,
-    and
-    the caller must then call ``grant``.
+    and the caller must then call ``grant``.
     """
 
     __slots__ = ("_kernel", "_newest_lease_id")

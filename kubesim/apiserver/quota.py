@@ -226,8 +226,11 @@ def _new_usage(resource: Resource, obj: Object, old: Object | None, quota: Objec
     growing = [key for key in new if quantity.compare(requested[key], "0") > 0]
     exceeded = sorted(key for key in growing if quantity.compare(new[key], limits[key]) > 0)
     if exceeded:
-        texts = [",".join(f"{key}={values.get(key, '0')}" for key in exceeded) for values in (requested, used, limits)]
-        raise _forbidden_error(resource, obj, f"exceeded quota: {name}, requested: {texts[0]}, used: {texts[1]}, limited: {texts[2]}")
+        requested_text, used_text, limit_text = (
+            ",".join(f"{key}={values.get(key, '0')}" for key in exceeded) for values in (requested, used, limits)
+        )
+        message = f"exceeded quota: {name}, requested: {requested_text}, used: {used_text}, limited: {limit_text}"
+        raise _forbidden_error(resource, obj, message)
     return new
 
 

@@ -65,7 +65,7 @@ def run(
     from kubesim.observe.report import summary_report, with_results
     from kubesim.workload.generators import deployment
 
-    use_large_pages()  # allocate memory in huge pages, for speed
+    use_large_pages()  # for speed
     click.get_current_context().with_resource(infrequent_gc())  # collect garbage rarely until the command ends
     with shared.bad_input():
         needs_recording = any(each is not None for each in (output, report, simulation.demand, simulation.faults))

@@ -64,4 +64,5 @@ def resize(apiserver: ApiClient, wanted: Object, live: Object) -> Object:
         return live
     changes["allocatable"] = changes["capacity"] | changes["allocatable"]
     body = {"status": changes}
-    return apiserver.call(Request("patch", "nodes", "", live["metadata"]["name"], body, "status", {"patchType": "merge"}, user="kubelet"))
+    options = {"patchType": "merge"}
+    return apiserver.call(Request("patch", "nodes", "", live["metadata"]["name"], body, "status", options, user="kubelet"))

@@ -111,7 +111,7 @@ def _repair(cluster: Any, name: str, method: str, *arguments: str | None) -> Non
 @recorded
 def _partition(cluster: Any, groups: list[list[str]]) -> None:
     for name in chain(*groups):
-        cluster.parts.hosts.known(name)  # raises for an unknown host, before the earlier partition is ended
+        cluster.parts.hosts.known(name)  # fail before the earlier partition is ended
     cluster.faults.repaired(lambda fault: fault.kind.name == "partition-hosts")
     if groups:
         cluster._begin("partition-hosts", groups=groups)

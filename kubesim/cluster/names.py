@@ -68,5 +68,5 @@ def unknown_kind(apiserver: ApiClient, item: Item) -> Problem:
 
 
 def _suggest_kinds(word: str, known: set[str]) -> str:
-    close = [kind for kind in sorted(known) if kind.lower() == word.lower()] or get_close_matches(word, sorted(known), 3, 0.6)
+    close = [kind for kind in sorted(known) if kind.lower() == word.lower()] or get_close_matches(word, sorted(known), n=3, cutoff=0.6)
     return " or ".join(close) if close else "a kind of Kubernetes v1.36 such as Deployment"

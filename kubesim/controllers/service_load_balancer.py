@@ -25,7 +25,7 @@ def wants_balancer(service: Object) -> bool:
     return spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass") and "deletionTimestamp" not in service["metadata"]
 
 
-def has_balancer(service: Object) -> bool:
+def has_cleanup_finalizer(service: Object) -> bool:
     """Whether a Service has the load balancer clean-up finalizer."""
     return FINALIZER in (service["metadata"].get("finalizers") or ())
 
@@ -38,7 +38,7 @@ def addresses_of(service: Object) -> list[str]:
 @looks_at("spec", "metadata.deletionTimestamp", "metadata.finalizers")
 def service_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Service that needs a load balancer or still has one."""
-    return (key_of(new),) if new is not None and (wants_balancer(new) or has_balancer(new)) else ()
+    return (key_of(new),) if new is not None and (wants_balancer(new) or has_cleanup_finalizer(new)) else ()
 
 
 class ServiceLoadBalancer(ControllerBase):
@@ -52,7 +52,7 @@ class ServiceLoadBalancer(ControllerBase):
 
     def __init__(self, pool: str = POOL) -> None:
         self._pool = network_of(pool)
-        self._next = 1  # the position in the pool at which the search for a free address starts
+        self._next_address_index = 1  # where in the pool the search for a free address starts
         self._service_by_address: dict[str, str] | None = None  # address -> Service key, initialized from the cache
         self._address_by_service: dict[str, str] = {}  # Service key -> address
 
@@ -65,8 +65,8 @@ class ServiceLoadBalancer(ControllerBase):
         if service is None:
             return DONE
         if not wants_balancer(service):
-            return Result(self._release(service)) if has_balancer(service) else DONE
-        if has_balancer(service) and addresses_of(service):
+            return Result(self._release(service)) if has_cleanup_finalizer(service) else DONE
+        if has_cleanup_finalizer(service) and addresses_of(service):
             return DONE
         start_event = RecordEvent(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer")
         address = self._allocate(key, service["spec"].get("loadBalancerIP") or "")
@@ -79,7 +79,7 @@ class ServiceLoadBalancer(ControllerBase):
             ingress = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}
             return [update("services", {**stored, "status": {**(stored.get("status") or {}), **ingress}}, "status"), done_event]
 
-        with_cleanup_finalizer = with_finalizer(service, FINALIZER, True)
+        with_cleanup_finalizer = with_finalizer(service, FINALIZER, present=True)
         if with_cleanup_finalizer is None:
             return Result([start_event, *write_status(service)])
         return Result([start_event, RequestBatch([update("services", with_cleanup_finalizer)], on_success=write_status)])
@@ -91,7 +91,7 @@ class ServiceLoadBalancer(ControllerBase):
         done_event = RecordEvent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
 
         def remove_finalizer(stored: Object) -> Sequence[Action]:
-            updated = with_finalizer(stored, FINALIZER, False)
+            updated = with_finalizer(stored, FINALIZER, present=False)
             return [done_event] if updated is None else [update("services", updated), done_event]
 
         if not addresses_of(service):
@@ -118,8 +118,8 @@ class ServiceLoadBalancer(ControllerBase):
     def _next_free_address(self, allocated: Mapping[str, str]) -> str:
         """Return the next unallocated address, or "" if there is none. The pool's first and last addresses are never used."""
         for _ in range(self._pool.num_addresses - 2):
-            address = str(self._pool[self._next])
-            self._next = self._next + 1 if self._next + 2 < self._pool.num_addresses else 1
+            address = str(self._pool[self._next_address_index])
+            self._next_address_index = self._next_address_index + 1 if self._next_address_index + 2 < self._pool.num_addresses else 1
             if address not in allocated:
                 return address
         return ""

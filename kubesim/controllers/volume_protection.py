@@ -52,7 +52,7 @@ class ClaimProtectionController(ControllerBase):
         terminating = bool(claim["metadata"].get("deletionTimestamp"))
         if terminating and any(pod["spec"].get("nodeName") for pod in view.indexed("pods", "claim", key).values()):
             return DONE
-        updated = with_finalizer(claim, CLAIM_FINALIZER, not terminating)
+        updated = with_finalizer(claim, CLAIM_FINALIZER, present=not terminating)
         return DONE if updated is None else Result([update(CLAIMS, updated)])
 
 

@@ -51,7 +51,7 @@ class Branching:
             ForkError: The simulation is served over the network, has running spawned functions or operators, or is in the middle of an
                 event; or the result cannot be pickled.
         """
-        return self._run_branches([(function, seed)], 1, progress)[0]
+        return self._run_branches([(function, seed)], workers=1, progress=progress)[0]
 
     def branches(
         self,
@@ -74,7 +74,7 @@ class Branching:
 
         if workers is not None and (not isinstance(workers, Integral) or workers < 1):
             raise ValueError(f"workers is {workers!r}; expected 1 or more")
-        return self._run_branches(_pair_with_seeds(functions, seeds), workers or cpu_count(), None)
+        return self._run_branches(_pair_with_seeds(functions, seeds), workers or cpu_count(), progress=None)
 
     def _run_branches(
         self, pairs: list[tuple[Callable[[Self], Result], int | None]], workers: int, progress: Callable[[str], object] | None
@@ -82,7 +82,7 @@ class Branching:
         from kubesim.drive.child_process import in_children  # multiprocessing is slow to import
 
         for function, seed in pairs:
-            check_plain("the function of a branch", function)  # rejects async and generator functions
+            check_plain("the function of a branch", function)
             _check_seed(seed)
         obstacle = self._branch_obstacle() if hasattr(os, "fork") else "this system has no os.fork"
         if obstacle:
@@ -93,7 +93,7 @@ class Branching:
         if seed is not None:
             self._reseed(int(seed))
             random.seed(self._branch_kernel().seed)
-        return plain_result("the function of a branch", function(self))  # rejects a coroutine or generator as the result
+        return plain_result("the function of a branch", function(self))
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> NoReturn:
         name = type(self).__name__

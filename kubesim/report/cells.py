@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from kubesim.report.units import number
 
 # Matches a number with an optional unit, the dash of a missing value, or an empty cell.
-_FIGURE = re.compile(r"[-+−]?[\d,.]+( ?[%a-zA-Z]{1,3})?|–|")
+_NUMERIC_CELL = re.compile(r"[-+−]?[\d,.]+( ?[%a-zA-Z]{1,3})?|–|")
 
 
 class Cell(NamedTuple):
@@ -38,6 +38,6 @@ def _alignment(column: Sequence[Any]) -> str:
     texts = [cell_text(cell) for cell in column]
     if any(isinstance(cell, Cell) and cell.note for cell in column):
         return "noted"
-    if all(map(_FIGURE.fullmatch, texts)):
+    if all(map(_NUMERIC_CELL.fullmatch, texts)):
         return "figure"
     return "names" if max(map(len, texts)) <= 32 else "words"

@@ -29,7 +29,7 @@ class Lab:
         nodes: The number of nodes.
         faulty: Controllers that replace the built-in ones with the same names.
         seed: The random seed of the cluster.
-        has_all: Also run the cloud provider's controllers, and those whose output only external clients read.
+        runs_optional_controllers: Also run the cloud provider's controllers, and those whose output only external clients read.
         client: The class of the controller manager's API client.
     """
 
@@ -42,9 +42,11 @@ class Lab:
         has_all: bool = False,
         client: type[InterceptedLink] = InterceptedLink,
     ) -> None:
-        self._mode, self._has_all, self._client = mode, has_all, client
+        self._mode = mode
+        self._runs_optional_controllers = has_all
+        self._client_class = client
         self._faulty = {controller.name: controller for controller in faulty}
-        self.cluster = Cluster(nodes, seed, model=RecordedModel(seed), record=False, timeline_entries_max=0)
+        self.cluster = Cluster(nodes=nodes, seed=seed, model=RecordedModel(seed), record=False, timeline_entries_max=0)
         self._control_plane = cast(LocalControlPlane, self.cluster.parts)
         self.kernel, self.server, self.kubelets = self.cluster.kernel, self._control_plane.apiserver, self._control_plane.kubelets
         self.cluster.delete("StorageClass", STORAGE_CLASS)
@@ -68,8 +70,9 @@ class Lab:
     def restart_controllers(self) -> None:
         """Replace the controller manager by one with empty caches."""
         self.stop_controllers()
-        self.link = self._client(self._control_plane.link(CONTROLLER_MANAGER), self.cluster.supervisor.faults)
-        controllers = [self._faulty.get(each.name, each) for each in all_controllers(self._has_all, self._has_all)]
+        self.link = self._client_class(self._control_plane.link(CONTROLLER_MANAGER), self.cluster.supervisor.faults)
+        built_in = all_controllers(for_clients=self._runs_optional_controllers, for_cloud=self._runs_optional_controllers)
+        controllers = [self._faulty.get(each.name, each) for each in built_in]
         self.manager = self._control_plane.controllers = ControllerManager(self.kernel, self.link, controllers, mode=self._mode)
         self.manager.start()
 

@@ -22,7 +22,7 @@ from kubesim.types import Object
 
 ADMIT_AS = "kubesim.dev/admit-like"  # annotation on a new Pod: the Kind/name of the dumped workload whose mutations it gets
 # The annotations with which a namespace imposes a node selector on its Pods.
-NODE_SELECTORS = ("scheduler.alpha.kubernetes.io/node-selector", "openshift.io/node-selector")
+NODE_SELECTOR_ANNOTATIONS = ("scheduler.alpha.kubernetes.io/node-selector", "openshift.io/node-selector")
 INTERMEDIATE_OWNERS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}  # kinds that a Deployment or CronJob may own
 
 
@@ -78,7 +78,7 @@ class LearnedAdmission:
         changes = [owner.changes(owner.newest) for owner in owners if owner.object["kind"] != "DaemonSet"]
         spec = _common_additions(changes) if len(changes) > 1 else {}
         annotations = annotations_of(cluster.peek("namespaces", "", name) or NO_TEMPLATE)
-        terms = (term.partition("=") for key in NODE_SELECTORS for term in annotations.get(key, "").split(",") if "=" in term)
+        terms = (term.partition("=") for key in NODE_SELECTOR_ANNOTATIONS for term in annotations.get(key, "").split(",") if "=" in term)
         selector = {key.strip(): value.strip() for key, _, value in terms}
         # The annotation works only with an optional admission plugin, so ignore it if the newest Pod lacks the selector.
         if selector and (not owners or selector.items() <= owners[-1].newest["spec"].get("nodeSelector", {}).items()):
@@ -101,7 +101,7 @@ def _pod_being_replaced(owner: DumpedWorkload, new: Object, cluster: ClusterRead
     In a StatefulSet this is the Pod of the same name. Otherwise it is a Pod whose set of labels is now rarer than in the dump. The fallback
     is the newest Pod with the most common labels.
     """
-    fallback = owner.by_labels[0][-1]  # ``by_labels`` groups the Pods by label set: the largest group first, and each oldest first
+    fallback = owner.by_labels[0][-1]  # the largest group comes first, and the newest Pod of a group comes last
     if owner.object["kind"] == "StatefulSet":
         return next((pod for pod in owner.pods if name_of(pod) == name_of(new)), fallback)
     if len(owner.by_labels) > 1 and controller_of(new) == controller_of(owner.newest):

@@ -20,7 +20,7 @@ BATCH_BYTES = 1 << 16
 HEAD_BYTES = 4096
 FAILED_SPLITS_MAX = 64  # stop looking for batches after this many consecutive cuts that did not parse
 LOG_START, LOG_END = b"==== START logs for container ", b"==== END logs for container "
-_BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # rapidyaml reads these as strings
+_CAPITALISED_BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # rapidyaml reads these as strings
 _JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')
 _YAML_ITEMS = re.compile(rb"^items:\n(?=( *- ))", re.MULTILINE)
 _YAML_END = re.compile(rb"\n(?:[^ \n#-]|---)")
@@ -39,7 +39,8 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
     if not is_json:
         content = content.replace(b"***HIDDEN***", b"___HIDDEN___")  # unquoted, this mask of support bundles would be a YAML alias
     lines_before = 0
-    parts = _split(content, b"\n}\n{", 3) if is_json else _split(content, b"\n---\n", 1)  # one per top-level document
+    # Split the file into its top-level documents.
+    parts = _split(content, b"\n}\n{", offset=3) if is_json else _split(content, b"\n---\n", offset=1)
     for part in parts:
         rest = yield from (_json_batches(part) if is_json else _yaml_batches(part))
         try:
@@ -160,7 +161,7 @@ def _yaml_items(batch: bytes) -> Any:
             return None
         text = ryml.emit_json(tree)
         # Fall back to the general loader where rapidyaml's JSON is wrong: capitalised booleans, inf, nan, unescaped control characters.
-        is_faithful = not any(word in batch for word in _BOOLEANS) and '.inf"' not in text and '.nan"' not in text
+        is_faithful = not any(word in batch for word in _CAPITALISED_BOOLEANS) and '.inf"' not in text and '.nan"' not in text
         items = _json_or_none(text) if is_faithful else None
         return items or _parse_whole(batch, "")[0]
     except (ryml.ExceptionBasic, ValueError):

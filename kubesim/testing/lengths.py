@@ -1,5 +1,5 @@
-"""The base class of ``ClusterMachine`` and ``QuorumMachine``, the Hypothesis state machines that test a simulated Kubernetes or etcd
-cluster.
+"""The base class of the Hypothesis state machines that test a simulated Kubernetes cluster (``ClusterMachine``) or etcd cluster
+(``QuorumMachine``).
 
 It draws the number of steps at the start of each example, so that Hypothesis can shrink a failing example quickly. After the last step it
 ends all injected faults and checks that the system recovers.

@@ -1,6 +1,6 @@
 """Read the manifests that are given to a what-if command, and derive a sample Pod from each workload in them.
 
-``capacity`` then creates copies of that Pod in a simulated cluster, to count how many fit.
+The command ``capacity`` then creates copies of that Pod in a simulated cluster, to count how many fit.
 """
 
 from collections.abc import Sequence
@@ -77,7 +77,7 @@ def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})
     template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
     name = name or obj["metadata"]["generateName"]
-    # ENDLESS keeps the Pod running. ADMIT_AS gives it the changes that admission made to this workload's Pods in the cluster dump.
+    # ``ADMIT_AS`` gives the Pod the changes that admission made to this workload's Pods in the cluster dump.
     annotations = {**ENDLESS, ADMIT_AS: f"{obj['kind']}/{name}"}
     pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, annotations)
     pod = with_metadata(pod, name=name, namespace=namespace, ownerReferences=[PROBE_OWNER])

@@ -22,8 +22,8 @@ from kubesim.whatif.impact import ImpactTracker
 from kubesim.whatif.isolation import run_until_idle
 from kubesim.whatif.pods import workload_of
 
-LOSSES_MAX = 6  # node or zone failures to simulate, the hardest first; the others are predicted
-UNITS = {CPU: 1000, MEMORY: 4 << 30}  # in millicores and bytes; lacking this much headroom counts like one unschedulable Pod
+SIMULATED_FAILURES_MAX = 6  # node or zone failures to simulate, the hardest first; the others are predicted
+HEADROOM_UNITS = {CPU: 1000, MEMORY: 4 << 30}  # in millicores and bytes; lacking this much headroom counts like one unschedulable Pod
 EPSILON = 1e-9
 
 
@@ -58,14 +58,15 @@ class SpareCapacity:
         return Shortage(sum(deficit for deficit, _ in self._missing_headroom(forecast).values()), unplaceable_count)
 
     def simulated(self, cluster: Cluster) -> Shortage:
-        """Return the shortage of a cluster. The ``LOSSES_MAX`` hardest failures are simulated, and the others are predicted."""
+        """Return the shortage of a cluster. Only the hardest failures are simulated, and the others are predicted."""
         if not (self.headroom or self.survive):
             return Shortage()
         forecast = Forecast(cluster)
         losses = self.losses(forecast)
         counts = {name: len(_unplaceable_without(forecast, nodes)) for name, nodes in losses.items()}
         hardest = sorted(losses, key=lambda name: (-counts[name], -_requested_on(forecast, losses[name])[CPU]))
-        counts |= {name: cluster.branch(partial(_pending_without, nodes=losses[name])) for name in hardest[:LOSSES_MAX]}
+        for name in hardest[:SIMULATED_FAILURES_MAX]:
+            counts[name] = cluster.branch(partial(_pending_without, nodes=losses[name]))  # runs on a copy of the cluster
         return Shortage(sum(deficit for deficit, _ in self._missing_headroom(forecast).values()), sum(counts.values()))
 
     def unmet(self, cluster: Cluster) -> tuple[dict[str, str], dict[str, str]]:
@@ -95,7 +96,7 @@ class SpareCapacity:
         return {name: nodes for name, nodes in groups.items() if name}
 
     def _missing_headroom(self, forecast: Forecast) -> dict[str, tuple[float, str]]:
-        """Return (missing headroom in ``UNITS``, message) for each resource and set of taints.
+        """Return (missing headroom in ``HEADROOM_UNITS``, message) for each resource and set of taints.
 
         Nodes with different taints are checked separately, because they serve different Pods.
         """
@@ -110,7 +111,7 @@ class SpareCapacity:
             used = _requested_on(forecast, names)
             if not any(map(forecast.movable, names)):  # a drain would evict nothing from these nodes
                 continue
-            for resource, unit in UNITS.items():
+            for resource, unit in HEADROOM_UNITS.items():
                 total = sum(node_amounts(forecast.node(name)["status"]["allocatable"]).get(resource, 0) for name in names)
                 deficit = used[resource] - (1 - self.headroom) * total
                 if total and deficit > EPSILON * total:
@@ -137,7 +138,7 @@ def read_spare(cluster: Cluster, headroom: float | str, survive: str | None, has
 
 def _requested_on(forecast: Forecast, nodes: list[str]) -> Counter[str]:
     requests = [info.facts.requests.real for name in nodes for info in forecast.pods(name)]
-    return Counter({resource: sum(each.get(resource, 0) for each in requests) for resource in UNITS})
+    return Counter({resource: sum(each.get(resource, 0) for each in requests) for resource in HEADROOM_UNITS})
 
 
 def _unplaceable_without(forecast: Forecast, nodes: list[str]) -> Stuck:

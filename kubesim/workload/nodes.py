@@ -130,12 +130,12 @@ def entry_nodes(item: Item, before: int) -> list[Object]:
     return nodes
 
 
-def _group_nodes(item: Item, before: int) -> list[Object]:
+def _group_nodes(item: Item, preceding_count: int) -> list[Object]:
     """Return the Nodes of a group such as ``{count: 3, template: {metadata, spec, status}, prefix: "gpu-"}``."""
     group = check(item.object, GROUP, item.source, item.document, item.prefix.rstrip("."))
     template = Item(item.source, group.get("template", {}), item.document, f"{item.prefix}template.")
     prefix = group.get("prefix")
-    nodes = from_count(group["count"], _decoded(template), prefix or "node-", 1 if prefix else before + 1)
+    nodes = from_count(group["count"], _decoded(template), prefix or "node-", first=1 if prefix else preceding_count + 1)
     if nodes:
         _validated(template, nodes[0])
     return nodes

@@ -34,7 +34,7 @@ TYPES = {
     )
 }  # fmt: skip
 FUNCTION_NAMESPACES = ("optional", "strings", "math", "base64", "sets", "lists", "format", "ip", "jsonpatch")
-OBJECT, PATCH = "Object", "JSONPatch"  # the types that mutating policies may construct
+OBJECT_TYPE, JSON_PATCH_TYPE = "Object", "JSONPatch"  # the types that mutating policies may construct
 CONVERSIONS = frozenset(("bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "uint"))
 
 
@@ -208,7 +208,7 @@ class _Compiler:
         items = [(self.compile(item, names), is_optional) for item, is_optional in node.parts]
 
         def make(scope: Scope) -> list[Any]:
-            scope[""][0] += LIST_BASE
+            scope[""][0] += LIST_BASE  # the fixed cost of creating a list
             found: list[Any] = []
             for item, is_optional in items:
                 value = item(scope)
@@ -242,7 +242,7 @@ class _Compiler:
 
     def _struct(self, node: Node, names: frozenset[str]) -> Closure:
         name, initializers = node.parts
-        if name != PATCH and name.partition(".")[0] != OBJECT:
+        if name != JSON_PATCH_TYPE and name.partition(".")[0] != OBJECT_TYPE:
             raise CompileError(self._source, node.position, f"undeclared reference to '{name}' (in container '')")
         fields = [(field, self.compile(value, names), is_optional) for field, value, is_optional, _ in initializers]
 
@@ -374,6 +374,7 @@ def _logical_operator(short_circuit_value: bool, operands: Sequence[Closure]) ->
 
     An operand equal to ``short_circuit_value`` determines the result, even if another operand fails.
     """
+
     def evaluate_operands(scope: Scope) -> bool:
         error: CelError | None = None
         for part in operands:
@@ -392,7 +393,7 @@ def _logical_operator(short_circuit_value: bool, operands: Sequence[Closure]) ->
     return evaluate_operands
 
 
-def _optional_fallback(is_optional: bool, first: Closure, second: Closure) -> Closure:
+def _optional_fallback(returns_optional: bool, first: Closure, second: Closure) -> Closure:
     """``or`` and ``orValue``: the second operand is evaluated only if the first is empty."""
 
     def choose(scope: Scope) -> Any:
@@ -401,6 +402,6 @@ def _optional_fallback(is_optional: bool, first: Closure, second: Closure) -> Cl
             raise CelError("no such overload")
         if not found.values:
             return second(scope)
-        return found if is_optional else found.values[0]
+        return found if returns_optional else found.values[0]
 
     return choose

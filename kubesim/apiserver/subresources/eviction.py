@@ -29,8 +29,8 @@ from kubesim.types import Object
 
 BUDGETS = "poddisruptionbudgets.policy"
 DISRUPTED_PODS_MAX = 2_000
-BEING_PROCESSED = "The disruption budget {} is still being processed by the server."
-REFUSED = "Cannot evict pod as it would violate the pod's disruption budget."
+BEING_PROCESSED_MESSAGE = "The disruption budget {} is still being processed by the server."
+VIOLATION_MESSAGE = "Cannot evict pod as it would violate the pod's disruption budget."
 
 
 def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
@@ -68,7 +68,7 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
             if error.code != 409:
                 raise
             if waived_budget:
-                raise _too_many_requests(BEING_PROCESSED.format(waived_budget), retry_seconds=10) from None
+                raise _too_many_requests(BEING_PROCESSED_MESSAGE.format(waived_budget), retry_seconds=10) from None
     raise conflict(resource.name, request.name, MODIFIED)
 
 
@@ -121,7 +121,7 @@ def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool)
         return ""
     for _ in range(TRIES_MAX):
         page = yield ("range", *budgets.range(request.namespace), 0, 0)  # at the current revision, without a limit
-        matching = [record for record in page.kvs if _covers(record.value, pod)]
+        matching = [record for record in page.kvs if _selects_pod(record.value, pod)]
         if not matching:
             return ""
         if len(matching) > 1:
@@ -138,7 +138,7 @@ def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool)
     raise _too_many_requests("the disruption budget keeps changing")
 
 
-def _covers(budget: Object, pod: Object) -> bool:
+def _selects_pod(budget: Object, pod: Object) -> bool:
     selector = selectors.from_object((budget.get("spec") or {}).get("selector"))
     return selector.matches(labels_of(pod))
 
@@ -157,7 +157,7 @@ def _decremented(budget: Object, pod: Object, now: str) -> Object:
     """The budget with one disruption fewer, and the Pod in ``disruptedPods``. Raises 429 with upstream's cause."""
     name, status = budget["metadata"]["name"], budget.get("status") or {}
     if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
-        raise _too_many_requests(BEING_PROCESSED.format(name), retry_seconds=10)
+        raise _too_many_requests(BEING_PROCESSED_MESSAGE.format(name), retry_seconds=10)
     allowed, disrupted = status.get("disruptionsAllowed", 0), status.get("disruptedPods") or {}
     if allowed < 0 or len(disrupted) > DISRUPTED_PODS_MAX:
         raise _too_many_requests(f"The disruption budget {name} does not allow evicting pods currently")
@@ -178,4 +178,4 @@ def _too_many_requests(why: str, retry_seconds: int = 0) -> ApiError:
     details: Object = {"causes": [{"reason": "DisruptionBudget", "message": why}]}
     if retry_seconds:
         details["retryAfterSeconds"] = retry_seconds
-    return ApiError(429, "TooManyRequests", REFUSED, details)
+    return ApiError(429, "TooManyRequests", VIOLATION_MESSAGE, details)

@@ -12,11 +12,11 @@ from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.records import Node
 
 
-def make_precheck(state: State, destinations: Search, everywhere: Search) -> RemovalPrecheck | None:
+def make_precheck(state: State, destinations: Search, competitor_destinations: Search) -> RemovalPrecheck | None:
     """Return the precheck for the current state, or None if the scheduler's configuration does not enforce all resource requests.
 
-    ``destinations`` lists the nodes that may take the Pods of a removed node. ``everywhere`` lists those that may take the competing Pods:
-    pending Pods, and the Pods of nodes that are already being removed.
+    Both ``Search`` arguments are ordered lists of nodes. ``destinations`` may take the Pods of a removed node. ``competitor_destinations``
+    may take the Pods that compete with them: pending Pods, and the Pods of nodes that are already being removed.
     """
     view = state.view  # the autoscaler's model of the cluster
     competing_pods = state.placeable_pending_pods()
@@ -24,16 +24,19 @@ def make_precheck(state: State, destinations: Search, everywhere: Search) -> Rem
         return None
     competing_pods += state.displaced_pods()
     has_pod_affinity = bool(view.table.index_of_pods.counts_by_term)  # whether Pod affinity or anti-affinity terms are in use
-    # ``soft_taints`` are PreferNoSchedule taints. A simple Pod has only the constraints that the module docstring lists.
-    # ``plain_mask`` returns None for a Pod that has other constraints, or that another Pod's anti-affinity selects.
+    # ``soft_taints`` are PreferNoSchedule taints. ``plain_mask`` returns None unless only resources, node selectors,
+    # node affinity and taints decide where a Pod fits. For example, another Pod's anti-affinity may select it.
     can_be_exact = not state.soft_taints and all(
         pod.is_simple and (not has_pod_affinity or view.filters.plain_mask(pod)) for pod in competing_pods
     )
 
-    def is_plain(node: Node) -> bool:
+    def can_be_exact_for_node(node: Node) -> bool:
         """Return whether the precheck can be exact for the Pods that would have to leave this node."""
         return all(map(view.filters.plain_mask, node.movable.values()))
 
     sorted_competing_pods = sorted(competing_pods, key=attrgetter("order")) if can_be_exact else None
-    node_test = is_plain if has_pod_affinity else None
-    return RemovalPrecheck(view, destinations, everywhere, sorted_competing_pods, state.choices(), state.keeps_spot_nodes, node_test)
+    node_test = can_be_exact_for_node if has_pod_affinity else None
+    replacement_nodes = state.choices()
+    return RemovalPrecheck(
+        view, destinations, competitor_destinations, sorted_competing_pods, replacement_nodes, state.keeps_spot_nodes, node_test
+    )

@@ -14,7 +14,7 @@ from kubesim.api.zones import Zone, instant, local, zone
 from kubesim.kernel.time import SECOND, parse_time
 
 MINUTE_SECONDS, HOUR_SECONDS, DAY_SECONDS = 60, 3600, 86400
-YEARS_MAX = 5
+SEARCH_YEARS_MAX = 5
 CACHE_SIZE = 8192  # a sync repeats the same few queries, and many CronJobs share a schedule
 MISSED_MANY = 100  # more missed runs than this cause a TooManyMissedTimes warning
 
@@ -35,7 +35,7 @@ def next_time(schedule: Schedule, after: int, time_zone: Zone) -> int | None:
     if not (schedule.minutes and schedule.hours):  # a field written as "," matches nothing
         return None
     time = after + 1
-    year_max = local(time, time_zone).year + YEARS_MAX
+    year_max = local(time, time_zone).year + SEARCH_YEARS_MAX
     is_aligned = False  # whether ``time`` was advanced already, and so lies on a whole minute or hour
     while True:
         now = local(time, time_zone)
@@ -82,11 +82,11 @@ def _next_midnight(midnight: int, time_zone: Zone) -> int:
     today = local(midnight, time_zone)
     time = midnight + DAY_SECONDS
     next_day = local(time, time_zone)
-    if next_day.hour and next_day.hour <= 12:
+    if next_day.hour and next_day.hour <= 12:  # the day was shorter than 24 hours, so ``time`` is past midnight
         time -= next_day.hour * HOUR_SECONDS
         if local(time, time_zone).day == today.day:
             time += HOUR_SECONDS
-    elif next_day.hour > 12:
+    elif next_day.hour > 12:  # the day was longer, so ``time`` is before midnight
         time += (24 - next_day.hour) * HOUR_SECONDS
     return time
 

@@ -12,7 +12,7 @@ from kubesim.controllers.revision_history import POD_LABEL
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
-POD_STATE_CACHE_SIZE = 16_384  # size of the cache of parsed Pods
+POD_STATE_CACHE_SIZE = 16_384
 ORDINAL_DIGITS_MAX = 10
 ENDED = ("Failed", "Succeeded")
 NAME_LABEL, INDEX_LABEL = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"

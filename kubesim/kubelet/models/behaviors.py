@@ -27,14 +27,14 @@ from kubesim.kubelet.models.contract import ContainerBehaviour
 from kubesim.kubelet.models.settings import SETTINGS, apply_setting
 from kubesim.types import Object
 
-FIELDS = {re.sub("-(.)", lambda match: match[1].upper(), setting): setting for setting in SETTINGS}  # "runFor" -> "run-for"
-# The CRD. In its schema, TEXTS is a list of strings, and TEXT_BY_TEXT is a map from string to string.
+SETTING_BY_FIELD = {re.sub("-(.)", lambda match: match[1].upper(), setting): setting for setting in SETTINGS}  # "runFor" -> "run-for"
+# The CRD and its schema.
 SELECTOR = mapping(namespaces=TEXTS, matchLabels=TEXT_BY_TEXT, matchExpressions=listing(LABEL_REQUIREMENT))
 DEFINITION = definition(
     "Behavior",
     "kubesim.dev",
     "v1alpha1",
-    {"spec": mapping(selector=SELECTOR, containers=TEXTS, **dict.fromkeys(FIELDS, INT_OR_TEXT))},
+    {"spec": mapping(selector=SELECTOR, containers=TEXTS, **dict.fromkeys(SETTING_BY_FIELD, INT_OR_TEXT))},
     namespaced=False,
 )
 RESOURCE: str = DEFINITION["metadata"]["name"]
@@ -43,9 +43,9 @@ RESOURCE: str = DEFINITION["metadata"]["name"]
 def check(behavior: Object) -> Iterator[tuple[str, str]]:
     """Yield (field path, message) for each setting with an invalid value. The CRD's schema cannot detect these."""
     for field, value in (behavior.get("spec") or {}).items():
-        if field in FIELDS:
+        if field in SETTING_BY_FIELD:
             try:
-                apply_setting(ContainerBehaviour(), FIELDS[field], str(value))
+                apply_setting(ContainerBehaviour(), SETTING_BY_FIELD[field], str(value))
             except ValueError as error:
                 yield f"spec.{field}", f'Invalid value: "{value}": {error}'
 
@@ -66,7 +66,7 @@ def _rule_of(behavior: Object) -> _Rule:
     spec = behavior.get("spec") or {}
     selector = spec.get("selector") or {}
     suffixes = [f".{name}" for name in spec.get("containers") or ()] or [""]  # an annotation without a suffix applies to all containers
-    values_by_annotation = {f"{PREFIX}{FIELDS[field]}": str(value) for field, value in spec.items() if field in FIELDS}
+    values_by_annotation = {f"{PREFIX}{SETTING_BY_FIELD[field]}": str(value) for field, value in spec.items() if field in SETTING_BY_FIELD}
     labels = {key: selector[key] for key in ("matchLabels", "matchExpressions") if key in selector}
     return _Rule(
         from_object(labels),

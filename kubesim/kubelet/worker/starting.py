@@ -33,18 +33,18 @@ CONFIG_RETRY_NS = 10 * SECOND  # the retry interval after CreateContainerConfigE
 
 def sync_pod(worker: PodContext, call: Call) -> None:
     """Create the sandbox if needed, then start the containers whose indexes the call lists."""
-    _, needs_sandbox, due = call
+    _, needs_sandbox, indexes = call
     worker.sync_id += 1
     node = worker.node
     now_ns = node.kernel.now_ns
     if not needs_sandbox:
-        _start_from(worker, None, due, 0, now_ns, [])
+        _start_from(worker, ip=None, indexes=indexes, position=0, time_ns=now_ns, results=[])
         return
     ip, error, duration_ns = node.runtime.run_pod_sandbox(worker.uid, worker.state.parsed.host_network)
     if error:
         node.kernel.after(duration_ns, _sandbox_failed, worker, worker.sync_id, error)
     else:
-        _start_from(worker, ip, due, 0, now_ns + duration_ns, [])
+        _start_from(worker, ip, indexes, position=0, time_ns=now_ns + duration_ns, results=[])
 
 
 def _sandbox_failed(worker: PodContext, sync_id: int, error: str) -> None:
@@ -52,20 +52,22 @@ def _sandbox_failed(worker: PodContext, sync_id: int, error: str) -> None:
         worker.handle((SYNC, True, None, (), error))
 
 
-def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], position: int, time_ns: int, results: list[StartResult]) -> None:
-    """Start the containers whose indexes are ``due[position:]``, the first at ``time_ns``.
+def _start_from(
+    worker: PodContext, ip: str | None, indexes: tuple[int, ...], position: int, time_ns: int, results: list[StartResult]
+) -> None:
+    """Start the containers ``indexes[position:]``, the first at ``time_ns``.
 
     The steps are computed in advance, and reported in one event at their end. An image pull cannot be computed in advance, because it
     queues behind other pulls. So the function sets a timer for the start of the pull, and continues from there.
     """
     node, containers = worker.node, worker.state.parsed.containers
     now_ns = node.kernel.now_ns
-    while position < len(due):
-        container = containers[due[position]]
+    while position < len(indexes):
+        container = containers[indexes[position]]
         image = container.image
         index = container.index
         if container.env_refs and not node.kubelets.caches_synced(container.env_refs):
-            schedule_resume = partial(node.kernel.at, time_ns, _resume, worker, worker.sync_id, ip, due, position, results)
+            schedule_resume = partial(node.kernel.at, time_ns, _resume, worker, worker.sync_id, ip, indexes, position, results)
             node.kubelets.factory.when_synced(schedule_resume)
             return
         has_image = node.images.has_image(image, time_ns)
@@ -76,7 +78,7 @@ def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], positi
             continue
         if not has_image or container.pull_policy == "Always":
             if time_ns > now_ns:
-                node.kernel.at(time_ns, _resume, worker, worker.sync_id, ip, due, position, results)
+                node.kernel.at(time_ns, _resume, worker, worker.sync_id, ip, indexes, position, results)
                 return
             worker.record("Normal", "Pulling", f'Pulling image "{image}"', index)
             error, size_bytes, waited_ns, duration_ns = node.pull(image)
@@ -101,7 +103,7 @@ def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], positi
     node.kernel.at(time_ns, _finish, worker, worker.sync_id, ip, results)
 
 
-def _resume(worker: PodContext, sync_id: int, ip: str | None, due: tuple[int, ...], position: int, results: list[StartResult]) -> None:
+def _resume(worker: PodContext, sync_id: int, ip: str | None, indexes: tuple[int, ...], position: int, results: list[StartResult]) -> None:
     """Report the results so far, and continue starting containers at ``position``."""
     if sync_id == worker.sync_id and worker.node.alive:
         if results:
@@ -110,7 +112,7 @@ def _resume(worker: PodContext, sync_id: int, ip: str | None, due: tuple[int, ..
             if sync_id != worker.sync_id:
                 return
             ip = None
-        _start_from(worker, ip, due, position, worker.node.kernel.now_ns, [])
+        _start_from(worker, ip, indexes, position, worker.node.kernel.now_ns, [])
 
 
 def _finish(worker: PodContext, sync_id: int, ip: str | None, results: list[StartResult]) -> None:

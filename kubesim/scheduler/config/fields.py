@@ -14,27 +14,27 @@ POINTS = (
     "preEnqueue", "queueSort", "preFilter", "filter", "postFilter", "preScore", "score", "reserve", "permit", "preBind", "bind", "postBind",
 )  # fmt: skip
 _TYPE_META = {"apiVersion": str, "kind": str}
-_WEIGHTED = [{"name": str, "weight": int}]
-_CURVE = [{"utilization": int, "score": int}]  # the type of upstream's field "shape", which is unrelated to the shapes of this module
+_NAME_WEIGHT_LIST = [{"name": str, "weight": int}]
+_SCORE_CURVE = [{"utilization": int, "score": int}]  # the type of upstream's field "shape", which is unrelated to the shapes of this module
 # The shape of the ``args`` of each built-in plugin that has arguments.
 ARGUMENTS: dict[str, dict[str, Any]] = {
     "DefaultPreemption": {"minCandidateNodesPercentage": int, "minCandidateNodesAbsolute": int},
     "DynamicResources": {"filterTimeout": str, "bindingTimeout": str},
     "InterPodAffinity": {"hardPodAffinityWeight": int, "ignorePreferredTermsOfExistingPods": bool},
     "NodeAffinity": {"addedAffinity": "io.k8s.api.core.v1.NodeAffinity"},
-    "NodeResourcesBalancedAllocation": {"resources": _WEIGHTED},
+    "NodeResourcesBalancedAllocation": {"resources": _NAME_WEIGHT_LIST},
     "NodeResourcesFit": {
         "ignoredResources": [str],
         "ignoredResourceGroups": [str],
-        "scoringStrategy": {"type": str, "resources": _WEIGHTED, "requestedToCapacityRatio": {"shape": _CURVE}},
+        "scoringStrategy": {"type": str, "resources": _NAME_WEIGHT_LIST, "requestedToCapacityRatio": {"shape": _SCORE_CURVE}},
     },
     "PodTopologySpread": {"defaultConstraints": ["io.k8s.api.core.v1.TopologySpreadConstraint"], "defaultingType": str},
-    "VolumeBinding": {"bindTimeoutSeconds": int, "shape": _CURVE},
+    "VolumeBinding": {"bindTimeoutSeconds": int, "shape": _SCORE_CURVE},
 }
 _PROFILE = {
     "schedulerName": str,
     "percentageOfNodesToScore": int,
-    "plugins": {point: {"enabled": _WEIGHTED, "disabled": _WEIGHTED} for point in (*POINTS, "multiPoint")},
+    "plugins": {point: {"enabled": _NAME_WEIGHT_LIST, "disabled": _NAME_WEIGHT_LIST} for point in (*POINTS, "multiPoint")},
     "pluginConfig": [{"name": str, "args": Mapping}],
 }
 _EXTENDER = {
@@ -56,7 +56,7 @@ CONFIGURATION = {
     "profiles": [_PROFILE],
     "extenders": [_EXTENDER],
 }
-_EXPECTED = {str: "a string", int: "an integer", int | float: "a number", bool: "true or false", Mapping: "a mapping", list: "a list"}
+_TYPE_NAMES = {str: "a string", int: "an integer", int | float: "a number", bool: "true or false", Mapping: "a mapping", list: "a list"}
 
 
 def argument_field_errors(plugin: str, arguments: Any, path: str) -> list[str]:
@@ -73,7 +73,7 @@ def field_errors(value: Any, shape: Any, path: str = "") -> Iterator[str]:
         expected_type = list
     # A bool is an int in Python, but must not pass as one.
     if not isinstance(value, expected_type) or isinstance(value, bool) != (expected_type is bool):
-        yield f"{path}: Invalid value: {field.show(value)}: expected {_EXPECTED[expected_type]}"
+        yield f"{path}: Invalid value: {field.show(value)}: expected {_TYPE_NAMES[expected_type]}"
     elif isinstance(shape, str):
         for problem in schema.check(value, shape):
             yield _unknown_field_error(f"{path}.{problem.path}") if problem.kind == "unknown" else f"{path}.{problem}"

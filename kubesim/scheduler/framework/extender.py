@@ -49,7 +49,7 @@ class Extender:
     preempt_verb: str = ""
     weight: int = 1
     timeout_ns: int = TIMEOUT_NS
-    knows_nodes: bool = False  # nodeCacheCapable: requests carry node names instead of whole Node objects
+    knows_nodes: bool = False  # requests carry node names instead of whole Node objects
     is_ignorable: bool = False
     resources: tuple[str, ...] = ()  # managedResources: it is called only for Pods that request one of these
 

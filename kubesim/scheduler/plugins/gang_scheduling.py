@@ -4,6 +4,9 @@ A Pod stays out of the queue until its PodGroup and ``minCount`` of its Pods exi
 (gang_cycle.py), and each waits at Permit until enough have a node. The plugin is alpha in v1.36, so it runs only in a profile that enables
 it.
 
+``handle.gangs`` tracks the members of each PodGroup. ``pod.facts.group`` is the name of a Pod's PodGroup, from its parsed spec.
+A ``row`` is a node's index in the scheduler's node table.
+
 Upstream: plugins/gangscheduling/gangscheduling.go.
 """
 
@@ -27,7 +30,7 @@ class GangScheduling(Plugin):
     gated_by = "schedulingGroup"  # PreEnqueue is skipped for Pods without this spec field
 
     def concerns(self, pod: PodInfo) -> bool:
-        return bool(pod.facts.group)  # ``facts`` is the parsed Pod spec, and ``group`` the name of its PodGroup
+        return bool(pod.facts.group)
 
     def min_count(self, pod: PodInfo) -> int | None:
         """Return the ``minCount`` of the Pod's group: 0 if the group has no gang policy, and None if it does not exist."""

@@ -4,8 +4,8 @@ Normally the compiled code in ``_core/scheduler/resources`` computes both. The m
 to explain why a node was rejected or chosen. A row is a node's index in the node table, and a column is a resource. Arrays with the suffix
 ``_N`` are indexed by row, and those with ``_NR`` by row and column.
 
-``pod.facts`` is the parsed Pod spec. Its *real* requests are the specified ones, and the filter uses them. The score uses the *nominal*
-requests, in which a missing cpu or memory request has upstream's non-zero default.
+``pod.facts`` is the parsed Pod spec. Its *real* requests are the specified ones, and the filter uses them. The score uses upstream's
+*non-zero* requests, in which a missing cpu or memory request has a default.
 
 Upstream: plugins/noderesources/fit.go, least_allocated.go, most_allocated.go, requested_to_capacity_ratio.go.
 """

@@ -44,13 +44,14 @@ from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
 ATTACHMENT_DELETE = ClusterEvent("volumeattachments", "Delete")
 NO_LIMIT = 2**62
-REJECTION = Rejection(UNSCHEDULABLE, ("node(s) exceed max volume count",))
+LIMIT_EXCEEDED = Rejection(UNSCHEDULABLE, ("node(s) exceed max volume count",))
 
 
 class NodeVolumeLimits(Plugin):
     """Rejects nodes where the Pod's volumes would exceed a driver's limit. The filter's state is the Pod.
 
-    Reason code 1 means that a limit is exceeded, and ``1 + n`` that the Pod's n-th claim does not exist.
+    The filter returns a reason code for each node: 0 if it passes, 1 if a limit is exceeded, and ``1 + n`` if the Pod's n-th claim does
+    not exist.
     """
 
     name = "NodeVolumeLimits"
@@ -146,7 +147,7 @@ class NodeVolumeLimits(Plugin):
 
     def rejection(self, state: PodInfo, code: int) -> Rejection:
         if code == 1:
-            return REJECTION
+            return LIMIT_EXCEEDED
         name = claim_uses(state)[code - 2].name
         return Rejection(UNRESOLVABLE, (f"looking up PVC {state.namespace}/{name}: {not_found('persistentvolumeclaim', name)}",))
 

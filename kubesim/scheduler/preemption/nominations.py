@@ -26,7 +26,7 @@ from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-PRIORITIES_MAX = 16  # the most priorities whose ``NominatedUsage`` is cached
+CACHED_PRIORITIES_MAX = 16
 
 
 class NominatedUsage(NamedTuple):
@@ -102,21 +102,23 @@ class Nominations:
         self._drop_stale()
         usage = self._usage_by_priority.get(priority) or self._new_usage(priority)
         own_nomination = [other for other in self.nominator.on(node_name) if other.uid == pod.uid and other.facts.priority >= priority]
-        self._add(usage, own_nomination, node_name, -1)
+        self._add(usage, own_nomination, node_name, sign=-1)
         try:
             yield usage
         finally:
-            self._add(usage, own_nomination, node_name, 1)
+            self._add(usage, own_nomination, node_name, sign=1)
 
     def _new_usage(self, priority: int) -> NominatedUsage:
         table = self._table
         if self._on_change not in self.nominator.listeners:
             self.nominator.listeners.append(self._on_change)
-        used_NR, nominal_N2, count_N = map(np.zeros_like, (table.used_NR, table.nominal_used_N2, table.pod_count_N))
-        usage = NominatedUsage(Rows(table.allocatable_NR, used_NR, nominal_N2, count_N, table.pod_count_max_N, table.alive_N), count_N)
+        used_NR = np.zeros_like(table.used_NR)  # by row and resource
+        scored_N2 = np.zeros_like(table.nominal_used_N2)  # by row: the cpu and memory requests that scoring uses
+        count_N = np.zeros_like(table.pod_count_N)
+        usage = NominatedUsage(Rows(table.allocatable_NR, used_NR, scored_N2, count_N, table.pod_count_max_N, table.alive_N), count_N)
         for name in self.nominator.nodes():
-            self._add(usage, [pod for pod in self.nominator.on(name) if pod.facts.priority >= priority], name, 1)
-        make_room(self._usage_by_priority, PRIORITIES_MAX)
+            self._add(usage, [pod for pod in self.nominator.on(name) if pod.facts.priority >= priority], name, sign=1)
+        make_room(self._usage_by_priority, CACHED_PRIORITIES_MAX)
         self._usage_by_priority[priority] = usage
         return usage
 
@@ -126,7 +128,7 @@ class Nominations:
         self._drop_stale()
         for priority, usage in self._usage_by_priority.items():
             if pod.facts.priority >= priority:
-                self._add(usage, [pod], node_name, 1 if pod.uid in self.nominator else -1)
+                self._add(usage, [pod], node_name, sign=1 if pod.uid in self.nominator else -1)
 
     def _drop_stale(self) -> None:
         """Clear the cached usage if a node was added, removed or relabelled, or if the table's arrays have grown."""

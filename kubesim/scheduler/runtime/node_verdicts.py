@@ -4,8 +4,8 @@ These results depend only on a Pod's *node rules*: its tolerations, ``nodeSelect
 Only changed nodes are evaluated again, and adding or removing a node costs no pass over all of them. ``Placer.check`` verifies the cached
 results against the plugins.
 
-A row is a node's index in the node table. Arrays with the suffix ``_N`` have one entry per row, up to the table's capacity. A node is
-*open* if it passes these filters, and *closed* otherwise. Its *verdict* is an integer that encodes this, and the reason.
+A row is a node's index in the node table. Arrays with the suffix ``_N`` have one entry per row, up to the table's capacity. A node's
+*verdict* is an integer that encodes whether it passes these filters, and if not, why.
 """
 
 from collections import Counter
@@ -29,8 +29,8 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 NODE_RULE_PLUGINS = (NodeUnschedulable, TaintToleration, NodeAffinity)  # exact types: a subclass may override any method
 CACHED_RULE_SETS_MAX = 256
 CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than evaluating row by row
-# A row's verdict is OPEN, NO_NODE, or CODES_PER_FILTER * (the index of the first filter that rejects it) + that filter's reason code.
-OPEN = 0
+# A row's verdict is PASSED, NO_NODE, or CODES_PER_FILTER * (the index of the first filter that rejects it) + that filter's reason code.
+PASSED = 0
 NO_NODE = -1  # the row has no Node, or PreFilter rejected the Pod
 CODES_PER_FILTER = 256
 
@@ -44,7 +44,7 @@ class _RawScores:
         self._raw_N[: table.row_count] = plugin.score(state, None)
         self.nonzero_count = int(np.count_nonzero(self._raw_N))
         # The step of the compiled scheduling cycle that normalizes these scores by their maximum and adds them to the totals.
-        self.step = Score(self._raw_N, -weight if plugin.normalization is Normalization.REVERSED else weight, True)
+        self.step = Score(self._raw_N, -weight if plugin.normalization is Normalization.REVERSED else weight, by_maximum=True)
 
     def update(self, row: int) -> None:
         old, new = self._raw_N.item(row), self._plugin.score_row(self._state, row)
@@ -58,7 +58,7 @@ class NodeVerdicts(Mask):
 
     Attributes:
         open_N: The nodes that all of the filters allow.
-        closed_count: The number of nodes that a filter rejects.
+        rejected_count: The number of nodes that a filter rejects.
         position: How far the table's log of changed nodes has been read.
     """
 
@@ -86,11 +86,11 @@ class NodeVerdicts(Mask):
             old, new = self._verdicts[row], self._evaluate(row)
             if old != new:
                 self._verdicts[row] = new
-                self.open_N[row] = new == OPEN
-                self._closed_N[row] = new != OPEN
+                self.open_N[row] = new == PASSED
+                self._rejected_N[row] = new != PASSED
                 self._counts[old] -= 1
                 self._counts[new] += 1
-                self.closed_count += (new > OPEN) - (old > OPEN)
+                self.rejected_count += (new > PASSED) - (old > PASSED)
 
     def _evaluate(self, row: int) -> int:
         if self._table.nodes[row] is None or self._failed_pre_filter:
@@ -98,35 +98,35 @@ class NodeVerdicts(Mask):
         for index, (plugin, state) in enumerate(self._filters):
             if code := plugin.filter_row(state, row):
                 return CODES_PER_FILTER * index + code
-        return OPEN
+        return PASSED
 
     def _evaluate_all(self) -> None:
         table = self._table
-        verdict_N = np.where(table.alive_N & (not self._failed_pre_filter), OPEN, NO_NODE)
+        verdict_N = np.where(table.alive_N & (not self._failed_pre_filter), PASSED, NO_NODE)
         in_use = verdict_N[: table.row_count]
         for index, (plugin, state) in enumerate(self._filters):
             code_N = plugin.filter(state, None)  # a reason code per row; 0 for the rows that pass
             if code_N.any():
-                np.copyto(in_use, CODES_PER_FILTER * index + code_N, where=(in_use == OPEN) & (code_N != 0))
+                np.copyto(in_use, CODES_PER_FILTER * index + code_N, where=(in_use == PASSED) & (code_N != 0))
         self._verdicts: list[int] = verdict_N.tolist()
-        self.open_N: Bools = verdict_N == OPEN
-        self._closed_N = ~self.open_N
-        closed = verdict_N[verdict_N > OPEN].tolist()
-        self._counts = Counter(closed)  # verdict -> the number of rows
-        self.closed_count = len(closed)
-        self._reject = Reject(self._closed_N)
+        self.open_N: Bools = verdict_N == PASSED
+        self._rejected_N = ~self.open_N
+        rejecting_verdicts = verdict_N[verdict_N > PASSED].tolist()
+        self._counts = Counter(rejecting_verdicts)  # verdict -> the number of rows
+        self.rejected_count = len(rejecting_verdicts)
+        self._reject = Reject(self._rejected_N)
         self._scores = [_RawScores(*each, table) for each in self._scoring]
         self.bind(self.open_N)  # compiled code reads this array through the base class ``Mask``
 
     def steps(self) -> tuple[tuple[Step, ...], tuple[Step, ...]]:
         """Return (filter steps, score steps) for the compiled cycle, without the steps that would have no effect."""
-        filters = (self._reject,) if self.closed_count else ()
+        filters = (self._reject,) if self.rejected_count else ()
         return filters, tuple(each.step for each in self._scores if each.nonzero_count)
 
     def rejections(self) -> Iterator[tuple[str, Rejection, int]]:
         """Yield (plugin name, rejection, number of nodes) for each distinct rejection."""
         for verdict, count in self._counts.items():
-            if count and verdict > OPEN:
+            if count and verdict > PASSED:
                 plugin, state = self._filters[verdict // CODES_PER_FILTER]
                 yield plugin.name, plugin.rejection(state, verdict % CODES_PER_FILTER), count
 

@@ -33,7 +33,7 @@ class LabelledRows(Protocol):
         """The row of a node, or -1."""
 
     def label_column(self, key: str) -> Any:
-        """The ``LabelColumn`` of a key."""
+        """The values of one label on all nodes, as a ``LabelColumn``."""
 
 
 class Requirement(NamedTuple):
@@ -85,7 +85,7 @@ def compile_term(term: Mapping[str, Any]) -> Term:
     """Parse a NodeSelectorTerm."""
     return (
         *[Requirement(e["key"], e["operator"], tuple(e.get("values") or ())) for e in term.get("matchExpressions") or ()],
-        *[Requirement(f["key"], f["operator"], tuple(f.get("values") or ()), True) for f in term.get("matchFields") or ()],
+        *[Requirement(f["key"], f["operator"], tuple(f.get("values") or ()), is_field=True) for f in term.get("matchFields") or ()],
     )
 
 
@@ -106,7 +106,14 @@ def term_matches(term: Term, labels: Mapping[str, str], name: str) -> bool:
 
 def requirements_match(requirements: Term, labels: Mapping[str, str], name: str) -> bool:
     """Return whether all requirements match one node; an empty list matches."""
-    return all(r.matches((name if r.key == NAME_FIELD else None) if r.is_field else labels.get(r.key)) for r in requirements)
+    for requirement in requirements:
+        if requirement.is_field:
+            value = name if requirement.key == NAME_FIELD else None
+        else:
+            value = labels.get(requirement.key)
+        if not requirement.matches(value):
+            return False
+    return True
 
 
 def term_matches_rows(term: Term, table: LabelledRows, rows: RowsOrAll) -> Bools:

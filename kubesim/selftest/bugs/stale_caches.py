@@ -1,8 +1,7 @@
 """Scenarios for ``kubesim scenarios`` that reproduce bugs caused by stale informer caches.
 
 Before Kubernetes v1.36, a controller could act before its cache showed its own writes. Since then it waits for them. Each scenario runs on
-a ``Lab``, a small test cluster, and returns the violations that it observed. ``lab.hold`` stalls the controllers' watch of a resource, and
-``lab.active_pods`` lists the active Pods. ``lab.run`` takes seconds of virtual time.
+a ``Lab``, a small test cluster, and returns the violations that it observed. ``lab.run`` takes seconds of virtual time.
 
 A scenario must find a violation if ``faulty`` is true, and none otherwise. The arguments of ``@scenario`` are an id (usually a Kubernetes
 issue), a title, the invariant that the bug violates, and the cause: "pre-1.36" (older Kubernetes) or "design" (upstream still behaves so).

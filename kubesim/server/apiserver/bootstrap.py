@@ -36,12 +36,12 @@ FRONT_PROXY_SETTINGS = {
 }
 
 
-def config_map_requests(client_authority: str, proxy_authority: str, today: str) -> Iterator[Request]:
+def config_map_requests(client_ca: str, proxy_ca: str, today: str) -> Iterator[Request]:
     """Yield requests that create the ConfigMaps for extension apiserver authentication and legacy token tracking.
 
-    ``client_authority`` and ``proxy_authority`` are CA certificates in PEM.
+    ``client_ca`` and ``proxy_ca`` are CA certificates in PEM.
     """
-    authorities = {"client-ca-file": client_authority, "requestheader-client-ca-file": proxy_authority}
+    authorities = {"client-ca-file": client_ca, "requestheader-client-ca-file": proxy_ca}
     trust: dict[str, Any] = {name: authority for name, authority in authorities.items() if authority}
     trust |= {name: orjson.dumps(value).decode() for name, value in FRONT_PROXY_SETTINGS.items()}
     for name, data in (
@@ -97,7 +97,7 @@ def bootstrap(server: ApiServer, requests: Iterable[Request]) -> list[str]:
                 server.call(request)
             elif (request.resource, request.name) in UPDATED_AT_EACH_START:
                 options = {"patchType": "merge"}
-                server.call(Request("patch", request.resource, request.namespace, request.name, request.obj, "", options, USER))
+                server.call(Request("patch", request.resource, request.namespace, request.name, request.obj, options=options, user=USER))
         except ApiError as error:
             failures.append(f"cannot restore {request.resource} {request.name}: {error.message}")
     return failures
@@ -118,9 +118,9 @@ def maintain_kubernetes_service(server: ApiServer, service_cidr: str, address: s
 def bootstrap_requests(
     now: str, client_authority: str, proxy_authority: str, service_cidr: str, address: str, port: int
 ) -> Iterator[Request]:
-    """All bootstrap requests, in creation order."""
+    """Yield all bootstrap requests, in creation order. ``now`` is an RFC 3339 timestamp, and the authorities are CA certificates in PEM."""
     yield from policy_requests()
-    yield from config_map_requests(client_authority, proxy_authority, now[:10])
+    yield from config_map_requests(client_authority, proxy_authority, today=now[:10])
     yield from flow_control_requests(USER, now)
     yield from api_service_requests(USER)
     yield from network_requests(service_cidr, address, port)

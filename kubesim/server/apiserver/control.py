@@ -29,7 +29,7 @@ from kubesim.server.apiserver.served_faults import ServedFaults
 
 PREFIX = "/kubesim/"
 ADVANCE_DAYS_MAX = 3660
-Driver = Guest | Stepped  # runs the simulation on an asyncio loop: ``Guest`` in real time, ``Stepped`` with a paused clock
+Driver = Guest | Stepped  # runs the simulation on an asyncio loop, in real time or with a paused clock
 
 
 def condition(server: ApiServer, text: str) -> Callable[[], bool]:

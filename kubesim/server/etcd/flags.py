@@ -69,7 +69,7 @@ class Flags:
     initial_cluster_token: str = "etcd-cluster"
     quota_backend_bytes: int = 0
     max_txn_ops: int = OPERATIONS_MAX
-    max_request_bytes: int = 3 << 19
+    max_request_bytes: int = 3 << 19  # 1.5 MiB
     auto_compaction_mode: str = PERIODIC
     auto_compaction_retention: str = "0"
     unsafe_no_fsync: bool = False

@@ -40,7 +40,7 @@ class Front:
         self.wake = clock.wake
         self.connections: dict[ClientConnection, None] = {}
         self._soon = clock.soon
-        self._dirty: list[ClientConnection] = []  # the connections with output to flush
+        self._unflushed: list[ClientConnection] = []
         clock.flush.append(self.flush)
 
     def connection(self) -> "ClientConnection":
@@ -49,13 +49,13 @@ class Front:
 
     def flush_soon(self, connection: "ClientConnection") -> None:
         """Flush a connection at the end of this batch of input."""
-        self._dirty.append(connection)
+        self._unflushed.append(connection)
         self._soon()
 
     def flush(self) -> None:
         """Flush all connections that have output."""
-        dirty, self._dirty = self._dirty, []
-        for connection in dirty:
+        unflushed, self._unflushed = self._unflushed, []
+        for connection in unflushed:
             connection.flush()
 
     def close(self) -> None:

@@ -1,5 +1,4 @@
-"""Build the Pod and PodGroup objects for the replay of a trace (a recorded list of batch jobs), and track how long each Pod has left to
-run.
+"""Build the Pods and PodGroups for the replay of a trace (a recorded list of batch jobs), and track how long each Pod has left to run.
 
 A trace stores its jobs as numpy arrays, and Pods and jobs are identified by their indices in them. An *attempt* is one creation of a Pod;
 an interrupted Pod is created again. A *gang* is a job whose Pods must be scheduled together. ``NEVER`` stands for a duration without end,
@@ -121,7 +120,7 @@ class TracePods:
         obj = self.submitted_object(pod)
         arrival = format_time(self._origin_ns + int(self._trace.arrival_ns_P[pod]))
         metadata = {**obj["metadata"], "uid": uid, "creationTimestamp": arrival}
-        return {**obj, "metadata": metadata, "spec": {**SPEC_DEFAULTS, **obj["spec"]}, "status": status_of(-1)}
+        return {**obj, "metadata": metadata, "spec": {**SPEC_DEFAULTS, **obj["spec"]}, "status": status_of(started=-1)}
 
     def object_of(self, info: PodInfo) -> Object:
         """Build the Pod object for a scheduler record, with its node, GPUs, nominated node and start time."""

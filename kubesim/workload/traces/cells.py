@@ -19,9 +19,9 @@ BARE_BYTES_MIN = 2**20  # a smaller amount of memory without a unit is a mistake
 NOISE = 2e-7  # the relative error within which an amount is rounded to the nearest millicore or byte, instead of up
 # A unit in lower case -> its suffix in a Kubernetes quantity: "gb" -> "G"; "gi" and "gib" -> "Gi".
 BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
-_WITH_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
+_NUMBER_AND_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
 # A duration such as "1:30:00", "2-01:30:00" or "2 days, 1:30:00". The groups are days, hours, minutes and seconds.
-_CLOCK = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
+_CLOCK_DURATION = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
 
 
 def name(row: Row, field: str, default: str) -> str:
@@ -47,7 +47,7 @@ def integer(row: Row, field: str, low: int, high: int, default: int = 0) -> int:
 
 def _number_and_unit(row: Row, field: str) -> tuple[Decimal | None, str]:
     """Return a cell's number, or None if it is not one, and its unit. The unit defaults to that of the column."""
-    parts = _WITH_UNIT.fullmatch(row.cells[field])
+    parts = _NUMBER_AND_UNIT.fullmatch(row.cells[field])
     if parts is None:
         return None, ""
     value = row.number(field, parts[1])
@@ -89,7 +89,7 @@ def time_ns(row: Row, field: str) -> int | None:
     value, unit = _number_and_unit(row, field)
     if value is not None and (unit or "s") in TIME_UNITS:
         return round(value * TIME_UNITS[unit or "s"])
-    if clock := _CLOCK.fullmatch(text):
+    if clock := _CLOCK_DURATION.fullmatch(text):
         return parse_duration(f"{24 * int(clock[1] or 0) + int(clock[2])}h{clock[3]}m{clock[4]}s")
     try:
         if "-" not in text and "/" not in text:

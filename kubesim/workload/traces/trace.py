@@ -47,7 +47,7 @@ class TracePod(NamedTuple):
         return self.gone_ns
 
 
-Stay = TracePod  # the name in earlier releases, after which ``Trace.stays`` is named
+Stay = TracePod  # the class's name in earlier releases; hence the list of all TracePods is called ``Trace.stays``
 
 
 class Template(NamedTuple):

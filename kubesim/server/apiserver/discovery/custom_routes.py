@@ -1,10 +1,9 @@
 """Add a route to the API server's routing table for each served version of each CRD. Discovery and OpenAPI are built from the routes.
 
-A route's ``row`` is its discovery entry: a dict with the resource's group, version, names, verbs and schema.
+A route's discovery entry is a dict with the resource's group, version, names, verbs and schema.
 
-Objects are stored in one version. A route for another version has a ``View``, whose function ``shown`` converts a stored object to the
-requested version, and whose function ``stored`` converts it back. With conversion strategy None, only ``apiVersion`` changes; otherwise the
-CRD's webhook converts the objects.
+Objects are stored in one version. A route for another version has a ``View``, which converts a stored object to the requested version and
+back. With conversion strategy None, only ``apiVersion`` changes; otherwise the CRD's webhook converts the objects.
 """
 
 from base64 import b64encode
@@ -41,14 +40,14 @@ class CustomRoutes:
         wanted: dict[tuple[str, str, str], tuple[Object, Object]] = {}
         for definition in self._resources.served.values():
             for version in served_versions(definition):
-                row = discovery_entry(definition, version)
-                wanted[row["group"], row["version"], row["plural"]] = row, definition["spec"]
+                entry = discovery_entry(definition, version)
+                wanted[entry["group"], entry["version"], entry["plural"]] = entry, definition["spec"]
         for key, source in self._added.items():
             if wanted.get(key) != source:
                 self._routes.remove(*key)
-        for key, (row, spec) in wanted.items():
-            if self._added.get(key) != (row, spec):
-                self._routes.add(route_of(row)._replace(view=_view_of(self._resources, row)))
+        for key, (entry, spec) in wanted.items():
+            if self._added.get(key) != (entry, spec):
+                self._routes.add(route_of(entry)._replace(view=_view_of(self._resources, entry)))
         self._added = wanted
 
 
@@ -64,7 +63,7 @@ def discovery_entry(definition: Object, version: Object) -> Object:
         subresources["scale"] = {"group": "autoscaling", "version": "v1", "kind": "Scale", "verbs": SUBRESOURCE_VERBS}
     stored_version = storage_version(definition)["name"]
     digest = sha256(f"{spec['group']}/{stored_version}/{names['kind']}".encode()).digest()[:8]
-    row: Object = {
+    entry: Object = {
         "group": spec["group"], "version": version["name"], "kind": names["kind"], "plural": names["plural"],
         "singular": names.get("singular") or "", "namespaced": spec["scope"] == "Namespaced", "verbs": VERBS, "subresources": subresources,
         "listKind": names["listKind"], "responseGroup": spec["group"], "responseVersion": version["name"],
@@ -72,8 +71,8 @@ def discovery_entry(definition: Object, version: Object) -> Object:
         "storageVersionHash": b64encode(digest).decode(), "schema": schema_of(version), "definition": definition["metadata"]["name"],
     }  # fmt: skip
     if version.get("deprecated"):
-        row["deprecation"] = version.get("deprecationWarning") or _deprecation_warning(definition, version["name"])
-    return row
+        entry["deprecation"] = version.get("deprecationWarning") or _deprecation_warning(definition, version["name"])
+    return entry
 
 
 def _deprecation_warning(definition: Object, name: str) -> str:
@@ -86,20 +85,20 @@ def _deprecation_warning(definition: Object, name: str) -> str:
     return f"{group}/{name} {kind} is deprecated{advice}"
 
 
-def _view_of(resources: CustomResources, row: Object) -> View | None:
+def _view_of(resources: CustomResources, entry: Object) -> View | None:
     """Return the view for the version of a discovery entry, or None if that is the storage version."""
-    definition = resources.served[row["definition"]]
-    if storage_version(definition)["name"] == row["version"]:
+    definition = resources.served[entry["definition"]]
+    if storage_version(definition)["name"] == entry["version"]:
         return None
-    version = next(each for each in definition["spec"]["versions"] if each["name"] == row["version"])
+    version = next(each for each in definition["spec"]["versions"] if each["name"] == entry["version"])
     kind = kind_of(definition, version)
     stored_kind = kind_of(definition)
     paths = [each["jsonPath"].removeprefix(".") for each in version.get("selectableFields") or ()]
     field_names = {name: name for name in ("metadata.name", "metadata.namespace", *paths)}
-    to_shown, to_stored = _api_version_setter(kind), _api_version_setter(stored_kind)
+    to_served, to_storage = _api_version_setter(kind), _api_version_setter(stored_kind)
     if client_of(definition) is not None:  # the CRD has a conversion webhook
-        return WebhookView(kind, kind.resource, to_shown, to_stored, field_names, resources=resources, definition=definition)
-    return View(kind, kind.resource, to_shown, to_stored, field_names, is_renamed=True)
+        return WebhookView(kind, kind.resource, to_served, to_storage, field_names, resources=resources, definition=definition)
+    return View(kind, kind.resource, to_served, to_storage, field_names, is_renamed=True)
 
 
 @dataclass(frozen=True, kw_only=True)

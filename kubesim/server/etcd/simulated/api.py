@@ -101,7 +101,8 @@ class MemberApi:
         self.context = RecordedContext(machine, cluster_id, history)
         self.on_stop: dict[Callable[[], object], None] = {}
         self.flush: list[Callable[[], object]] = []
-        self.wake = machine.network.announce_fault  # an idle cluster skips its heartbeats; like a fault, input makes it catch up
+        # An idle cluster suspends its heartbeats. They must resume before input, just as before a fault, so the same method serves both.
+        self.wake = machine.network.announce_fault
         self.soon = Wakeup(self.member.kernel, self._flush).set
         self.front = Front(loop, self.context, self)
         self.member.on_stop.append(self._on_member_stop)
@@ -114,4 +115,4 @@ class MemberApi:
         for function in list(self.on_stop):
             function()
         self.flush.clear()
-        self.front = Front(self.front.loop, self.context, self)  # the old Front lost its timers when the member stopped
+        self.front = Front(self.front.loop, self.context, self)  # the old one lost its timers when the member stopped

@@ -31,8 +31,8 @@ MESSAGES_CACHED = 4096
 class DirectScheduler(SchedulingLoop):
     """The scheduling loop, connected to a ``DirectPods`` store.
 
-    A trace is usually a table of requests, but may be given as Pod objects (``trace.objects``). For speed, the Pod object in each scheduler
-    record (``info.obj``) is kept up to date only in that case, or if a custom plugin may read it.
+    A trace is usually a table of resource requests, but may be given as Pod objects (``trace.objects``). For speed, the Pod object in
+    each ``PodInfo`` (the scheduler's record of a Pod) is kept up to date only in that case, or if a custom plugin may read it.
 
     Attributes:
         wait_reasons: A number for each distinct cause of a scheduling failure. The store records only the number.
