@@ -45,7 +45,7 @@ class Query:
 def parse(source: str) -> Query:
     """Parse an expression. Raises JqError with the cause and position."""
     parser = _Parser(source)
-    compiled = parser.pipe(0)
+    compiled = parser.pipe(depth=0)
     if parser.peek() != "":
         raise parser.error(f'unexpected "{parser.peek()}"')
     return Query(source, compiled)
@@ -126,13 +126,13 @@ class _Parser:
     def or_expression(self, depth: int) -> Filter:
         left = self.and_expression(depth)
         while self.accept("or"):
-            left = _logical_operator(left, self.and_expression(depth), True)
+            left = _logical_operator(left, self.and_expression(depth), short_circuit_value=True)
         return left
 
     def and_expression(self, depth: int) -> Filter:
         left = self.comparison(depth)
         while self.accept("and"):
-            left = _logical_operator(left, self.comparison(depth), False)
+            left = _logical_operator(left, self.comparison(depth), short_circuit_value=False)
         return left
 
     def comparison(self, depth: int) -> Filter:
@@ -163,7 +163,7 @@ class _Parser:
             self.expect("]")
             base = _constant([]) if inner is None else lambda value: iter([list(inner(value))])
         elif self.accept("."):
-            base = self.after_dot(_identity, depth, True)
+            base = self.after_dot(_identity, depth, may_end=True)
         else:
             raise self.error(f'unexpected "{text}"' if text else "unexpected end")
         return self.suffixes(base, depth)
@@ -178,7 +178,7 @@ class _Parser:
             elif self.accept("["):
                 base = self.bracket(base, depth)
             elif self.accept("."):
-                base = self.after_dot(base, depth, False)
+                base = self.after_dot(base, depth, may_end=False)
             elif self.accept("?"):
                 base = _ignore_errors(base)
             else:

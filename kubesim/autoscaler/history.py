@@ -74,14 +74,14 @@ class History:
         """Reset the detection of flapping. Call this when the workload or the cloud has changed."""
         self.diagnosis = ""
         self.has_acted = False
-        self._rounds = 0  # consecutive rounds without progress
+        self._rounds_without_progress = 0  # consecutive ones; ``History.launched`` defines a round
         self._fewest_pending = self._lowest_price = math.inf  # the best values at the start of any round
-        self._removal = ""  # describes the last removal, for the diagnosis
-        self._has_effect = False  # whether a node became ready or was removed since the last launch
+        self._last_removal_text = ""  # describes the last removal, for the diagnosis
+        self._nodes_changed_since_launch = False  # whether a node became ready or was removed since the last launch
 
     def record_node_ready(self) -> None:
         """Record that a launched node became ready."""
-        self._has_effect = self.has_acted = True
+        self._nodes_changed_since_launch = self.has_acted = True
 
     def launched(self, change: Change, pending_count: int, total_price: float) -> None:
         """Record a launch, and check for flapping.
@@ -90,16 +90,16 @@ class History:
         nodes cost less, than in all earlier rounds.
         """
         self.changes.append(change)
-        if not self._has_effect:
+        if not self._nodes_changed_since_launch:
             return
-        self._has_effect = False
+        self._nodes_changed_since_launch = False
         is_progress = pending_count < self._fewest_pending or total_price < self._lowest_price - 1e-9
-        self._rounds = 0 if is_progress else self._rounds + 1
+        self._rounds_without_progress = 0 if is_progress else self._rounds_without_progress + 1
         self._fewest_pending = min(self._fewest_pending, pending_count)
         self._lowest_price = min(self._lowest_price, total_price)
-        if self._rounds >= ROUNDS_MAX:
-            and_removed = " and removed" if self._removal else ""
-            last_removal = f"; the last removal was {self._removal}" if self._removal else ""
+        if self._rounds_without_progress >= ROUNDS_MAX:
+            and_removed = " and removed" if self._last_removal_text else ""
+            last_removal = f"; the last removal was {self._last_removal_text}" if self._last_removal_text else ""
             self.diagnosis = (
                 f"nodes are launched{and_removed} without end, while the workload stays the same. The last "
                 f"launch was {change.node}, {change.reason}{last_removal}. Pods do not "
@@ -111,8 +111,8 @@ class History:
         """Record a removal. ``is_chosen`` is True if the autoscaler chose it, and False for an expiry or a spot interruption."""
         self.changes.append(change)
         if is_chosen:
-            self._removal = f"{change.node} ({change.reason})"
-            self._has_effect = self.has_acted = True
+            self._last_removal_text = f"{change.node} ({change.reason})"
+            self._nodes_changed_since_launch = self.has_acted = True
         else:
             self.restart()
 
@@ -134,8 +134,8 @@ class History:
                     node_states[index] = node_states[index]._replace(node=with_annotations(node_states[index].node or {}, price))
             if lifetime.starting is not None:
                 # A machine that was removed before it registered has no recorded states, so its end is added too.
-                ended = [NodeState(lifetime.end_ns - origin_ns, None, False)] if lifetime.end_ns and not node_states else []
-                node_states[:0] = [NodeState(lifetime.start_ns - origin_ns, lifetime.starting, False), *ended]
+                ended = [NodeState(lifetime.end_ns - origin_ns, node=None, ready=False)] if lifetime.end_ns and not node_states else []
+                node_states[:0] = [NodeState(lifetime.start_ns - origin_ns, node=lifetime.starting, ready=False), *ended]
         return {name: each for name, each in billed.items() if each}
 
     def metrics(self) -> dict[str, float | None]:

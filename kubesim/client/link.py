@@ -80,7 +80,7 @@ class DirectLink(RequestSender):
         self.kernel = kernel
         self.watch_latency_ns = watch_latency_ns
         self._apiserver = apiserver
-        self.is_cut = False  # disconnected permanently
+        self.is_cut = False  # permanent, unlike a pause
         self.event_sink = apiserver.event_sink
         self._paused_calls: list[Callable[[], None]] = []  # the sends and deliveries that wait for ``resume``, in order
 

@@ -38,7 +38,7 @@ from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedSto
 from kubesim.controllers.volume.snapshots import SNAPSHOTS, snapshot_of
 from kubesim.types import Object
 
-CLAIM, VOLUME = "claim ", "volume "  # prefixes of work queue keys
+CLAIM_KEY_PREFIX, VOLUME_KEY_PREFIX = "claim ", "volume "  # prefixes of work queue keys
 
 
 class CannotProvision(Exception):
@@ -75,30 +75,30 @@ def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterabl
         return ()
     key = key_of(new)
     if provisioner_of(new):
-        return (f"{CLAIM}{key}",)
-    return [f"{CLAIM}{clone_key}" for clone_key in view.indexed(CLAIMS, "source", f"PersistentVolumeClaim {key}")]
+        return (f"{CLAIM_KEY_PREFIX}{key}",)
+    return [f"{CLAIM_KEY_PREFIX}{clone_key}" for clone_key in view.indexed(CLAIMS, "source", f"PersistentVolumeClaim {key}")]
 
 
 def volume_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a released volume. When a volume is deleted, enqueue its driver's pending PVCs, which may now fit."""
     if new is None:
         driver = annotations_of(old or {"metadata": {}}).get(PROVISIONED_BY, "")
-        return [f"{CLAIM}{key}" for key in view.indexed(CLAIMS, "provisioner", driver)]
+        return [f"{CLAIM_KEY_PREFIX}{key}" for key in view.indexed(CLAIMS, "provisioner", driver)]
     if (new.get("status") or {}).get("phase") != "Released" or PROVISIONED_BY not in annotations_of(new):
         return ()
-    return (f"{VOLUME}{new['metadata']['name']}",)
+    return (f"{VOLUME_KEY_PREFIX}{new['metadata']['name']}",)
 
 
 def driver_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a driver's pending PVCs when its CSIDriver changes."""
-    return [f"{CLAIM}{key}" for key in view.indexed(CLAIMS, "provisioner", new["metadata"]["name"])] if new is not None else ()
+    return [f"{CLAIM_KEY_PREFIX}{key}" for key in view.indexed(CLAIMS, "provisioner", new["metadata"]["name"])] if new is not None else ()
 
 
 def snapshot_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the pending PVCs whose data source is this snapshot."""
     if new is None:
         return ()
-    return [f"{CLAIM}{key}" for key in view.indexed(CLAIMS, "source", f"VolumeSnapshot {key_of(new)}")]
+    return [f"{CLAIM_KEY_PREFIX}{key}" for key in view.indexed(CLAIMS, "source", f"VolumeSnapshot {key_of(new)}")]
 
 
 class CsiProvisioner(ControllerBase):
@@ -130,14 +130,14 @@ class CsiProvisioner(ControllerBase):
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Provision a volume for a PVC, or delete a released volume."""
-        if key.startswith(VOLUME):
-            volume = view.get(VOLUMES, key.removeprefix(VOLUME))
+        if key.startswith(VOLUME_KEY_PREFIX):
+            volume = view.get(VOLUMES, key.removeprefix(VOLUME_KEY_PREFIX))
             if volume is None or volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete":
                 return DONE
             if (volume.get("status") or {}).get("phase") != "Released" or volume["metadata"].get("deletionTimestamp"):
                 return DONE
             return Result([delete(VOLUMES, "", volume["metadata"]["name"])])
-        claim = view.get(CLAIMS, key.removeprefix(CLAIM))
+        claim = view.get(CLAIMS, key.removeprefix(CLAIM_KEY_PREFIX))
         storage_class = _class_to_serve(claim, view)
         if claim is None or storage_class is None:
             self._operations.drop(key)

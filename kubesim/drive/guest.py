@@ -1,8 +1,8 @@
 """Runs the simulation kernel (its event queue and virtual clock) inside an asyncio event loop, in real time or a multiple of it.
 
-The kernel is a *guest* because the asyncio loop is in control. Code that handles input, such as an HTTP request, calls ``wake()`` first, so
-that the kernel's time is current. Once per loop iteration, ``Guest`` then runs the ``work`` callbacks, the kernel's due events and the
-``flush`` callbacks, in that order.
+The asyncio loop is in control. Code that handles input, such as an HTTP request, calls ``wake()`` first, so that the kernel's time is
+current. Once per loop iteration, ``Guest`` then runs the ``work`` callbacks, the kernel's due events and the ``flush`` callbacks,
+in that order.
 
 A kernel that cannot keep up runs a limited number of events at a time, so that the loop can serve requests in between. Its time then lags
 behind the wall clock until it has caught up, but it never goes back.
@@ -36,15 +36,15 @@ class Guest:
         self.work: list[Callable[[], object]] = []  # called before the kernel's due events
         self.flush: list[Callable[[], object]] = []  # called after them
         self._loop, self._clock_ns, self._slice_events = loop, clock_ns, slice_events
-        self._clock_start_ns, self._start_ns = clock_ns(), kernel.now_ns
+        self._wall_start_ns, self._virtual_start_ns = clock_ns(), kernel.now_ns
         self._timer: Handle | None = None
         self._timer_ns = -1  # the virtual time for which ``_timer`` is set; -1 if the kernel has no events
         self._is_scheduled = self._is_stopped = False
 
     def now_ns(self) -> int:
         """Return the virtual time that corresponds to the wall clock now."""
-        elapsed_ns = self._clock_ns() - self._clock_start_ns
-        return self._start_ns + (elapsed_ns if self.factor == 1.0 else int(elapsed_ns * self.factor))
+        elapsed_ns = self._clock_ns() - self._wall_start_ns
+        return self._virtual_start_ns + (elapsed_ns if self.factor == 1.0 else int(elapsed_ns * self.factor))
 
     def wake(self) -> None:
         """Bring the kernel's time up to date, and call ``soon``."""
@@ -91,7 +91,7 @@ class Guest:
     async def advance(self, duration_ns: int, until: Callable[[], bool] | None = None) -> bool:
         """Skip ahead by ``duration_ns`` at full speed, or until ``until()`` is true. Return whether it became true."""
         is_reached = await run_ahead(self.kernel, self.now_ns() + duration_ns, until, self.is_watched)
-        self._start_ns += max(self.kernel.now_ns - self.now_ns(), 0)
+        self._virtual_start_ns += max(self.kernel.now_ns - self.now_ns(), 0)
         self.wake()
         return is_reached
 

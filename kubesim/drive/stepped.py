@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from kubesim.kernel.loop import Kernel
 
-SLICE_EVENTS = 2_000  # kernel events per event loop iteration
+SLICE_EVENTS = 2_000  # how many kernel events may run before the asyncio loop gets control again
 
 
 async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | None, is_watched: Callable[[], bool]) -> bool:

@@ -44,7 +44,7 @@ class Reads:
         self._context: Any = None  # identifies the round in flight to Raft; None if there is no such round
         self._round_count = 0
         self._timer_handles: tuple[int, int] = (0, 0)  # (the retry timer, the timeout)
-        self._unapplied: list[tuple[int, list[ReadCallback]]] = []  # (read index, callbacks), by ascending index
+        self._awaiting_apply: list[tuple[int, list[ReadCallback]]] = []  # (read index, callbacks), by ascending index
 
     def add(self, done: ReadCallback) -> None:
         """Call ``done(None)`` once a read of the local state is linearizable, or ``done(error)`` if the round fails."""
@@ -72,14 +72,14 @@ class Reads:
         """Handle the result of a round. Its reads may run once the member has applied ``index``."""
         if context != self._context:
             return  # that round has already ended
-        self._unapplied.append((index, self._end_round()))
+        self._awaiting_apply.append((index, self._end_round()))
         self.applied()
         self._begin_next_round()
 
     def applied(self) -> None:
         """Call back the reads whose index the member has now applied."""
-        while self._unapplied and self._unapplied[0][0] <= self._member.applied_index:
-            _, callbacks = self._unapplied.pop(0)
+        while self._awaiting_apply and self._awaiting_apply[0][0] <= self._member.applied_index:
+            _, callbacks = self._awaiting_apply.pop(0)
             for done in callbacks:
                 done(None)
 
@@ -109,7 +109,7 @@ class Reads:
 
     def drop(self) -> list[ReadCallback]:
         """Drop all reads, and return their callbacks."""
-        waiting = [done for _, callbacks in self._unapplied for done in callbacks] + self._current_round + self._next_round
-        self._unapplied, self._current_round, self._next_round = [], [], []
+        waiting = [done for _, callbacks in self._awaiting_apply for done in callbacks] + self._current_round + self._next_round
+        self._awaiting_apply, self._current_round, self._next_round = [], [], []
         self._context = None
         return waiting

@@ -40,7 +40,7 @@ class InterceptedLink:
 
     def send(self, request: Request, done: Done | None = None) -> None:
         """Send a request, unless a fault refuses or loses it."""
-        if self._inner.is_cut or request.resource == "events":  # is_cut: the client is disconnected
+        if self._inner.is_cut or request.resource == "events":
             self._inner.send(request, done)
             return
         self.requests.append(request)
@@ -60,7 +60,7 @@ class InterceptedLink:
         """List a resource and watch it for ``subscriber``, subject to the faults."""
         watch = _Watch(self._inner, self._faults, resource, subscriber)
         self._watches.append(watch)
-        revision = self._faults.hit(RequestInfo("list", resource, "", "", self.user)).read_at
+        revision = self._faults.hit(RequestInfo("list", resource, namespace="", name="", user=self.user)).read_at
         if revision:  # a stale read: list at this old revision
             options = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}
             self._inner.send(Request("list", resource, options=options), lambda listed: watch.on_list(listed["items"], revision))
@@ -78,7 +78,8 @@ class _Watch(Cache):
     """Passes watch events to the component's informer. While faults are installed, the base class ``Cache`` applies them to each event."""
 
     def __init__(self, link: DirectLink, faults: Faults, resource: str, subscriber: Any) -> None:
-        super().__init__(link.kernel, resource, faults.on_watch(RequestInfo("watch", resource, "", "", link.user)), lambda time_ns: None)
+        info = RequestInfo("watch", resource, namespace="", name="", user=link.user)
+        super().__init__(link.kernel, resource, faults.on_watch(info), lambda time_ns: None)
         self.informer, self._interceptor = subscriber, faults
 
     def on_events(self, events: Sequence[WatchEvent]) -> None:

@@ -60,7 +60,7 @@ class Forecast:
         """Add a new node with copies of its DaemonSet Pods, ``daemons``."""
         node = template.named(name)
         self._engine.add_node(node)
-        for resource, obj in template.companions(node):  # the objects that come with the node, such as its CSINode
+        for resource, obj in template.companions(node):  # such as the node's CSINode
             self._engine.set_object(resource.partition(".")[0], obj)
         for pod in daemons:
             self.add_pod(with_field(pod, ("metadata", "uid"), f"{name}/{uid_of(pod)}"), name)
@@ -87,16 +87,16 @@ class Forecast:
 
     def place(self, pods: Iterable[Object], stop_at_first_failure: bool = False) -> Stuck:
         """Schedule Pods in order, and return those that fit nowhere, each with the scheduler's message."""
-        stuck = []
+        unplaced = []
         for pod in pods:
             outcome = self._engine.schedule(_as_pending(pod))
             if outcome.node_name:
                 continue
             message = without_preemption(outcome.message)
-            stuck.append((pod, message or f"the scheduler {pod['spec'].get('schedulerName')} is not simulated"))
+            unplaced.append((pod, message or f"the scheduler {pod['spec'].get('schedulerName')} is not simulated"))
             if stop_at_first_failure:
                 break
-        return stuck
+        return unplaced
 
     def drain(self, name: str) -> Stuck:
         """Cordon a node and move its Pods. If one fits nowhere, return it and change nothing."""
@@ -105,10 +105,10 @@ class Forecast:
             trial.cordon(name)
             for pod in pods:
                 self.remove_pod(pod)
-            stuck = self.place(pods, stop_at_first_failure=True)
-            if not stuck:
+            unplaced = self.place(pods, stop_at_first_failure=True)
+            if not unplaced:
                 trial.keep()
-        return stuck
+        return unplaced
 
     def sibling(self, pod: Object, name: str) -> Object:
         """Return another replica of a StatefulSet's Pod, with the given name. Add its PersistentVolumeClaims to the engine."""

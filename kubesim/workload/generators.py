@@ -1,8 +1,7 @@
 """Generate a synthetic workload: a given number of Pods, as Deployments that fit on the nodes.
 
 Images and requests are drawn from small fixed sets with a seeded random number generator (``Stream``), so a seed always gives the same
-workload. All requests together take at most the fraction ``FILL`` of the nodes' resources. Pods beyond ``status.allocatable.pods`` stay
-Pending.
+workload. Pods beyond ``status.allocatable.pods`` stay Pending.
 """
 
 from collections.abc import Sequence
@@ -13,7 +12,7 @@ from kubesim.kernel.rng import Stream
 from kubesim.types import Object
 
 REPLICAS = 100  # Pods of one Deployment; the last one takes the rest
-FILL = 0.7  # the fraction of the nodes' resources that all Pods together may request
+REQUESTED_FRACTION_MAX = 0.7  # the fraction of the nodes' resources that all Pods together may request
 CPU_MILLI = (5, 10, 20, 25, 50, 100, 200, 250, 500)
 MEMORY_MIB = (8, 16, 32, 64, 128, 256, 512)
 IMAGES = (
@@ -29,7 +28,7 @@ IMAGES = (
 
 
 def deployments(pod_count: int, nodes: Sequence[Object], stream: Stream, namespace: str = "default") -> list[Object]:
-    """Return Deployments of up to ``REPLICAS`` replicas each and ``pod_count`` in total, with requests sized to fit on ``nodes``."""
+    """Return Deployments with ``pod_count`` replicas in total, and with requests sized to fit on ``nodes``."""
     if not 0 <= pod_count <= PODS_MAX:
         raise ValueError(f"the number of Pods is {pod_count}; expected a number from 0 to {PODS_MAX}")
     cpus = _request_choices(CPU_MILLI, _request_limit(nodes, "cpu", pod_count) * 1000)
@@ -64,11 +63,11 @@ def deployment(name: str, replicas: int, image: str, requests: Object | None = N
 
 
 def _request_limit(nodes: Sequence[Object], resource: str, pod_count: int) -> float:
-    """Return the per-Pod request at which all Pods together take ``FILL`` of the nodes' ``resource``; infinite without nodes."""
+    """Return the per-Pod request at which all Pods together take ``REQUESTED_FRACTION_MAX`` of ``resource``; infinite without nodes."""
     if not nodes or not pod_count:
         return float("inf")
     amounts = [quantity.parse(str(_allocatable(node).get(resource, "0"))).nanos for node in nodes]
-    return FILL * sum(amounts) / pod_count / quantity.NANO
+    return REQUESTED_FRACTION_MAX * sum(amounts) / pod_count / quantity.NANO
 
 
 def _allocatable(node: Object) -> Object:

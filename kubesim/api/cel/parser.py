@@ -228,9 +228,11 @@ class _Parser:
         position = self._expect("(").position  # cel-go's position for a call or a macro expansion
         arguments = self._arguments(")")
         if receiver is None and name.value == "has" and len(arguments) == 1:
-            if arguments[0].kind != "select" or arguments[0].parts[2]:
-                raise CompileError(self._source, arguments[0].position, "invalid argument to has() macro")
-            return Node("has", arguments[0].parts[:2], position)
+            (selection,) = arguments
+            if selection.kind != "select" or selection.parts[2]:  # parts[2] is is_optional
+                raise CompileError(self._source, selection.position, "invalid argument to has() macro")
+            operand, field, _ = selection.parts
+            return Node("has", (operand, field), position)
         if receiver is not None and receiver.kind == "name" and receiver.parts[0] == "cel" and name.value == "bind" and len(arguments) == 3:
             return Node("bind", (self._variable(arguments[0]), arguments[1], arguments[2]), position)
         if receiver is not None:

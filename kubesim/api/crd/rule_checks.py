@@ -89,7 +89,7 @@ def _is_valid_path(schema: Any, path: str) -> bool:
 def schema_rule_errors(schema: Object, path: str) -> list[FieldError]:
     """Compile and cost errors of all rules in a schema that has passed ``rule_field_errors``. O(schema)."""
     total = CostTotal()
-    found = [*_subtree_errors(schema, path, SchemaContext(), total, True)]
+    found = [*_subtree_errors(schema, path, SchemaContext(), total, is_root=True)]
     if total.cost > SCHEMA_COST_MAX:
         why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema"
         found += [field.forbidden(rule_path, why) for _, rule_path in total.expensive]

@@ -78,15 +78,15 @@ def _validate(level: Object) -> Sequence[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     """Validate an update. The "exempt" and "catch-all" levels are immutable, except for ``spec.exempt`` of the former."""
     name = old["metadata"]["name"]
-    after = new.get("spec") or {}
-    before = old.get("spec") or {}
+    new_spec = new.get("spec") or {}
+    old_spec = old.get("spec") or {}
     errs = metadata_update_errors(new, old)
-    if name not in (EXEMPT, "catch-all") or after == before:
+    if name not in (EXEMPT, "catch-all") or new_spec == old_spec:
         return errs
-    if name == EXEMPT and {**after, "exempt": None} == {**before, "exempt": None}:
+    if name == EXEMPT and {**new_spec, "exempt": None} == {**old_spec, "exempt": None}:
         return errs
     what = f"'{name}' except the 'spec.exempt' field" if name == EXEMPT else f"'{name}'"
-    error_value = as_struct(after, "io.k8s.api.flowcontrol.v1.PriorityLevelConfigurationSpec")
+    error_value = as_struct(new_spec, "io.k8s.api.flowcontrol.v1.PriorityLevelConfigurationSpec")
     return [*errs, field.invalid("spec", error_value, f"spec of {what} must equal the fixed value")]
 
 

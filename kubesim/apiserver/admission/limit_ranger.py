@@ -14,11 +14,11 @@ from kubesim.types import Object
 
 ANNOTATION = "kubernetes.io/limit-ranger"
 CLAIMS, RESIZE = "persistentvolumeclaims", "resize"
-CACHED_MAX = 128
+CACHE_ENTRIES_MAX = 128
 Amounts = Mapping[str, str]
 
 
-def _limits(attributes: Attributes, cluster: ClusterReader) -> Iterator[list[Object]]:
+def _limits_of_each_range(attributes: Attributes, cluster: ClusterReader) -> Iterator[list[Object]]:
     for range_ in cluster.peek_all("limitranges", attributes.namespace):
         yield range_["spec"].get("limits") or []
 
@@ -27,9 +27,9 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Add default requests and limits to the containers of a new Pod."""
     pod: Object = attributes.obj
     for range_ in cluster.peek_all("limitranges", attributes.namespace):
-        spec, note = _defaulter(range_)(pod["spec"])
-        if note:
-            annotations = {**(pod["metadata"].get("annotations") or {}), ANNOTATION: f"LimitRanger plugin set: {note}"}
+        spec, summary = _defaulter(range_)(pod["spec"])
+        if summary:
+            annotations = {**(pod["metadata"].get("annotations") or {}), ANNOTATION: f"LimitRanger plugin set: {summary}"}
             pod = {**pod, "metadata": {**pod["metadata"], "annotations": annotations}, "spec": spec}
     return pod
 
@@ -42,15 +42,15 @@ def _make_defaulter(range_: Object) -> IdentityMemo[tuple[Object, str]]:
     defaults = [limit for limit in range_["spec"].get("limits") or () if limit.get("type") == "Container"]
     requests = {name: amount for limit in defaults for name, amount in (limit.get("defaultRequest") or {}).items()}
     limits = {name: amount for limit in defaults for name, amount in (limit.get("default") or {}).items()}
-    return IdentityMemo(lambda spec: _with_defaults(spec, requests, limits), CACHED_MAX)
+    return IdentityMemo(lambda spec: _with_defaults(spec, requests, limits), CACHE_ENTRIES_MAX)
 
 
-_defaulter = IdentityMemo(_make_defaulter, CACHED_MAX)
+_defaulter = IdentityMemo(_make_defaulter, CACHE_ENTRIES_MAX)
 
 
-def _with_defaults(given: Object, requests: Amounts, limits: Amounts) -> tuple[Object, str]:
+def _with_defaults(original_spec: Object, requests: Amounts, limits: Amounts) -> tuple[Object, str]:
     """Return the spec with default requests and limits, and the annotation text that lists them (empty if none was added)."""
-    spec, notes = dict(given), []
+    spec, notes = dict(original_spec), []
     for field, label in (("containers", "container"), ("initContainers", "init container")):
         containers = []
         for container in spec.get(field) or ():
@@ -70,7 +70,7 @@ def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny an object that violates a LimitRange, listing all violations of the first such range."""
     if attributes.operation == UPDATE and attributes.resource.name != CLAIMS and attributes.request.subresource != RESIZE:
         return
-    for limits in _limits(attributes, cluster):
+    for limits in _limits_of_each_range(attributes, cluster):
         violations: list[str] = []
         for limit in limits:
             check = _claim_violations if attributes.resource.name == CLAIMS else _pod_violations

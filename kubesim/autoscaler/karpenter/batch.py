@@ -71,7 +71,7 @@ class Batch:
         first_attempts: The attempt for which each claim was created.
         placed: The row of each Pod that fits on an existing or starting node.
         failed: The Pods that fit nowhere.
-        refusals: By Pod and catalogue, the last topology constraint that prevented a new claim although the Pod would have fitted.
+        blocking_constraints: By Pod and catalogue, the last topology constraint that prevented a new claim in which the Pod would fit.
     """
 
     def __init__(self, trial: Trial, pods: Sequence[Pod], supply: Supply, relaxations: Relaxations, topology: Topology | None) -> None:
@@ -96,7 +96,8 @@ class Batch:
                 search = search_of(pod)
                 # For a simple Pod, only resources and node rules matter, so one first-fit search covers the existing nodes.
                 is_simple = has_no_extra_rules and pod.is_simple
-                if is_simple and (row := self.trial.fit(pod, search)) >= 0:
+                row = self.trial.fit(pod, search) if is_simple else -1
+                if row >= 0:
                     self.placed[pod] = row
                 elif not self._place_pod(pod, None if is_simple else search):
                     self.failed.append(pod)
@@ -139,7 +140,9 @@ class Batch:
                 allowed_N = group.open_N(incoming)
                 open_N = open_N[: len(allowed_N)] & allowed_N
             mask = Mask(open_N)
-        if (row := search.find(pod, mask, attempt.mask is not None)) < 0:
+        checks_amounts = attempt.mask is not None  # otherwise the filters have checked the free resources already
+        row = search.find(pod, mask, checks_amounts)
+        if row < 0:
             return False
         self.trial.place(pod, row)
         self.placed[attempt.pod] = row
@@ -194,35 +197,35 @@ class Batch:
         Return the remaining choices (None if a constraint rejects the claim), and the claim's requirements with the Pod added.
         """
         catalogue, requirements = claim.catalogue, claim.requirements.plus(attempt.variant.node_term)
-        if attempt.pod.facts.has_claims:  # restrict the claim to the zones of the Pod's volumes
+        if attempt.pod.facts.has_claims:  # the Pod has PersistentVolumeClaims: keep only the zones in which its volumes can be used
             zones = catalogue.values(ZONE, self._allowed_N(attempt)[catalogue.rows_C])
             if len(zones) < len(catalogue.values(ZONE)):
                 requirements = requirements.plus([Requirement(ZONE, "In", tuple(zones))])
         # The result is either the narrowed requirements, or the constraint that rejects the claim.
         narrowed = topology.narrowed(claim, requirements, attempt.constraints)
-        refusal = narrowed if isinstance(narrowed, Constraint) else None
+        blocker = narrowed if isinstance(narrowed, Constraint) else None
         if not isinstance(narrowed, Constraint):
             for constraint in attempt.constraints:
                 key = constraint.group.rule.key
                 if narrowed.get(key) != requirements.get(key):
                     choices_C = choices_C & catalogue.among_C(key, tuple(narrowed.listed_values(key) or ()))
-                    refusal = refusal or (None if choices_C.any() else constraint)  # the first constraint that leaves no choice
-            if refusal is None:
+                    blocker = blocker or (None if choices_C.any() else constraint)  # the first constraint that leaves no choice
+            if blocker is None:
                 return choices_C, narrowed
-        if refusal is not None and not claim.pods:
-            self.refusals[attempt.pod, catalogue] = refusal
+        if blocker is not None and not claim.pods:
+            self.refusals[attempt.pod, catalogue] = blocker
         return None, requirements
 
     def within_limits_C(self, catalogue: Catalogue) -> Flags:
         """Return the available choices whose capacity is within the NodePool's remaining limits."""
         choices_C: Flags = catalogue.available_C
-        for name, left in self.supply.limits.get(catalogue.pool.name, {}).items():
-            choices_C = choices_C & (catalogue.capacity[name] <= left)
+        for name, remaining in self.supply.limits.get(catalogue.pool.name, {}).items():
+            choices_C = choices_C & (catalogue.capacity[name] <= remaining)
         return choices_C
 
     def _register_claim(self, claim: Claim) -> None:
         """Add a new claim, and subtract its largest choice from the limits. As upstream, the limit ``nodes`` is not reduced."""
         self.claims.append(claim)
-        left = self.supply.limits.get(claim.catalogue.pool.name, {})
-        for name in left.keys() - {NODE_COUNT}:
-            left[name] -= int(claim.catalogue.capacity[name][claim.choices_C].max())
+        remaining = self.supply.limits.get(claim.catalogue.pool.name, {})
+        for name in remaining.keys() - {NODE_COUNT}:
+            remaining[name] -= int(claim.catalogue.capacity[name][claim.choices_C].max())

@@ -49,11 +49,8 @@ def cheapest_excluded(claim: Claim, price: float) -> ExcludedOffering | None:
         if offering.price < price and claim.fits_in(free):
             found.append(ExcludedOffering(offering, f"the requirement of NodePool {catalogue.pool.name} on {key}"))
             break
-    for (
-        choice,
-        daemon_set,
-        free,
-    ) in catalogue.with_excess_daemons:  # the choices that reserve resources for a DaemonSet that would not run on them
+    # Some choices reserve resources for a DaemonSet that would not run on them. ``free`` is what they would have without that.
+    for choice, daemon_set, free in catalogue.with_excess_daemons:
         if catalogue.price_C[choice] < price and not large_enough_C[choice] and claim.fits_in(free):
             setting = f"the room kept for DaemonSet {daemon_set}, which runs only in other zones or on another capacity type"
             found.append(ExcludedOffering(catalogue.choices[choice].offering, setting))

@@ -18,7 +18,7 @@ class FailurePolicyResult(NamedTuple):
     action: str
 
 
-NO_MATCH = FailurePolicyResult("", True, "")
+NO_MATCH = FailurePolicyResult(message="", counts=True, action="")
 
 
 def match_failure_policy(policy: Object | None, pod: Object) -> FailurePolicyResult:
@@ -41,8 +41,8 @@ def match_failure_policy(policy: Object | None, pod: Object) -> FailurePolicyRes
         else:
             continue
         if action == "Ignore":
-            return FailurePolicyResult("", False, action)
-        return FailurePolicyResult(message if action == "FailJob" else "", True, action)
+            return FailurePolicyResult(message="", counts=False, action=action)
+        return FailurePolicyResult(message=message if action == "FailJob" else "", counts=True, action=action)
     return NO_MATCH
 
 

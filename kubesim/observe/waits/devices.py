@@ -39,7 +39,7 @@ class DeviceCauses:
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
         self._causes: dict[str, str] = {}  # cached by the repr of the claims' device requests
-        self._unusable: dict[str, str] = {}  # pool -> why it is unusable, or ""
+        self._pool_problems: dict[str, str] = {}  # pool -> why it is unusable, or ""
 
     def of(self, pod: Object) -> str:
         """Return the cause. It names no Pod or claim, so that the Pods of one template get the same text and can be grouped."""
@@ -79,7 +79,7 @@ class DeviceCauses:
     def _filters(self, body: Object) -> Iterator[DeviceFilter]:
         """Yield the checks in the order in which they apply. In their messages, "they" are the devices and "it" is the request."""
         yield self._missing_node
-        yield lambda device: self._unusable[f"{device.driver}/{device.pool}"]
+        yield lambda device: self._pool_problems[f"{device.driver}/{device.pool}"]
         yield lambda device: "" if consumed(device, body) is not None else "they lack the capacity that it asks for"
         yield lambda device: "" if is_tolerated(device, body.get("tolerations", ())) else "it does not tolerate their taints"
         yield lambda device: "" if body.get("adminAccess") or self._is_free(device, body) else "other claims have them"
@@ -95,14 +95,14 @@ class DeviceCauses:
 
     @cached_property
     def _devices(self) -> list[Device]:
-        """All devices of each pool's newest generation. Computing this also fills ``_unusable``."""
+        """All devices of each pool's newest generation. Computing this also fills ``_pool_problems``."""
         pools: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
         for each in self._objects("resourceslices.resource.k8s.io"):
             pools.setdefault((each["spec"]["driver"], each["spec"]["pool"]["name"]), []).append(each["spec"])
         found = []
         for (driver, pool), specs in pools.items():
             current = current_slices(specs)
-            self._unusable[f"{driver}/{pool}"] = _pool_problem(f"{driver}/{pool}", current)
+            self._pool_problems[f"{driver}/{pool}"] = _pool_problem(f"{driver}/{pool}", current)
             found += [Device(driver, pool, obj["name"], obj, spec, {}) for spec in current for obj in spec.get("devices") or ()]
         return found
 
@@ -131,8 +131,8 @@ def _pool_problem(pool: str, specs: list[Mapping[str, Any]]) -> str:
     expected = specs[0]["pool"].get("resourceSliceCount")
     if len(specs) != expected:
         return f"the pool {pool} has resourceSliceCount {expected}, and the cluster has {len(specs)} of its slices"
-    mistake = pool_conflict(specs)
-    return f"the pool {pool} is invalid: {mistake}" if mistake else ""
+    conflict = pool_conflict(specs)
+    return f"the pool {pool} is invalid: {conflict}" if conflict else ""
 
 
 def _matching(devices: list[Device], body: Object) -> list[Device]:

@@ -159,12 +159,13 @@ class NodeTable:
         if demand is None and facts.like is not None:  # ``like`` is another parsed spec with the same containers
             demand = facts.demand = self.demand(facts.like)
         if demand is None:
-            real, (cpu, memory), (scored_cpu, scored_memory) = facts.requests
-            columns, amounts = [0, 1, 2], [real.get(CPU, 0), real.get(MEMORY, 0), real.get(EPHEMERAL_STORAGE, 0)]
-            if not _STANDARD_RESOURCES.issuperset(real):
-                for name in sorted(real.keys() - _STANDARD_RESOURCES):
+            # The requests by name, and then two (cpu, memory) pairs for scoring, which have defaults in place of missing requests.
+            requests, (cpu, memory), (scored_cpu, scored_memory) = facts.requests
+            columns, amounts = [0, 1, 2], [requests.get(CPU, 0), requests.get(MEMORY, 0), requests.get(EPHEMERAL_STORAGE, 0)]
+            if not _STANDARD_RESOURCES.issuperset(requests):
+                for name in sorted(requests.keys() - _STANDARD_RESOURCES):
                     columns.append(self.column(name))
-                    amounts.append(real[name])
+                    amounts.append(requests[name])
             demand = facts.demand = Demand(columns, amounts, cpu, memory, scored_cpu, scored_memory)
         return demand
 

@@ -37,7 +37,7 @@ def operation_of(server: ApiServer, call: Call, operation: str, body: Object) ->
     request_options = {"userInfo": call.user.info, "warnings": call.warnings, "dryRun": call.is_dry_run}
     namespace = target.namespace if resource.namespaced else ""
     request = Request(operation.lower(), resource.name, namespace, target.name, None, target.subresource, request_options, call.user.name)
-    return Operation(operation, resource, request, body, None)
+    return Operation(operation, resource, request, obj=body, old=None)
 
 
 def run_admission(server: ApiServer, call: Call, admission: Generator[Any, Any, Any]) -> Any:

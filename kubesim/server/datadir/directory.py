@@ -17,9 +17,9 @@ from kubesim.filesystem import FileSystem
 
 SNAPSHOT_MAGIC = b"KSIMSNAP\x01"
 SNAPSHOTS_KEPT = 2
-# How long to wait for an earlier process to release the lock. A child that it forked just before it was killed may briefly hold it.
-RELEASE_SECONDS_MAX = 1.0
-RELEASE_LOOK_SECONDS = 0.02  # the interval between attempts to take the lock
+# A process that was just killed, or a child that it forked, may briefly still hold the lock. ``open`` therefore polls for its release.
+RELEASE_SECONDS_MAX = 1.0  # the timeout
+RELEASE_LOOK_SECONDS = 0.02  # the polling interval
 NUMBER_GLOB = "[0-9a-f]" * 16  # the stem of a segment's or a snapshot's file name
 
 

@@ -122,30 +122,30 @@ _IMMUTABLE_FIELDS = ("name", "namespace", "uid", "creationTimestamp", "deletionT
 
 def metadata_update_errors(new: Object, old: Object) -> list[FieldError]:
     """Validate a metadata update. A dict or list that is the same object as before is skipped."""
-    after, before = new["metadata"], old["metadata"]
-    if equal_except(after, before, "resourceVersion"):
+    new_metadata, old_metadata = new["metadata"], old["metadata"]
+    if equal_except(new_metadata, old_metadata, "resourceVersion"):
         return []  # the common case: only resourceVersion differs
     errs: list[FieldError] = []
-    if before.get("deletionTimestamp") is not None:
-        old_finalizers = before.get("finalizers") or ()
-        added = [name for name in after.get("finalizers") or () if name not in old_finalizers]
+    if old_metadata.get("deletionTimestamp") is not None:
+        old_finalizers = old_metadata.get("finalizers") or ()
+        added = [name for name in new_metadata.get("finalizers") or () if name not in old_finalizers]
         if added:
             detail = f"no new finalizers can be added if the object is being deleted, found new finalizers {_go_string_slice(added)}"
             errs.append(field.forbidden("metadata.finalizers", detail))
-    if after.get("generation", 0) < before.get("generation", 0):
-        errs.append(field.invalid("metadata.generation", after.get("generation", 0), "must not be decremented"))
+    if new_metadata.get("generation", 0) < old_metadata.get("generation", 0):
+        errs.append(field.invalid("metadata.generation", new_metadata.get("generation", 0), "must not be decremented"))
     for name in _IMMUTABLE_FIELDS:
-        if after.get(name) != before.get(name):
+        if new_metadata.get(name) != old_metadata.get(name):
             missing = "" if name in ("name", "namespace", "uid") else None
-            errs.append(field.invalid(f"metadata.{name}", after.get(name, missing), IMMUTABLE))
-    labels = after.get("labels")
-    if labels and labels is not before.get("labels"):
+            errs.append(field.invalid(f"metadata.{name}", new_metadata.get(name, missing), IMMUTABLE))
+    labels = new_metadata.get("labels")
+    if labels and labels is not old_metadata.get("labels"):
         errs += names.label_errors(labels, "metadata.labels")
-    annotations = after.get("annotations")
-    if annotations and annotations is not before.get("annotations"):
+    annotations = new_metadata.get("annotations")
+    if annotations and annotations is not old_metadata.get("annotations"):
         errs += names.annotation_errors(annotations, "metadata.annotations")
-    references = after.get("ownerReferences")
-    if references and references is not before.get("ownerReferences"):
+    references = new_metadata.get("ownerReferences")
+    if references and references is not old_metadata.get("ownerReferences"):
         errs += owner_reference_errors(references)
     return errs
 

@@ -16,7 +16,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
 Reach = tuple[Term, ...]  # the nodes that match any of these terms
-EVERYWHERE: Reach = ((),)  # one term without requirements, which every node matches
+ALL_NODES: Reach = ((),)  # one term without requirements, which every node matches
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
@@ -32,7 +32,7 @@ MIGRATED = {
     "gcePersistentDisk": ("kubernetes.io/gce-pd", "pd.csi.storage.gke.io", "pdName"),
     "portworxVolume": ("kubernetes.io/portworx-volume", "pxd.portworx.com", "volumeID"),
 }
-STORAGE_KINDS = frozenset(("persistentVolumeClaim", "ephemeral", "iscsi", "rbd", *MIGRATED))
+STORAGE_VOLUME_SOURCES = frozenset(("persistentVolumeClaim", "ephemeral", "iscsi", "rbd", *MIGRATED))
 DRIVER_OF = {provisioner: driver for provisioner, driver, _ in MIGRATED.values()}
 
 
@@ -48,9 +48,9 @@ def claim_uses(pod: PodInfo) -> list[ClaimUse]:
     found = []
     for volume in pod.facts.spec.get("volumes") or ():
         if "persistentVolumeClaim" in volume:
-            found.append(ClaimUse(volume["persistentVolumeClaim"]["claimName"], False))
+            found.append(ClaimUse(volume["persistentVolumeClaim"]["claimName"], is_ephemeral=False))
         elif "ephemeral" in volume:
-            found.append(ClaimUse(f"{pod.obj['metadata']['name']}-{volume['name']}", True))
+            found.append(ClaimUse(f"{pod.obj['metadata']['name']}-{volume['name']}", is_ephemeral=True))
     return found
 
 
@@ -74,7 +74,7 @@ def claim_keys(pod: PodInfo) -> list[str]:
 
 def has_storage(spec: Mapping[str, Any]) -> bool:
     """Whether a spec has a volume that any of the volume plugins looks at."""
-    return not all(map(STORAGE_KINDS.isdisjoint, spec.get("volumes") or ()))
+    return not all(map(STORAGE_VOLUME_SOURCES.isdisjoint, spec.get("volumes") or ()))
 
 
 def claim_of(objects: Objects, namespace: str, name: str) -> Object | None:
@@ -129,7 +129,7 @@ def reach_of(volume: Mapping[str, Any]) -> Reach:
     """Return the nodes that can use a volume. As upstream, its node affinity sees an empty node name."""
     terms = compile_terms((volume["spec"].get("nodeAffinity") or {}).get("required"))
     if terms is None:
-        return EVERYWHERE
+        return ALL_NODES
     # Drop the terms that are empty or whose ``matchFields`` reject the empty name. Of the others, keep the label requirements.
     possible = [term for term in terms if term and requirements_match(tuple(each for each in term if each.is_field), {}, "")]
     return tuple(tuple(each for each in term if not each.is_field) for term in possible)
@@ -204,14 +204,14 @@ def provisioning_reach(storage_class: Mapping[str, Any] | None) -> Reach:
         return ()
     allowed = [term.get("matchLabelExpressions") or () for term in storage_class.get("allowedTopologies") or ()]
     terms = tuple(tuple(Requirement(each["key"], "In", tuple(each.get("values") or ())) for each in term) for term in allowed if term)
-    return terms if allowed else EVERYWHERE
+    return terms if allowed else ALL_NODES
 
 
 def capacity_reach(objects: Objects, claim: Mapping[str, Any]) -> Reach:
     """Return the nodes whose CSIStorageCapacity suffices for a claim; all if the driver reports none. O(capacities)."""
     driver = objects.get("csidrivers", (class_of(objects, claim) or {}).get("provisioner") or "")
     if driver is None or not (driver.get("spec") or {}).get("storageCapacity"):
-        return EVERYWHERE
+        return ALL_NODES
     class_name, wanted = class_name_of(claim), requested_bytes(claim)
     topologies = [
         capacity.get("nodeTopology")
