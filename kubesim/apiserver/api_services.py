@@ -28,11 +28,11 @@ from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.types import Object
 
 RESOURCE = "apiservices.apiregistration.k8s.io"
-OWN_GROUP = "apiregistration.k8s.io"
+API_SERVICE_GROUP = "apiregistration.k8s.io"
 SERVICES, SLICES = "services", "endpointslices.discovery.k8s.io"
 USER = "system:apiserver"
 CHECK_USER = {"username": "system:kube-aggregator", "groups": ["system:masters"]}
-CHECK_NS_MAX = 5 * SECOND  # the timeout of an availability check
+CHECK_TIMEOUT_NS = 5 * SECOND  # the timeout of an availability check
 RETRY_NS_MIN, RETRY_NS_MAX = 5 * MILLISECOND, 30 * SECOND  # the back-off between failing checks, which doubles
 RESYNC_NS = 30 * SECOND
 
@@ -103,7 +103,7 @@ class ApiServices:
     def _on_api_service(self, api_service: Object) -> None:
         spec = api_service["spec"]
         key = spec.get("group") or "", spec["version"]
-        if key[0] == OWN_GROUP:
+        if key[0] == API_SERVICE_GROUP:
             return  # delegating this group would make it impossible to delete the APIService again
         if spec.get("service") is None:
             self.backends.pop(key, None)
@@ -130,9 +130,14 @@ class ApiServices:
             for entry in backend.resources or ():
                 if "/" not in entry["name"]:
                     kind = Kind(
-                        group, version, entry.get("kind", ""), entry["name"], entry.get("singularName", ""), entry.get("namespaced", False),
-                        tuple(entry.get("shortNames", ())),
-                    )  # fmt: skip
+                        group=group,
+                        version=version,
+                        kind=entry.get("kind", ""),
+                        plural=entry["name"],
+                        singular=entry.get("singularName", ""),
+                        namespaced=entry.get("namespaced", False),
+                        short_names=tuple(entry.get("shortNames", ())),
+                    )
                     resources[kind.resource] = Resource(kind, "")
         self._server.storage.registry.aggregated_by_name = resources
         for observer in self.observers:
@@ -180,10 +185,11 @@ class ApiServices:
         if problem:
             self._on_check_failed(key, backend, problem)
             return
-        url = f"https://{address}/apis/{key[0]}/{key[1]}"
+        group, version = key
+        url = f"https://{address}/apis/{group}/{version}"
         backend.is_checking = True
-        discovery = backend.build_request(url, CHECK_USER, "GET", timeout_ns=CHECK_NS_MAX)
-        # ``outside`` is the apiserver's HTTP client. It calls back with the reply.
+        discovery = backend.build_request(url, CHECK_USER, "GET", timeout_ns=CHECK_TIMEOUT_NS)
+
         self._server.outside.ask_later(discovery, partial(self._on_checked, key, backend, discovery))
 
     def _on_checked(self, key: tuple[str, str], backend: Backend, discovery: OutboundRequest, reply: Reply) -> None:

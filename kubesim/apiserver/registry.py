@@ -17,7 +17,7 @@ from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 ROOT = "/registry/"
-KIND_SETS_MAX = 8  # the number of distinct sets of kinds whose resources are cached
+CACHED_KIND_SETS_MAX = 8  # the number of distinct sets of kinds whose resources are cached
 PREFIXES = {  # the etcd prefixes that are not the resource's plural
     "endpoints": "services/endpoints",
     "ingresses.networking.k8s.io": "ingress",
@@ -75,7 +75,8 @@ class Resource(StorageDescriptor):
     def __init__(self, kind: Kind, prefix: str) -> None:
         name = kind.resource
         affects_admission = name in READ_BY_PLUGINS or name in ADMISSION_CONFIG or name == "resourcequotas"
-        super().__init__(name, prefix, kind.namespaced, affects_admission, name == EVENTS)
+        digests_whole_object = name == EVENTS
+        super().__init__(name, prefix, kind.namespaced, affects_admission, digests_whole_object)
         self.kind = kind
         self.api_version = kind.api_version
         self.list_kind = f"{kind.kind}List"
@@ -113,7 +114,7 @@ def _resources_of(kinds: Iterable[Kind]) -> tuple[dict[str, Resource], dict[tupl
     return by_name, by_type, {name: each for name, each in by_name.items() if not each.kind.is_custom}
 
 
-_shared_resources = IdentityMemo(_resources_of, KIND_SETS_MAX)  # cached, so that servers with the same kinds share their resources
+_shared_resources = IdentityMemo(_resources_of, CACHED_KIND_SETS_MAX)  # cached, so that servers with the same kinds share their resources
 
 
 class Registry:

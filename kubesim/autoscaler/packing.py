@@ -162,7 +162,7 @@ def relocate(
     mark = trial.mark()
     if pods is None:
         pods = trial.movable(node)
-    was_open = search.set_open(node.row, False)  # exclude the node from the search
+    was_candidate = search.set_open(node.row, False)  # exclude the node from the search
     trial.remove_pods(pods, node.row)
     trial.hide(node.row, taint)  # remove it from all topology domains, or only taint it
     if (pod := trial.place_until_stuck(pods, search)) is None:
@@ -173,5 +173,5 @@ def relocate(
         other_rows = (each for each in trial.view.rows(READY) if each != node.row)
         reasons = format_reason_counts(trial.rejections(pod, other_rows))
     trial.undo(mark)
-    search.set_open(node.row, was_open)
+    search.set_open(node.row, was_candidate)
     return UnmovablePod(pod, reasons)

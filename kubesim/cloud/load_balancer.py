@@ -1,5 +1,8 @@
 """A layer 4 load balancer on the simulated network, modelled on HAProxy with keepalived.
 
+It stands in front of the apiservers of a highly available control plane. Several balancers elect, by VRRP, the one that holds the virtual
+IP. Messages are tuples whose first item is their kind; "c" marks data from a client, and "s" data from a server.
+
 A client sends ``("c", connection, payload)`` to the holder of the virtual IP. The first message opens the connection and picks a backend,
 which receives ``("c", (client, connection), payload)`` and replies ``("s", (client, connection), payload)``.
 
@@ -7,9 +10,6 @@ The client gets ``("closed", connection)`` if this balancer does not know the co
 down or closed it. It gets ``("refused", connection)`` if no backend is healthy, which guarantees that the request had no effect.
 
 A health check is ``("health", number)``, with the reply ``("healthy", number, is_ready)``. Peers exchange ``("vrrp", priority)``.
-
-The balancer stands in front of the apiservers of a highly available control plane. Several balancers elect, by VRRP, the one that holds the
-virtual IP. In the messages above, "c" marks data from a client and "s" data from a server.
 """
 
 from collections.abc import Collection, Sequence
@@ -76,8 +76,8 @@ class LoadBalancer:
         self._vrrp = Vrrp(self.settings, kernel.now_ns)
         self._epoch = 0  # incremented by each start; timers from an earlier epoch are ignored
         self._check_number = 0
-        self._paused: list[tuple[Any, tuple[Any, ...]]] | None = None  # while paused, the queued (function, arguments)
-        self._unanswered: dict[str, int] = {}  # backend -> the check that it has not answered
+        self._queued_while_paused: list[tuple[Any, tuple[Any, ...]]] | None = None  # (function, arguments); None unless paused
+        self._pending_checks: dict[str, int] = {}  # backend -> the check that it has not answered
         self._vrrp_timer, self._check_timer, self._check_timeout = Timer(kernel), Timer(kernel), Timer(kernel)
         network.add_host(host, self.receive)
 
@@ -89,7 +89,7 @@ class LoadBalancer:
         self._epoch += 1
         self.is_running = True
         self.health = {backend: Health(self.check) for backend in self.backends}
-        self.connections, self.open_counts, self._unanswered = {}, {}, {}
+        self.connections, self.open_counts, self._pending_checks = {}, {}, {}
         self._vrrp = Vrrp(self.settings, self._kernel.now_ns)
         if self.address.holder == self.host:
             self._vrrp.deadline_ns = self._kernel.now_ns
@@ -108,17 +108,17 @@ class LoadBalancer:
             for connection in list(self.connections):
                 self._close(connection)
         self.is_running = False
-        self._paused = None
+        self._queued_while_paused = None
 
     def pause(self) -> None:
         """Freeze the process, like SIGSTOP. Messages and timers are queued."""
         self._network.announce_fault()
-        if self.is_running and self._paused is None:
-            self._paused = []
+        if self.is_running and self._queued_while_paused is None:
+            self._queued_while_paused = []
 
     def resume(self) -> None:
         """Unfreeze the process and handle the queued messages and timers."""
-        queued, self._paused = self._paused or [], None
+        queued, self._queued_while_paused = self._queued_while_paused or [], None
         for function, arguments in queued:
             function(*arguments)
 
@@ -128,8 +128,8 @@ class LoadBalancer:
     def _run_timer_callback(self, epoch: int, function: Any, arguments: tuple[Any, ...]) -> None:
         if not self.is_running or epoch != self._epoch:
             return
-        if self._paused is not None:
-            self._paused.append((function, arguments))
+        if self._queued_while_paused is not None:
+            self._queued_while_paused.append((function, arguments))
         else:
             function(*arguments)
 
@@ -142,7 +142,8 @@ class LoadBalancer:
         """
         has_role = self.address.holder == master and self._vrrp.is_master == (self.host == master)
         is_health_current = all(health.is_steady and health.is_up == (backend in serving) for backend, health in self.health.items())
-        return self._paused is None and has_role and is_health_current and not any(backend in serving for backend in self._unanswered)
+        awaits_response = any(backend in serving for backend in self._pending_checks)
+        return self._queued_while_paused is None and has_role and is_health_current and not awaits_response
 
     def suspend_timers(self) -> None:
         """Skip advertisements and health checks until ``resume_timers``."""
@@ -196,7 +197,7 @@ class LoadBalancer:
     def _send_health_checks(self) -> None:
         self._check_number += 1
         for backend in self.backends:
-            self._unanswered[backend] = self._check_number
+            self._pending_checks[backend] = self._check_number
             self._network.send(self.host, backend, ("health", self._check_number))
         timeout_ns = min(self.check.timeout_ns, self.check.interval_ns)
         self._schedule(self._check_timeout, timeout_ns, self._on_check_timeout, self._check_number)
@@ -204,11 +205,11 @@ class LoadBalancer:
 
     def _on_check_timeout(self, number: int) -> None:
         """Count health check ``number`` as failed for every backend that has not responded to it."""
-        for backend in [backend for backend, pending in self._unanswered.items() if pending == number]:
+        for backend in [backend for backend, pending in self._pending_checks.items() if pending == number]:
             self._record_check(backend, False)
 
     def _record_check(self, backend: str, is_good: bool) -> None:
-        self._unanswered.pop(backend, None)
+        self._pending_checks.pop(backend, None)
         if self.health[backend].record(is_good) and not is_good:
             for connection in [each for each, chosen in self.connections.items() if chosen == backend]:
                 self._close(connection)
@@ -217,8 +218,8 @@ class LoadBalancer:
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
         """Take a message from a client, a backend or the other balancer."""
-        if self._paused is not None:
-            self._paused.append((self.receive, (source, message)))
+        if self._queued_while_paused is not None:
+            self._queued_while_paused.append((self.receive, (source, message)))
             return
         if not self.is_running:
             if message[0] == "c":
@@ -233,7 +234,7 @@ class LoadBalancer:
                 client, number = key
                 self._network.send(self.host, client, ("s", number, message[2]))
         elif kind == "healthy":
-            if self._unanswered.get(source) == key:
+            if self._pending_checks.get(source) == key:
                 self._record_check(source, message[2])
         elif kind == "vrrp":
             self._on_advertisement(source, key)
@@ -245,12 +246,13 @@ class LoadBalancer:
     def _from_client(self, connection: Connection, payload: Any) -> None:
         backend = self.connections.get(connection)
         if backend is None:
+            client, number = connection
             if payload[0] != "open":
-                self._network.send(self.host, connection[0], ("closed", connection[1]))
+                self._network.send(self.host, client, ("closed", number))
                 return
-            backend = choose(self.algorithm, self.healthy, self.connection_count, connection[0], self.open_counts)
+            backend = choose(self.algorithm, self.healthy, self.connection_count, client, self.open_counts)
             if backend is None:
-                self._network.send(self.host, connection[0], ("refused", connection[1]))
+                self._network.send(self.host, client, ("refused", number))
                 return
             self.connection_count += 1
             self.connections[connection] = backend
@@ -260,7 +262,8 @@ class LoadBalancer:
     def _close(self, connection: Connection) -> None:
         """Close a connection on both the backend's and the client's side."""
         if self._forget(connection):
-            self._network.send(self.host, connection[0], ("closed", connection[1]))
+            client, number = connection
+            self._network.send(self.host, client, ("closed", number))
 
     def _forget(self, connection: Connection) -> bool:
         """Drop a connection and close its backend's side. Return whether it was open."""

@@ -52,19 +52,19 @@ class ClusterDriver(Driver):
 class ClusterEnvironment(Environment):
     """The etcd members and hosts of a cluster, whose invariants are checked from the creation of this object on.
 
-    Clients may read the apiserver's keys, as JSON, and write all other keys. ``spawn`` starts a simulated process. ``abandon(reason)``
-    disables ``Cluster.fork``, which copies a cluster by replaying the calls that were made on it.
+    Clients may read the apiserver's keys, as JSON, and write all other keys. ``spawn`` starts a simulated process.
+    ``disable_fork(reason)`` disables ``Cluster.fork``, which copies a cluster by replaying the calls that were made on it.
     """
 
     def __init__(
-        self, etcd: EtcdCluster, hosts: Hosts, faults: Injector, spawn: Callable[..., Process], abandon: Callable[[str], object]
+        self, etcd: EtcdCluster, hosts: Hosts, faults: Injector, spawn: Callable[..., Process], disable_fork: Callable[[str], object]
     ) -> None:
         super().__init__(etcd, hosts, faults, spawn, Checks.attached_to(etcd))
-        self._abandon = abandon
+        self._disable_fork = disable_fork
 
     def client_host(self, name: str) -> ClientHost:
         """Add a host for clients. This disables ``Cluster.fork``, which could not replay their requests."""
-        self._abandon("its quorum has clients")
+        self._disable_fork("its quorum has clients")
         return super().client_host(name)
 
     def admit(self, request: Request) -> None:

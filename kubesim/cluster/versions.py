@@ -25,15 +25,16 @@ class Version(NamedTuple):
     """One served API version of a kind.
 
     Attributes:
-        given: The kind in the version that the manifest uses.
-        stored: The kind in the version that the apiserver stores.
+
+
         convert: Converts an object from ``given`` to ``stored``; None if they are the same.
         is_pending: Whether its CustomResourceDefinition is in the manifest and has not been applied yet.
-        skips_webhook: Whether ``convert`` needs a conversion webhook that no function or program serves, and so only renames the version.
+        skips_webhook: Whether ``convert`` only replaces the apiVersion, because the user has supplied no implementation (a Python
+            function or a real program) of the conversion webhook that it needs.
     """
 
-    given: Kind
-    stored: Kind
+    given: Kind  # the kind in the version that the manifest uses
+    stored: Kind  # the kind in the version that the apiserver stores
     convert: Callable[[Object], Object] | None = None
     is_pending: bool = False
     skips_webhook: bool = False
@@ -87,7 +88,7 @@ class Versions:
         return Version(kind_of(definition, version), stored, partial(self._convert, definition, stored), is_pending, skips_webhook)
 
     def _has_handler(self, request: OutboundRequest) -> bool:
-        """Whether a registered function or a program on this machine serves a webhook request."""
+        """Whether the user has implemented this webhook, as a registered Python function or as a real program on this machine."""
         functions = self._apiserver.outside.functions
         return functions.knows(request) or functions.simulated.has_program(request)
 
@@ -101,7 +102,7 @@ class Versions:
         if (client := conversion.client_of(definition)) is not None:
             review = conversion.review_of(definition, [obj], stored.api_version, "apply")
             request = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
-            outbound = self._apiserver.outside  # the apiserver's client for webhook calls
+            outbound = self._apiserver.outside
             reply = outbound.ask(request) if self._has_handler(request) else None
             if reply is not None:
                 try:

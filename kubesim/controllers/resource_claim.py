@@ -17,7 +17,7 @@ from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, R
 from kubesim.types import Object
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
-POD_CLAIM = "resource.kubernetes.io/pod-claim-name"  # a claim's annotation that names its entry in the Pod's ``spec.resourceClaims``
+POD_CLAIM_NAME_ANNOTATION = "resource.kubernetes.io/pod-claim-name"  # names a claim's entry in the Pod's ``spec.resourceClaims``
 ENDED = ("Succeeded", "Failed")
 
 
@@ -77,7 +77,7 @@ class ResourceClaimController(ControllerBase):
         status = pod.get("status") or {}
         recorded = {each["name"]: each for each in status.get("resourceClaimStatuses") or ()}
         owned_claims = {
-            (claim["metadata"].get("annotations") or {}).get(POD_CLAIM): claim
+            (claim["metadata"].get("annotations") or {}).get(POD_CLAIM_NAME_ANNOTATION): claim
             for claim in view.indexed(CLAIMS, "pod", key).values()
             if is_controlled_by(claim, pod) and not claim["metadata"].get("deletionTimestamp")
         }
@@ -123,7 +123,7 @@ def _create_claim_request(pod: Object, name: str, template: Object) -> Request:
     metadata: Object = {"generateName": f"{pod['metadata']['name']}-{name}-", "namespace": namespace}
     if template_metadata.get("labels"):
         metadata["labels"] = template_metadata["labels"]
-    metadata["annotations"] = {**(template_metadata.get("annotations") or {}), POD_CLAIM: name}
+    metadata["annotations"] = {**(template_metadata.get("annotations") or {}), POD_CLAIM_NAME_ANNOTATION: name}
     metadata["ownerReferences"] = [controller_reference(pod)]
     claim = {"kind": "ResourceClaim", "apiVersion": template["apiVersion"], "metadata": metadata, "spec": template["spec"]["spec"]}
     return create(CLAIMS, namespace, claim)

@@ -7,20 +7,36 @@ Upstream: pkg/controller/ttl/ttl_controller.go.
 """
 
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from kubesim.apiserver.requests import patch
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_own_key
 
 ANNOTATION = "node.alpha.kubernetes.io/ttl"
-# (minimum nodes, maximum nodes, TTL in seconds)
-SIZE_RANGES = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 1 << 62, 300))
+
+
+class SizeRange(NamedTuple):
+    """The TTL for clusters within a range of sizes."""
+
+    nodes_min: int
+    nodes_max: int
+    ttl_seconds: int
+
+
+SIZE_RANGES = (
+    SizeRange(nodes_min=0, nodes_max=100, ttl_seconds=0),
+    SizeRange(nodes_min=90, nodes_max=500, ttl_seconds=15),
+    SizeRange(nodes_min=450, nodes_max=1000, ttl_seconds=30),
+    SizeRange(nodes_min=900, nodes_max=2000, ttl_seconds=60),
+    SizeRange(nodes_min=1800, nodes_max=1 << 62, ttl_seconds=300),
+)
 
 
 class TtlController(ControllerBase):
     """Reconciles Nodes by name."""
 
     name = "ttl-controller"
-    is_for_clients = True  # runs only when the API is served to external clients
+    is_for_clients = True
     resource = "nodes"
     watches: Mapping[str, Mapper] = {"nodes": enqueue_own_key}
 
@@ -31,11 +47,11 @@ class TtlController(ControllerBase):
         """Set the node's TTL annotation for the current cluster size."""
         node = view.get("nodes", key)
         node_count = len(view.list("nodes"))
-        while node_count < SIZE_RANGES[self._range_index][0]:
+        while node_count < SIZE_RANGES[self._range_index].nodes_min:
             self._range_index -= 1
-        while node_count > SIZE_RANGES[self._range_index][1]:
+        while node_count > SIZE_RANGES[self._range_index].nodes_max:
             self._range_index += 1
-        ttl = str(SIZE_RANGES[self._range_index][2])
+        ttl = str(SIZE_RANGES[self._range_index].ttl_seconds)
         if node is None or (node["metadata"].get("annotations") or {}).get(ANNOTATION) == ttl:
             return DONE
         body = {"metadata": {"annotations": {ANNOTATION: ttl}}}

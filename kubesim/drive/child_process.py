@@ -39,7 +39,7 @@ class _ProcessState:
         self.fork_lock = threading.Lock()
 
 
-_states = [_ProcessState()]  # one per ancestor process; the last is this process's
+_process_states = [_ProcessState()]  # one per ancestor process; the last is this process's
 
 
 def in_child(function: Callable[[Progress], Result], progress: Progress | None = None) -> Result:
@@ -87,7 +87,7 @@ def in_children(functions: Iterable[Callable[[], Result]], workers: int, progres
 
 def report(text: str) -> None:
     """In a child, send a line of progress to the parent."""
-    if (to_parent := _states[-1].to_parent) is not None:
+    if (to_parent := _process_states[-1].to_parent) is not None:
         to_parent.send((PROGRESS, text))
 
 
@@ -114,11 +114,11 @@ class _Child:
         self.index = index
         parent = os.getpid()
         random_state = random.getstate()
-        _flush_output()  # or both processes would write what is buffered
-        with _states[-1].fork_lock:
+        _flush_output()  # otherwise both processes would write the buffered output
+        with _process_states[-1].fork_lock:
             self.connection, writer = Pipe(duplex=False)
             with warnings.catch_warnings():
-                warnings.simplefilter("ignore", DeprecationWarning)  # it warns of other threads, whose locks the child never takes
+                warnings.simplefilter("ignore", DeprecationWarning)  # fork warns of other threads, but the child never takes their locks
                 self._pid = os.fork()
             if self._pid:
                 writer.close()
@@ -150,7 +150,7 @@ class _Child:
 def _child_main(function: Callable[[], object], writer: Connection, parent: int) -> NoReturn:
     """Call ``function`` in the child, send its result or exception to the parent, and exit."""
     try:
-        _states.append(_ProcessState(writer))
+        _process_states.append(_ProcessState(writer))
         gc.freeze()  # collecting the parent's objects would copy every page, and run their finalizers
         gc.set_threshold(*GC_THRESHOLDS)
         end_with_parent(parent)

@@ -23,14 +23,14 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
 
-RETRYABLE_KINDS = frozenset(("get", "range", "count", "grant", "keep_alive", "revoke", "time_to_live", "member_list", "status"))
+RETRYABLE_REQUEST_KINDS = frozenset(("get", "range", "count", "grant", "keep_alive", "revoke", "time_to_live", "member_list", "status"))
 RETRIES_MAX = 100
 BACKOFF_NS = 25 * MILLISECOND  # the pause after a request has failed at every member
 BACKOFF_FACTOR_MAX = 16  # the pause doubles up to this factor while connections are refused
 
 PROBE_INTERVAL_NS = 1 * SECOND  # how often a failed member is probed; gRPC's interval between attempts to reconnect
-PROBE = ("status",)  # the request with which a failed member is probed
-DISCONNECTS = (ConnectionRefused, ConnectionLost)
+PROBE_REQUEST = ("status",)
+DISCONNECT_ERRORS = (ConnectionRefused, ConnectionLost)
 
 Done = Callable[[Any, Exception | None], object]
 
@@ -146,26 +146,26 @@ class EtcdClient:
     def _probe(self, endpoint: str) -> None:
         """Try to reconnect in the background, as gRPC does."""
         self._last_id += 1
-        self._send(endpoint, ("request", self._last_id, PROBE, True))
+        self._send(endpoint, ("request", self._last_id, PROBE_REQUEST, True))
         self._probe_later(endpoint)
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
         """Handle a message from the member on the host ``source``."""
-        kind, number = message[:2]  # ``number`` is the ID of an attempt or of a watch stream
+        kind, attempt_or_stream_id = message[:2]
         if kind == "answer":  # ("answer", attempt ID, response, error)
             if source in self._avoided:
                 self._avoided.pop(source).cancel()
-            self._on_response(number, message[2], message[3])
+            self._on_response(attempt_or_stream_id, message[2], message[3])
         elif kind == "refused":
-            self._on_response(number, None, ConnectionRefused())
-        elif number in self._watches:
-            self._on_watch_message(self._watches[number], kind, message)
+            self._on_response(attempt_or_stream_id, None, ConnectionRefused())
+        elif attempt_or_stream_id in self._watches:
+            self._on_watch_message(self._watches[attempt_or_stream_id], kind, message)
 
     def _on_response(self, attempt_id: int, response: Any, error: Exception | None) -> None:
         call = self._calls.pop(attempt_id, None)
         if call is None:
             return
-        if isinstance(error, DISCONNECTS):
+        if isinstance(error, DISCONNECT_ERRORS):
             self._avoid(call.endpoint)
         if error is not None and call.attempt_count <= RETRIES_MAX and self.is_repeatable(call.request, error):
             if call.attempt_count % len(self.endpoints):
@@ -183,11 +183,11 @@ class EtcdClient:
 
     @staticmethod
     def is_repeatable(request: Request, error: Exception) -> bool:
-        """Whether to retry at another member: always after a refused connection, and for ``RETRYABLE_KINDS`` after any Unavailable."""
+        """Whether to retry at another member: after a refused connection, and for ``RETRYABLE_REQUEST_KINDS`` after any Unavailable."""
         if isinstance(error, ConnectionRefused):
             return True
         # The first item of a request is its kind, and the first item of ``status_of`` is the gRPC status code.
-        return request[0] in RETRYABLE_KINDS and status_of(error)[0] == UNAVAILABLE
+        return request[0] in RETRYABLE_REQUEST_KINDS and status_of(error)[0] == UNAVAILABLE
 
     def _finish(self, call: _Call, response: Any, error: Exception | None) -> None:
         self.kernel.cancel(call.deadline_handle)

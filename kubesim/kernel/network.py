@@ -61,7 +61,7 @@ class Network:
     def __init__(self, kernel: Kernel, profile: LinkProfile | None = None, name: str = "network") -> None:
         self.kernel = kernel
         self.name = name
-        self.counts = NetworkCounts(0, 0, 0, 0)
+        self.counts = NetworkCounts(sent=0, duplicated=0, delivered=0, lost=0)
         self.links: dict[tuple[str, str], Link] = {}  # by (source, destination)
         self.fault_listeners: list[Callable[[], object]] = []  # called before each change; see ``announce_fault``
         self._profile = profile or LinkProfile()

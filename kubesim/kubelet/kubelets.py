@@ -38,9 +38,11 @@ from kubesim.kubelet.stages.definition import RESOURCE as STAGES
 from kubesim.kubelet.stages.player import Stages
 from kubesim.types import Object
 
-NO_ADDRESS = "no IP address is left in the node's spec.podCIDR (a /24 holds 253 Pods)"
-NO_KUBELET = f'no simulated kubelet runs it, so Pods do not start there; give it the annotation {KWOK_ANNOTATION}: "fake" to get one'
-KUBELET_WAIT_NS = SECOND  # ``Cluster.apply`` starts a kubelet just after it has created the Node
+NO_POD_IP_MESSAGE = "no IP address is left in the node's spec.podCIDR (a /24 holds 253 Pods)"
+NO_KUBELET_MESSAGE = (
+    f'no simulated kubelet runs it, so Pods do not start there; give it the annotation {KWOK_ANNOTATION}: "fake" to get one'
+)
+NO_KUBELET_WARNING_DELAY_NS = SECOND  # the warning is delayed because ``Cluster.apply`` starts a kubelet just after creating its Node
 CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
@@ -102,11 +104,11 @@ class Kubelets(SharedState):
             listener(agent)
         return agent
 
-    def adopt_nodes(self, held: Container[str], down: Container[str], only: Container[str] | None = None) -> None:
+    def adopt_nodes(self, frozen_pod_uids: Container[str], down: Container[str], only: Container[str] | None = None) -> None:
         """Start a kubelet for each Node that exists in the API, and let it take over the node's Pods.
 
         Args:
-            held: The uids of the Pods that must stay exactly as they are until something changes them.
+            frozen_pod_uids: The uids of the Pods that must stay exactly as they are until something changes them.
             down: The names of the nodes that start powered off.
             only: If given, the names of the only nodes that get a kubelet.
         """
@@ -119,7 +121,7 @@ class Kubelets(SharedState):
             agent = self.nodes[name] = AdoptingAgent(self, self._with_defaults({**node, "spec": spec}))
             self._next_node_index += 1
             agent.alive = name not in down
-            agent.adopt(self._pods_without_kubelet.pop(name, {}).values(), held)
+            agent.adopt(self._pods_without_kubelet.pop(name, {}).values(), frozen_pod_uids)
             if node["status"].get("conditions"):
                 agent.node = {**node, "status": {**node["status"], "nodeInfo": agent.node["status"]["nodeInfo"]}}
                 agent.resume_lease()
@@ -218,12 +220,12 @@ class Kubelets(SharedState):
             spec = {} if ":" in new["spec"].get("podCIDR", "") else new["spec"]  # the Pod network is IPv4
             self.add_node({**without_field(new, ("status", "conditions")), "spec": spec}, is_stored=True)
         elif old is None:
-            self.kernel.after(KUBELET_WAIT_NS, self._warn_if_no_kubelet, name_of(new))
+            self.kernel.after(NO_KUBELET_WARNING_DELAY_NS, self._warn_if_no_kubelet, name_of(new))
 
     def _warn_if_no_kubelet(self, name: str) -> None:
         if name not in self.nodes and name in self.factory.informer("nodes").objects:
             for listener in self.on_warning:
-                listener(Problem(f"Node {name}", NO_KUBELET))
+                listener(Problem(f"Node {name}", NO_KUBELET_MESSAGE))
 
     def _on_crd(self, old: Object | None, new: Object | None) -> None:
         """Start watching Behaviors or Stages once their CRD is established."""
@@ -263,7 +265,7 @@ class Kubelets(SharedState):
             (f"{worker.namespace}/{worker.name}", reason)
             for agent in self.nodes.values()
             for worker in agent.workers.values()
-            for reason in ((NO_ADDRESS,) if worker.state.sandbox_failures and not worker.state.sandbox else worker.mount_waits)
+            for reason in ((NO_POD_IP_MESSAGE,) if worker.state.sandbox_failures and not worker.state.sandbox else worker.mount_waits)
         ]
 
     def await_retries(self) -> None:

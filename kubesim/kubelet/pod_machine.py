@@ -41,7 +41,7 @@ from kubesim.kubelet.pod_state import (
 from kubesim.kubelet.restart_rules import must_restart
 from kubesim.types import Object
 
-RELIST_NS = SECOND  # the PLEG's relist period: a status shows a failure at once, and the resulting back-off this much later
+RELIST_NS = SECOND  # how often a kubelet polls its containers (PLEG relist); a back-off appears in the status this long after a failure
 SANDBOX_RETRY_NS = 10 * SECOND
 FOREGROUND_SANDBOX_TRIES = 30  # after this many failures, the retry is a background timer, so the cluster can count as idle
 PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff")
@@ -178,17 +178,17 @@ def _sync(state: PodState, now_ns: int, calls: list[Call]) -> None:
         return
     if state.restarting and not restart_rules.advance_restart_all(state, calls):
         return
-    due = _due_init(state, now_ns, calls)
+    due = _init_container_to_start(state, now_ns, calls)
     if state.initialized and not state.terminating:
-        due = _due_regular(state, now_ns, calls)
+        due = _regular_containers_to_start(state, now_ns, calls)
     if state.parsed.has_ephemeral and not state.terminating:
-        due = (*due, *_due_ephemeral(state, now_ns, calls))
+        due = (*due, *_ephemeral_containers_to_start(state, now_ns, calls))
     if due:
         state.syncing = True
         calls.append((SYNC_POD, not state.sandbox, due))
 
 
-def _due_init(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
+def _init_container_to_start(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
     """The next init container to start, if any. Sets ``initialized`` once all have succeeded and all sidecars have started."""
     if state.initialized:
         return ()
@@ -216,7 +216,7 @@ def _due_init(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...
     return ()
 
 
-def _due_regular(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
+def _regular_containers_to_start(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
     """The regular and sidecar containers to start now. Terminates the Pod if all regular ones have finished for good."""
     due = []
     earliest_ns = NEVER_NS
@@ -242,7 +242,7 @@ def _due_regular(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, 
     return tuple(due)
 
 
-def _due_ephemeral(state: PodState, now_ns: int, calls: list[Call]) -> list[int]:
+def _ephemeral_containers_to_start(state: PodState, now_ns: int, calls: list[Call]) -> list[int]:
     """The ephemeral containers to start now. Each runs once, independently of the others."""
     due = []
     for container in state.containers:
@@ -355,7 +355,7 @@ def _record_start(state: PodState, result: StartResult, now_ns: int, calls: list
     if parsed.kind == INIT:  # ready when it has succeeded
         container.ready = False
         return True
-    container.ready = ready_delay_ns == 0  # None: never
+    container.ready = ready_delay_ns == 0  # a delay of None means that it never becomes ready
     if ready_delay_ns:
         calls.append((BECOME_READY, index, container.attempt, time_ns + ready_delay_ns))
     return True

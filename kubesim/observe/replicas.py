@@ -58,7 +58,7 @@ class Group:
         self.listeners: tuple[Callable[[Object, bool], object], ...] = ()
         self._log = array("q")  # four integers per ``Row``, so index -4 is the time of the last row
 
-    def note(self, time_ns: int) -> None:
+    def record_counts(self, time_ns: int) -> None:
         """Append the current counts to the history, replacing an entry with the same timestamp."""
         log = self._log
         if log and log[-4] == time_ns:
@@ -108,7 +108,7 @@ class Replicas(WriteObserver):
     def __init__(self, now_ns: int, objects: Callable[[str], Iterable[Object]], unreachable: Iterable[str]) -> None:
         self.groups: dict[Key, Group] = {}
         self._selectors: SelectorIndex[Key] = SelectorIndex()
-        self._members: dict[str, _TrackedPod] = {}  # by uid
+        self._tracked_pods: dict[str, _TrackedPod] = {}  # by uid
         self._unreachable = set(unreachable)
         self._indexes: tuple[dict[object, dict[str, _TrackedPod]], ...] = ()  # by node and by label; built on first use
         for resource in (*WORKLOADS, "services", "pods"):
@@ -123,11 +123,11 @@ class Replicas(WriteObserver):
 
     def serves(self, uid: str) -> bool:
         """Whether a Pod serves."""
-        return uid in self._members and self._members[uid].serves
+        return uid in self._tracked_pods and self._tracked_pods[uid].serves
 
     def serving(self, group: Group) -> list[Object]:
         """The Pods of a group that serve. O(Pods)."""
-        return [member.pod for member in self._members.values() if member.serves and group in member.groups]
+        return [tracked.pod for tracked in self._tracked_pods.values() if tracked.serves and group in tracked.groups]
 
     def selecting(self, pod: Object) -> tuple[Key, ...]:
         """The keys of the selectors that match a Pod."""
@@ -154,7 +154,7 @@ class Replicas(WriteObserver):
             desired = 0 if is_removed else spec.get("replicas", (obj.get("status") or {}).get("desiredNumberScheduled", 0))
             if desired != group.desired:
                 group.desired = desired
-                group.note(time_ns)
+                group.record_counts(time_ns)
 
     def _observe_pod(self, time_ns: int, pod: Object, is_removed: bool) -> None:
         if "nodeName" not in pod["spec"]:
@@ -162,49 +162,49 @@ class Replicas(WriteObserver):
         metadata, phase = pod["metadata"], (pod.get("status") or {}).get("phase")
         is_tracked = not is_removed and phase not in FINISHED
         is_ready = phase == "Running" and "deletionTimestamp" not in metadata and condition_is_true(pod, "Ready")
-        member = self._members.get(metadata["uid"])
-        if member is not None:
-            before = member.pod["metadata"]
-            if is_tracked and before.get("labels") == metadata.get("labels") and controller_of(member.pod) == controller_of(pod):
-                member.pod, member.is_ready = pod, is_ready
-                self._update_serving(member, time_ns)
+        tracked = self._tracked_pods.get(metadata["uid"])
+        if tracked is not None:
+            before = tracked.pod["metadata"]
+            if is_tracked and before.get("labels") == metadata.get("labels") and controller_of(tracked.pod) == controller_of(pod):
+                tracked.pod, tracked.is_ready = pod, is_ready
+                self._update_serving(tracked, time_ns)
                 return
-            self._remove_pod(member, time_ns)
+            self._remove_pod(tracked, time_ns)
         if is_tracked:
             self._add_pod(pod, is_ready, time_ns)
 
     def _add_pod(self, pod: Object, is_ready: bool, time_ns: int) -> None:
         workload = workload_of(pod)
         keys = self.selecting(pod) if workload is None else (workload, *self.selecting(pod))
-        member = self._members[pod["metadata"]["uid"]] = _TrackedPod(pod, is_ready, tuple(map(self.group, keys)))
-        self._index(member)
-        for group in member.groups:
+        tracked = self._tracked_pods[pod["metadata"]["uid"]] = _TrackedPod(pod, is_ready, tuple(map(self.group, keys)))
+        self._index(tracked)
+        for group in tracked.groups:
             group.replicas += 1
-            group.note(time_ns)
-        self._update_serving(member, time_ns)
+            group.record_counts(time_ns)
+        self._update_serving(tracked, time_ns)
 
-    def _remove_pod(self, member: _TrackedPod, time_ns: int) -> None:
-        member.is_ready = False
-        self._update_serving(member, time_ns)
-        for group in member.groups:
+    def _remove_pod(self, tracked: _TrackedPod, time_ns: int) -> None:
+        tracked.is_ready = False
+        self._update_serving(tracked, time_ns)
+        for group in tracked.groups:
             group.replicas -= 1
-            group.note(time_ns)
-        uid = member.pod["metadata"]["uid"]
-        del self._members[uid]
-        for index, value in self._index_entries(member):
+            group.record_counts(time_ns)
+        uid = tracked.pod["metadata"]["uid"]
+        del self._tracked_pods[uid]
+        for index, value in self._index_entries(tracked):
             del index[value][uid]
             if not index[value]:
                 del index[value]
 
-    def _update_serving(self, member: _TrackedPod, time_ns: int) -> None:
-        serves = member.is_ready and member.pod["spec"]["nodeName"] not in self._unreachable
-        if serves != member.serves:
-            member.serves = serves
-            for group in member.groups:
+    def _update_serving(self, tracked: _TrackedPod, time_ns: int) -> None:
+        serves = tracked.is_ready and tracked.pod["spec"]["nodeName"] not in self._unreachable
+        if serves != tracked.serves:
+            tracked.serves = serves
+            for group in tracked.groups:
                 group.ready += 1 if serves else -1
-                group.note(time_ns)
+                group.record_counts(time_ns)
                 for listener in group.listeners:
-                    listener(member.pod, serves)
+                    listener(tracked.pod, serves)
 
     def set_reachable(self, node: str, is_reachable: bool, time_ns: int) -> None:
         """Record that a node has stopped or is cut off, or that it is back, and update the counts of its Pods."""
@@ -215,8 +215,8 @@ class Replicas(WriteObserver):
             else:
                 self._unreachable.add(node)
             by_node, _ = self.indexed()
-            for member in by_node.get(node, {}).values():
-                self._update_serving(member, time_ns)
+            for tracked in by_node.get(node, {}).values():
+                self._update_serving(tracked, time_ns)
 
     def select(self, key: Key, selector: selectors.Selector | None, time_ns: int) -> None:
         """Make the group ``key`` count the Pods that ``selector`` matches in its namespace. If that is None, the group is emptied."""
@@ -226,42 +226,42 @@ class Replicas(WriteObserver):
         old_members = () if old_selector is None else self._matching(key[0], old_selector)
         self._selectors.remove(key)
         group = self.group(key)
-        for member in old_members:
-            member.groups = tuple(each for each in member.groups if each is not group)
+        for tracked in old_members:
+            tracked.groups = tuple(each for each in tracked.groups if each is not group)
         group.desired = group.replicas = group.ready = 0
         if selector is not None:
             self._selectors.set(key, selector, [key[0]])
             group.desired = 1
-            for member in self._matching(key[0], selector):
-                member.groups += (group,)
+            for tracked in self._matching(key[0], selector):
+                tracked.groups += (group,)
                 group.replicas += 1
-                group.ready += member.serves
-        group.note(time_ns)
+                group.ready += tracked.serves
+        group.record_counts(time_ns)
 
     def _matching(self, namespace: str, selector: selectors.Selector) -> list[_TrackedPod]:
-        if not self._members:
+        if not self._tracked_pods:
             return []
         _, by_label = self.indexed()
         # Only the Pods with the selector's rarest required label can match.
-        candidates = min((by_label.get(pair, {}) for pair in selector.pairs), key=len, default=self._members)
-        pods = ((member, member.pod["metadata"]) for member in candidates.values())
-        return [member for member, metadata in pods if metadata["namespace"] == namespace and selector.matches(labels_of(member.pod))]
+        candidates = min((by_label.get(pair, {}) for pair in selector.pairs), key=len, default=self._tracked_pods)
+        pods = ((tracked, tracked.pod["metadata"]) for tracked in candidates.values())
+        return [tracked for tracked, metadata in pods if metadata["namespace"] == namespace and selector.matches(labels_of(tracked.pod))]
 
     def indexed(self) -> tuple[dict[object, dict[str, _TrackedPod]], ...]:
         """Return the Pod indexes (by node name, by label pair). They are built on first use, since most runs never need them."""
         if not self._indexes:
             self._indexes = {}, {}
-            for member in self._members.values():
-                self._index(member)
+            for tracked in self._tracked_pods.values():
+                self._index(tracked)
         return self._indexes
 
-    def _index(self, member: _TrackedPod) -> None:
-        for index, value in self._index_entries(member) if self._indexes else ():
-            index.setdefault(value, {})[member.pod["metadata"]["uid"]] = member
+    def _index(self, tracked: _TrackedPod) -> None:
+        for index, value in self._index_entries(tracked) if self._indexes else ():
+            index.setdefault(value, {})[tracked.pod["metadata"]["uid"]] = tracked
 
-    def _index_entries(self, member: _TrackedPod) -> Iterator[tuple[dict[object, dict[str, _TrackedPod]], object]]:
+    def _index_entries(self, tracked: _TrackedPod) -> Iterator[tuple[dict[object, dict[str, _TrackedPod]], object]]:
         """Yield each (index, key) under which a Pod is listed, or nothing if the indexes have not been built."""
         if self._indexes:
             by_node, by_label = self._indexes
-            yield by_node, member.pod["spec"]["nodeName"]
-            yield from ((by_label, pair) for pair in labels_of(member.pod).items())
+            yield by_node, tracked.pod["spec"]["nodeName"]
+            yield from ((by_label, pair) for pair in labels_of(tracked.pod).items())

@@ -6,7 +6,7 @@ from kubesim.results.table import Table
 from kubesim.workload.traces.trace import Trace
 
 READ, LEFT_OUT, REPLAYED = "read", "left out", "replayed"
-DIGITS = 6
+HOURS_DECIMALS = 6
 
 
 def accounting(trace: Trace, arrived_count: int) -> Table:
@@ -24,4 +24,4 @@ def accounting(trace: Trace, arrived_count: int) -> Table:
 
 
 def _rounded(hours: float | None) -> float | None:
-    return None if hours is None else round(hours, DIGITS)
+    return None if hours is None else round(hours, HOURS_DECIMALS)

@@ -85,10 +85,10 @@ def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
         raise
     except (LookupError, TypeError, AttributeError, ValueError, RecursionError, StopIteration) as error:
         what = f"it lacks the field {error}" if isinstance(error, KeyError) else str(error)
-        raise SnapshotError(f"{snapshot.source}: {_culprit(error)} cannot be restored: {what}") from error
+        raise SnapshotError(f"{snapshot.source}: {_guess_malformed_object(error)} cannot be restored: {what}") from error
 
 
-def _culprit(error: BaseException) -> str:
+def _guess_malformed_object(error: BaseException) -> str:
     """Guess which object caused an error, from the local variables of the innermost stack frame that has a Kubernetes object."""
     for frame, _ in reversed(list(walk_tb(error.__traceback__))):
         objects = (each for each in frame.f_locals.values() if isinstance(each, dict) and "kind" in each)

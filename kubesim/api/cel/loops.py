@@ -24,7 +24,7 @@ def comprehension(macro: str, operand: Closure, variables: Sequence[str], bodies
     """Build the closure of a loop over the value of ``operand``. ``bodies`` are the expressions that use the loop variables."""
     if macro in ("optMap", "optFlatMap"):
         return _optional_macro(operand, variables[0], bodies[0], macro == "optMap")
-    run = _MACROS[macro]
+    run_macro = _MACROS[macro]
     first_variable, last_variable = variables[0], variables[-1]
     has_one_variable = len(variables) == 1
 
@@ -45,7 +45,7 @@ def comprehension(macro: str, operand: Closure, variables: Sequence[str], bodies
 
         cost_counter[0] += 1  # for the result
         evaluate: Evaluate = with_one_variable if has_one_variable else with_two_variables
-        return run(_loop_elements(values, has_one_variable), evaluate, bodies, cost_counter)
+        return run_macro(_loop_elements(values, has_one_variable), evaluate, bodies, cost_counter)
 
     return comprehend
 

@@ -35,15 +35,17 @@ def define(schema_of_version: Object) -> str:
 def _define_object(openapi: Object, name: str, is_resource: bool, is_below_open: bool = False) -> None:
     """Register the schema of an object, and those of the objects nested in it.
 
-    ``is_resource`` adds apiVersion, kind and metadata. ``is_below_open`` means that an ancestor has
-    ``x-kubernetes-preserve-unknown-fields``.
+    ``is_resource`` adds apiVersion, kind and metadata. A schema is "open" if it has ``x-kubernetes-preserve-unknown-fields``.
     """
     is_open = openapi.get("x-kubernetes-preserve-unknown-fields") is True
     fields = {key: _field(each, f"{name}.{key}", is_open or is_below_open) for key, each in (openapi.get("properties") or {}).items()}
     if is_resource:
         fields = {**fields, **TYPE_FIELDS}
     map_type = openapi.get("x-kubernetes-map-type", "")
-    schema.register_definition(Definition(name, fields, tuple(openapi.get("required") or ()), "@", map_type, True, is_open, is_below_open))
+    required = tuple(openapi.get("required") or ())
+    schema.register_definition(
+        Definition(name, fields, required, code="@", map_type=map_type, is_custom=True, is_open=is_open, is_below_open=is_below_open)
+    )
 
 
 def _field(openapi: Object, name: str, is_below_open: bool) -> Field:

@@ -6,14 +6,14 @@ A managedFields entry names its fields in the version that its manager used, but
 from kubesim.api.fields.paths import Path, Paths
 from kubesim.api.views import EVENT_FIELDS
 
-_TARGET = ("f:spec", "f:scaleTargetRef")
+_SCALE_TARGET_PATH = ("f:spec", "f:scaleTargetRef")
 # apiVersion -> (path prefix in that version, path prefix in the stored version) pairs. "f:" marks a field name, as in FieldsV1.
 _PREFIXES: dict[str, list[tuple[Path, Path]]] = {
     "events.k8s.io/v1": [((f"f:{served}",), (f"f:{stored}",)) for served, stored in EVENT_FIELDS.items()],
     "autoscaling/v1": [
         (("f:spec", "f:targetCPUUtilizationPercentage"), ("f:spec", "f:metrics")),
         (("f:status", "f:currentCPUUtilizationPercentage"), ("f:status", "f:currentMetrics")),
-        *((_TARGET, (*_TARGET, f"f:{name}")) for name in ("apiVersion", "kind", "name")),  # atomic in v1 only
+        *((_SCALE_TARGET_PATH, (*_SCALE_TARGET_PATH, f"f:{name}")) for name in ("apiVersion", "kind", "name")),  # one atomic field in v1
     ],
 }
 

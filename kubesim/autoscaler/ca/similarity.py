@@ -17,11 +17,11 @@ from kubesim.workload.node_pool import POOL_LABEL
 MEMORY_TOLERANCE = 0.015  # the relative difference that is allowed in memory capacity
 TOLERANCE = 0.05  # the relative difference that is allowed in allocatable and free resources
 AZURE_POOL_LABELS = ("kubernetes.azure.com/agentpool", "agentpool")
-ALWAYS_IGNORED = frozenset((
+ALWAYS_IGNORED_LABELS = frozenset((
     HOSTNAME, ZONE, OLD_ZONE, "topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region",
     "beta.kubernetes.io/fluentd-ds-ready", "kops.k8s.io/instancegroup", POOL_LABEL, "pool",
 ))  # fmt: skip
-IGNORED_BY_PROVIDER = {
+IGNORED_LABELS_BY_PROVIDER = {
     "aws": frozenset((
         "alpha.eksctl.io/instance-id", "alpha.eksctl.io/nodegroup-name", "eks.amazonaws.com/nodegroup", "k8s.amazonaws.com/eniConfig",
         "lifecycle", "topology.ebs.csi.aws.com/zone", "topology.k8s.aws/zone-id",
@@ -49,10 +49,11 @@ def difference(view: View, one: Group, other: Group, options: CaOptions) -> str:
     provider = options.cloud_provider or _provider_of(labels)
     if provider == "azure" and any(key in labels and labels[key] == other_labels.get(key) for key in AZURE_POOL_LABELS):
         return ""
-    compared_keys = {*labels, *other_labels} - ALWAYS_IGNORED.union(IGNORED_BY_PROVIDER.get(provider, ()), options.balancing_ignore_label)
+    ignored_keys = ALWAYS_IGNORED_LABELS.union(IGNORED_LABELS_BY_PROVIDER.get(provider, ()), options.balancing_ignore_label)
+    compared_keys = {*labels, *other_labels} - ignored_keys
     allocatable = [node_amounts(node["status"]["allocatable"]) for node in nodes]
     return (
-        _amount_difference("capacity", list(map(capacity_of, nodes)), 0, MEMORY_TOLERANCE)
+        _amount_difference("capacity", list(map(capacity_of, nodes)), tolerance=0, memory_tolerance=MEMORY_TOLERANCE)
         or _amount_difference("that is allocatable", allocatable, TOLERANCE, TOLERANCE)
         or _amount_difference("that DaemonSets leave free", list(map(view.daemons.free_on, templates)), TOLERANCE, TOLERANCE)
         or _label_difference(
@@ -63,7 +64,7 @@ def difference(view: View, one: Group, other: Group, options: CaOptions) -> str:
 
 def _provider_of(labels: Mapping[str, str]) -> str:
     """Infer the cloud provider from a node's labels, or return "". Keys without a prefix, such as ``lifecycle``, are too generic."""
-    return next((name for name, keys in IGNORED_BY_PROVIDER.items() if any("/" in key and key in labels for key in keys)), "")
+    return next((name for name, keys in IGNORED_LABELS_BY_PROVIDER.items() if any("/" in key and key in labels for key in keys)), "")
 
 
 def _label_difference(key: str, labels: Mapping[str, str], other_labels: Mapping[str, str]) -> str:

@@ -24,7 +24,7 @@ class Connection:
     Args:
         supervisor: Runs the user's controllers. It supplies the control plane and the active API faults.
         user: The Kubernetes user name of the controller.
-        life: How many times the controller has started. Each start gets its own client on the simulated network.
+        start_count: How many times the controller has started. Each start gets its own client on the simulated network.
 
     Attributes:
         plane: The control plane.
@@ -34,7 +34,7 @@ class Connection:
             unless a real change has followed it.
     """
 
-    def __init__(self, supervisor: Supervisor, user: str, life: int) -> None:
+    def __init__(self, supervisor: Supervisor, user: str, start_count: int) -> None:
         self.plane = supervisor.plane
         self.is_remote = self.plane.hosts is not None
         self.is_closed = False
@@ -43,7 +43,7 @@ class Connection:
         self._faults = supervisor.faults
         self._progress = supervisor.progress  # tracks the last write that changed more than timestamps
         self._on_response = supervisor.on_response
-        self._client: Any = self.plane.link(f"{user}/{life}" if self.is_remote else user)
+        self._client: Any = self.plane.link(f"{user}/{start_count}" if self.is_remote else user)
         self._caches: dict[str, Cache] = {}
 
     def informer(self, resource: str) -> Informer:
@@ -87,20 +87,20 @@ class Connection:
             raise Crashed
         request.user = self.user
         attempt = RequestInfo(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource, "", version)
-        hit = self._faults.hit(attempt)  # the effects of the active faults on this request
-        if hit.read_at and request.verb == "list":  # a stale read at an older revision
-            request.options = {"resourceVersion": str(hit.read_at), "resourceVersionMatch": "Exact"}
-        outcome = hit.error
-        if outcome is None and not hit.breaks_before:  # no injected error or lost request, so the request reaches the apiserver
-            if hit.delay_ns or self.is_closed:  # the request is still on its way when the client gives up or dies
-                self.plane.kernel.after(hit.delay_ns, self.plane.send, request)
+        injected = self._faults.hit(attempt)  # the effects of the active faults on this request
+        if injected.read_at and request.verb == "list":  # a stale read at an older revision
+            request.options = {"resourceVersion": str(injected.read_at), "resourceVersionMatch": "Exact"}
+        outcome = injected.error
+        if outcome is None and not injected.breaks_before:  # no injected error or lost request, so the request reaches the apiserver
+            if injected.delay_ns or self.is_closed:  # the request is still on its way when the client gives up or dies
+                self.plane.kernel.after(injected.delay_ns, self.plane.send, request)
             else:
                 outcome = self._send(request)
                 if outcome is not None:
                     self._on_response(attempt, outcome if isinstance(outcome, ApiError) else None)
         if self.is_closed:
             raise Crashed
-        if outcome is None or hit.breaks_after:  # no response was sent, or a fault has dropped it
+        if outcome is None or injected.breaks_after:  # no response was sent, or a fault has dropped it
             raise ApiError(504, "Timeout", "no response arrived; the request may or may not have been handled")
         if isinstance(outcome, ApiError):
             raise outcome

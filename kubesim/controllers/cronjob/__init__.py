@@ -27,7 +27,7 @@ from kubesim.types import Object
 
 RESOURCE, JOBS = "cronjobs.batch", "jobs.batch"
 SCHEDULE_DELTA_NS = 100 * MILLISECOND  # upstream's nextScheduleDelta
-SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
+SCHEDULED_AT_ANNOTATION = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 
 
 @looks_at("status.conditions", "metadata.ownerReferences")
@@ -265,7 +265,7 @@ class _Sync:
         job_metadata: Object = {"name": f"{metadata['name']}-{time // 60}", "namespace": metadata["namespace"]}
         if template_metadata.get("labels"):
             job_metadata["labels"] = template_metadata["labels"]
-        job_metadata["annotations"] = {**(template_metadata.get("annotations") or {}), SCHEDULED_AT: rfc3339(time, time_zone)}
+        job_metadata["annotations"] = {**(template_metadata.get("annotations") or {}), SCHEDULED_AT_ANNOTATION: rfc3339(time, time_zone)}
         job_metadata["ownerReferences"] = [controller_reference(self.cronjob)]
         return {"kind": "Job", "apiVersion": "batch/v1", "metadata": job_metadata, "spec": template["spec"]}
 

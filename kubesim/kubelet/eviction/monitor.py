@@ -25,7 +25,9 @@ HARD_GRACE_NS = SECOND  # the termination grace period of a Pod that is evicted 
 # After an eviction, the manager polls until the Pod has terminated, for at most 30 s, before it checks the thresholds again.
 CLEANUP_NS_MAX = 30 * SECOND
 CLEANUP_POLL_NS = SECOND
-GC_FAILED = "Failed to garbage collect required amount of images. Attempted to free %d bytes, but only found %d bytes eligible to free."
+IMAGE_GC_FAILED_MESSAGE = (
+    "Failed to garbage collect required amount of images. Attempted to free %d bytes, but only found %d bytes eligible to free."
+)
 
 
 class NodeMonitor:
@@ -164,11 +166,12 @@ class NodeMonitor:
         self.usage.images_bytes = agent.images.total_bytes
         observations = self.observe(now_ns)
         applicable = self._applicable_thresholds()
-        current = thresholds.met(applicable, observations)
+        met_thresholds = thresholds.met(applicable, observations)
         # A threshold that is being acted on stays met until its minimum reclaim has been freed too.
-        current += [each for each in thresholds.met(self._due_thresholds, observations, enforce_reclaim=True) if each not in current]
-        self._met_since = thresholds.met_since(current, self._met_since, now_ns)
-        self._update_conditions({thresholds.CONDITIONS[each.signal] for each in current}, now_ns)
+        not_yet_reclaimed = thresholds.met(self._due_thresholds, observations, enforce_reclaim=True)
+        met_thresholds += [each for each in not_yet_reclaimed if each not in met_thresholds]
+        self._met_since = thresholds.met_since(met_thresholds, self._met_since, now_ns)
+        self._update_conditions({thresholds.CONDITIONS[each.signal] for each in met_thresholds}, now_ns)
         self._due_thresholds = thresholds.due(self._met_since, now_ns)
         victim = self._evict_by_limit(now_ns)
         if victim is None and self._due_thresholds:
@@ -255,9 +258,12 @@ class NodeMonitor:
         worker = running[0].worker
         if worker.state.terminating or worker.is_static or not has_limits(worker):
             return NEVER_NS
-        breaks = self.usage.breaks(DISK, now_ns)
-        # Search for the first time at which the test, as 0 or 1, reaches 1. ``breaks`` are the times at which a curve changes its slope.
-        return first_at_least(lambda time_ns: int(bool(exceeded_limit_message(worker, running, time_ns))), breaks, now_ns, 1)
+        slope_change_times = self.usage.breaks(DISK, now_ns)
+
+        def exceeds_limit(time_ns: int) -> int:
+            return 1 if exceeded_limit_message(worker, running, time_ns) else 0
+
+        return first_at_least(exceeds_limit, slope_change_times, now_ns, 1)  # the first time at which the function reaches 1
 
     # Images
 
@@ -285,9 +291,9 @@ class NodeMonitor:
         freed = self._remove_images(wanted, now_ns) if wanted > 0 else 0
         failed = freed < wanted
         if failed:
-            self.agent.event("Warning", "FreeDiskSpaceFailed", GC_FAILED % (wanted, freed))
+            self.agent.event("Warning", "FreeDiskSpaceFailed", IMAGE_GC_FAILED_MESSAGE % (wanted, freed))
             if self._image_gc_failed:
-                self.agent.event("Warning", "ImageGCFailed", GC_FAILED % (wanted, freed))
+                self.agent.event("Warning", "ImageGCFailed", IMAGE_GC_FAILED_MESSAGE % (wanted, freed))
         self._image_gc_failed = failed
         self.reschedule()
 

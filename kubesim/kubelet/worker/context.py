@@ -67,12 +67,10 @@ class PodContext:
     Attributes:
         pod: The newest version of the Pod, from the informer or from the response to the worker's own write.
         sync_id: Identifies the current attempt to start containers. Incrementing it cancels the pending steps of that attempt.
-        queued: A status update is queued.
-        in_flight: A status request awaits its response.
-        wants_delete: The API object is to be deleted once the final status is written.
+        is_static: Whether this is a static Pod, which the kubelet runs without an API object and represents by a mirror Pod.
+
         allocated: The parsed spec whose requests the node has allocated; None before admission and after termination.
-        mount_waits: A message for each thing that the Pod's volumes wait for.
-        files: By container index, the functions that stop the container's periodic writes to files.
+
         empty_dirs: The simulated files in the Pod's emptyDir volumes; None until one is used.
         stdout: By container name, the simulated standard output; None until one is used.
     """
@@ -110,11 +108,13 @@ class PodContext:
         self.behaviour = behaviour
         self.state = PodState(pod, parsed)
         self.sync_id = 0
-        self.queued = self.in_flight = self.wants_delete = self.is_static = False
+        self.queued = self.in_flight = self.is_static = False
+        self.wants_delete = False  # whether to delete the API object once the final status is written
         self.allocated: ParsedPodSpec | None = None
-        self.mount_waits: tuple[str, ...] = ()
+        self.mount_waits: tuple[str, ...] = ()  # one for each thing that the Pod's volumes wait for
         self.empty_dirs: EmptyDirs | None = None
         self.stdout: dict[str, File] | None = None
+        # By container index, the functions that stop the container's periodic writes to files.
         self.files: dict[int, list[Callable[[int], None]]] | None = None
         self.added_memory = ("", 0)  # (container name, bytes): extra memory that one container uses because of simulated traffic
 

@@ -31,7 +31,7 @@ def waits(
     controllers: Collection[str],
     drivers: Collection[str] = (),
     schedulers: Collection[str] = (),
-    on_nodes: Iterable[tuple[str, str]] = (),
+    kubelet_messages: Iterable[tuple[str, str]] = (),
     rejections: Mapping[str, str] | None = None,
 ) -> list[Wait]:
     """Return everything that waits, in a fixed order: claims, Pods, workloads, Services. O(objects).
@@ -42,7 +42,7 @@ def waits(
         controllers: The names of the controllers that run.
         drivers: The volume types beyond ``LOCAL_VOLUMES`` that nodes can mount.
         schedulers: The names of the scheduler's profiles; empty if they are not known.
-        on_nodes: Reasons that the kubelets report and the API does not show, as (``namespace/name`` of a Pod, message).
+        kubelet_messages: Reasons that the kubelets report and the API does not show, as (``namespace/name`` of a Pod, message).
         rejections: For each workload, such as ``StatefulSet default/db``, why a kubelet last rejected one of its Pods.
     """
     result = list(_disabled_controller_waits(objects, kinds, controllers))
@@ -50,7 +50,7 @@ def waits(
         result.extend(_claim_waits(objects, controllers))
     disabled = [resource for resource, controller in CONTROLLERS.items() if controller not in controllers]
     messages: dict[str, str] = {}
-    for pod, message in on_nodes:
+    for pod, message in kubelet_messages:
         messages[pod] = f"{messages[pod]}; {message}" if pod in messages else f"its kubelet: {message}"
     waiting_pods, failures = pod_waits(objects, drivers, schedulers, messages)
     failures = {**(rejections or {}), **failures}

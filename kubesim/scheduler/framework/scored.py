@@ -26,13 +26,13 @@ def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Ints, cache: RowResul
         raw_F = np.asarray(plugin.score(state, feasible_rows), np.int64)
     else:
         raw_F = cache.scores(plugin, pod, state).values_N[feasible_rows].astype(np.int64)
-    scores_F = _scaled(plugin, state, raw_F)
+    scores_F = _normalize_for_plugin(plugin, state, raw_F)
     if plugin.checks is not None:  # the results of a custom plugin are validated
         plugin.checks.check_range(raw_F, scores_F)
     return scores_F
 
 
-def _scaled(plugin: Plugin, state: Any, raw_F: Ints) -> Ints:
+def _normalize_for_plugin(plugin: Plugin, state: Any, raw_F: Ints) -> Ints:
     if plugin.normalization is Normalization.NONE:
         return raw_F
     if plugin.normalization is Normalization.CUSTOM:

@@ -41,7 +41,7 @@ class Sender(Protocol):
 class Binding:
     """The state of one Pod's binding cycle, from when it is assumed until it is bound."""
 
-    __slots__ = ("blocked_on", "framework", "info", "node_name", "queued", "row", "since_ns", "steps", "timer")
+    __slots__ = ("blocked_on", "framework", "info", "node_name", "pre_bind_generator", "queued", "row", "since_ns", "timer")
 
     def __init__(self, queued: QueuedPod, framework: Framework, now_ns: int) -> None:
         self.queued = queued
@@ -50,9 +50,9 @@ class Binding:
         self.node_name = info.node_name
         self.row = info.row
         self.since_ns = now_ns
-        # The running PreBind generator. It returns (plugin, rejection) if it fails.
-        self.steps: Generator[Any, Any, tuple[str, Rejection] | None] | None = None
-        self.blocked_on: Until | None = None  # the condition that the PreBind generator ``steps`` waits for
+        # This generator returns (plugin, rejection) if PreBind fails.
+        self.pre_bind_generator: Generator[Any, Any, tuple[str, Rejection] | None] | None = None
+        self.blocked_on: Until | None = None  # the condition that that generator waits for
         self.timer = 0  # the id of the timeout of Permit or of ``blocked_on``; 0 if there is none
 
 
@@ -117,8 +117,8 @@ class BindingCycles:
     # ---- PreBind -------------------------------------------------------------------------------------------------------------
 
     def _pre_bind(self, binding: Binding, *, has_waited: bool) -> None:
-        binding.steps = binding.framework.run_pre_bind(binding.info, binding.row) if binding.framework.pre_bind else None
-        if binding.steps is None:
+        binding.pre_bind_generator = binding.framework.run_pre_bind(binding.info, binding.row) if binding.framework.pre_bind else None
+        if binding.pre_bind_generator is None:
             self._bind(binding)
             return
         if not has_waited:
@@ -128,10 +128,10 @@ class BindingCycles:
 
     def _resume_pre_bind(self, binding: Binding, result: Any) -> None:
         """Resume a PreBind until it has to wait, or is done."""
-        if self._waiting.get(binding.info.uid) is not binding or binding.steps is None:
+        if self._waiting.get(binding.info.uid) is not binding or binding.pre_bind_generator is None:
             return  # the Pod was deleted meanwhile
         try:
-            step = binding.steps.send(result)
+            step = binding.pre_bind_generator.send(result)
         except StopIteration as end:
             del self._waiting[binding.info.uid]
             if end.value is not None:
@@ -141,11 +141,11 @@ class BindingCycles:
             return
         if isinstance(step, Request):
             self._client.send(step, partial(self._resume_pre_bind, binding))
-        elif step.holds():  # the condition is met already
+        elif step.holds():  # an ``Until`` whose condition is met already
             self._resume_pre_bind(binding, True)
         else:
             binding.blocked_on = step
-            for object_key in step.about or (ANY_OBJECT,):
+            for object_key in step.about or (ANY_OBJECT,):  # the objects that the condition depends on
                 self._blocked.setdefault(object_key, {})[binding] = None
             deadline_ns = self._kernel.now_ns + step.timeout_ns
             binding.timer = self._kernel.at(deadline_ns, self._unblock, binding, False, priority=PRIORITY_BACKGROUND)

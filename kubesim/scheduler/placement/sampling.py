@@ -17,8 +17,9 @@ from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.node_table import NodeTable
 
 ALL = 100  # the percentage that disables sampling
-WANTED_MIN = 100  # a search looks for at least this many feasible nodes, so smaller clusters are not sampled
-ADAPTIVE_START, ADAPTIVE_STEP, ADAPTIVE_MIN = 50, 125, 5  # see the formula in ``wanted_count``
+FEASIBLE_NODES_MIN = 100  # a search looks for at least this many feasible nodes, so smaller clusters are not sampled
+# The adaptive percentage starts at 50, and falls by one point for every 125 nodes, down to 5.
+ADAPTIVE_START, ADAPTIVE_STEP, ADAPTIVE_MIN = 50, 125, 5
 ZONE_LABELS = ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone")
 REGION_LABELS = ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region")
 
@@ -29,11 +30,11 @@ def wanted_count(node_count: int, percentage: int) -> int:
     Below 100 nodes that is all of them. Otherwise it is ``nodes * percentage / 100``, but at least 100. A percentage of 0 selects the
     adaptive percentage ``50 - nodes / 125``, which is at least 5.
     """
-    if node_count < WANTED_MIN:
+    if node_count < FEASIBLE_NODES_MIN:
         return node_count
     if percentage == 0:
         percentage = max(ADAPTIVE_START - node_count // ADAPTIVE_STEP, ADAPTIVE_MIN)
-    return min(max(node_count * percentage // 100, WANTED_MIN), node_count)
+    return min(max(node_count * percentage // 100, FEASIBLE_NODES_MIN), node_count)
 
 
 class NodeOrder:
@@ -70,7 +71,7 @@ class NodeOrder:
         other._zone_of = dict(self._zone_of)
         return other
 
-    def changes_with(self, name: str, labels: Mapping[str, str] | None) -> bool:
+    def is_reordered_by(self, name: str, labels: Mapping[str, str] | None) -> bool:
         """Return whether giving a known node these labels, or removing it (None), moves other nodes in the order."""
         return name in self._zone_of and (labels is None or self._zone_of[name] != _zone(labels))
 
@@ -97,44 +98,45 @@ class Sampler:
     def __init__(self, table: NodeTable) -> None:
         self.order = NodeOrder()
         self._table = table
-        self._step = Sample()  # the compiled filter that takes the sample; it stores where the next search begins
+        self._sample_filter = Sample()  # the compiled filter that takes the sample; it stores where the next search begins
         self._rows: tuple[list[str], Ints] = ([], np.zeros(0, np.int64))  # the last result of ``order.names``, and those nodes' rows
 
     @property
     def next_start(self) -> int:
         """The index in the search order at which the next search begins."""
-        return self._step.start
+        return self._sample_filter.start
 
     @next_start.setter
     def next_start(self, start: int) -> None:
-        self._step.start = start
+        self._sample_filter.start = start
 
     def save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
         """Call this before a node gets these labels or is removed (None). It records in the table's undo log how to restore the order."""
         log = self._table.undo_log
-        if self.order.changes_with(name, labels):
+        if self.order.is_reordered_by(name, labels):
             log.record(setattr, self, "order", self.order.copy())
         elif self._table.find(name) < 0:
             log.record(lambda: self.order.remove(name))
 
     def restart(self) -> None:
         """Begin the next search at the first node. Upstream does so after a search that had only one candidate node."""
-        self._step.start = 0
+        self._sample_filter.start = 0
 
     def step(self, node_names: frozenset[str] | None, percentage: int, has_scores: bool) -> Sample:
         """Prepare and return the compiled filter that keeps only a sample of the feasible nodes, for one Pod's search.
 
-        ``node_names`` limits the search to those nodes, unless it is None. If the profile has no score plugins (``has_scores``), the first
-        feasible node is enough.
+        ``node_names`` limits the search to those nodes, unless it is None. If ``has_scores`` is false, the scheduler profile has no score
+        plugins, so the first feasible node is enough.
         """
         names = self.order.names()
-        if self._rows[0] is not names:
+        cached_names, search_rows = self._rows
+        if cached_names is not names:
             rows = np.array([self._table.find(name) for name in names], np.int64)
-            self._rows = (names, rows[rows >= 0])
-        search_rows = self._rows[1]
+            search_rows = rows[rows >= 0]
+            self._rows = (names, search_rows)
         if node_names is not None:
             is_allowed = self._table.named_N(node_names)  # one flag per row
             search_rows = search_rows[is_allowed[search_rows]]
-        self._step.set_order(search_rows)
-        self._step.wanted = wanted_count(len(search_rows), percentage) if has_scores else 1
-        return self._step
+        self._sample_filter.set_order(search_rows)
+        self._sample_filter.wanted = wanted_count(len(search_rows), percentage) if has_scores else 1
+        return self._sample_filter

@@ -113,16 +113,16 @@ class DynamicResources(Plugin):
         if not pod.facts.spec.get("resourceClaims"):
             return SKIP
         self._failed_uids.discard(pod.uid)
-        found = self._claims_of(pod)
-        if isinstance(found, str):
-            return Rejection(UNRESOLVABLE, (found,))
-        if not found:
+        claims = self._claims_of(pod)
+        if isinstance(claims, str):
+            return Rejection(UNRESOLVABLE, (claims,))
+        if not claims:
             return SKIP
-        for claim in found:
+        for claim in claims:
             problem = self._claim_problem(pod, claim)
             if problem:
                 return Rejection(UNRESOLVABLE, (problem,))
-        return Prepared(ClaimState(pod, tuple(found)))
+        return Prepared(ClaimState(pod, tuple(claims)))
 
     def _claims_of(self, pod: PodInfo) -> list[Object] | str:
         """The Pod's claims, or why one of them cannot be used."""

@@ -17,7 +17,7 @@ from kubesim.scheduler.state.pod_index import AffinityTerm, PodSelector, namespa
 from kubesim.types import ReadOnlyObject
 
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
-# The values of ``AffinityTerm.kind``. WEIGHTED covers both preferred affinity and preferred anti-affinity.
+# The values of ``AffinityTerm.kind``. ``WEIGHTED`` covers both preferred affinity and preferred anti-affinity.
 REQUIRED_AFFINITY, REQUIRED_ANTI, WEIGHTED = "required affinity", "required anti-affinity", "preferred"
 NO_TERMS: tuple[AffinityTerm, ...] = ()
 

@@ -23,8 +23,9 @@ DEFAULT_SCHEDULER_NAME = "default-scheduler"
 ANY_ADDRESS = "0.0.0.0"
 NO_LABELS: Mapping[str, str] = {}
 FACTS_MAX = 16384  # the most entries in a cache of parsed specs
-NEVER_ATTACHED = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))  # node-local volume types
-# Feature bits: each makes some built-in plugins relevant to a Pod. ``Framework.features`` adds the bits that do not follow from the spec.
+NODE_LOCAL_VOLUME_TYPES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
+# The bits of ``PodFacts.features``, which say what a Pod uses. The scheduler skips a built-in plugin for Pods without that plugin's bit.
+# IMAGES and NODE_NAME are not set here; ``Framework.features`` adds them.
 HOST_PORTS, STORAGE, DEVICES, SPREAD, POD_TERMS, IMAGES, NODE_NAME = (1 << bit for bit in range(7))
 TERMINAL_PHASES = ("Succeeded", "Failed")
 # The non-scalar spec fields that plugins read. Pods that differ only in other fields, such as hostname, share one ``PodFacts``.
@@ -65,8 +66,9 @@ class PodFacts(Facts):
         gates, group, volumes = spec.get("schedulingGates"), spec.get("schedulingGroup"), spec.get("volumes")
         self.gates: tuple[str, ...] = tuple(gate["name"] for gate in gates) if gates else ()
         self.group: str = (group and group.get("podGroupName")) or ""  # its PodGroup, for gang scheduling
-        self.demand: Demand | None = None  # the requests by column of the node table, which sets this field
-        self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes)) if volumes else 0  # only volumes that may need attaching
+        self.demand: Demand | None = None  # the requests, indexed like the scheduler's node table; that table sets this field
+        # The number of volumes that may need attaching, which are those whose type is not node-local.
+        self.volume_count = sum(map(NODE_LOCAL_VOLUME_TYPES.isdisjoint, volumes)) if volumes else 0
         self.features = (HOST_PORTS if self.host_ports else 0) | (DEVICES if spec.get("resourceClaims") else 0)
         self.claims: tuple[str, ...] = ()  # the names of its PersistentVolumeClaims
         self.has_claims = False  # also true for a generic ephemeral volume

@@ -34,22 +34,22 @@ class CountedConstraints(NamedTuple):
 
 def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Bools:
     """Return a bool array that marks the nodes that have all the labels ``keys``."""
-    found_N = table.named_N(None)
+    mask_N = table.named_N(None)  # start with all nodes
     for key in keys:
-        found_N &= table.take(table.label_column(key).ids_N, None) != 0
-    return found_N
+        mask_N &= table.take(table.label_column(key).ids_N, None) != 0  # the value ID 0 means that the label is absent
+    return mask_N
 
 
 def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], pod: PodInfo) -> Bools:
     """Return a bool array that marks the nodes that have all ``keys`` and pass the constraint's node inclusion policies."""
-    found_N = with_keys_N(table, keys)
+    mask_N = with_keys_N(table, keys)
     if constraint.honors_affinity:
-        found_N &= pod.facts.node_rules.required.match_rows(table, None)
+        mask_N &= pod.facts.node_rules.required.match_rows(table, None)
     if constraint.honors_taints:
         tolerations = pod.facts.spec.get("tolerations") or ()
         tolerated_sets = [first_untolerated(taints, tolerations, (NO_SCHEDULE, NO_EXECUTE)) is None for taints in table.taint_sets]
-        found_N &= np.array(tolerated_sets, bool)[table.taint_set_N[: table.row_count]]
-    return found_N
+        mask_N &= np.array(tolerated_sets, bool)[table.taint_set_N[: table.row_count]]
+    return mask_N
 
 
 def filter_steps(hard: CountedConstraints, pod: PodInfo, domains: DomainCache) -> list[Step]:
@@ -62,14 +62,15 @@ def filter_steps(hard: CountedConstraints, pod: PodInfo, domains: DomainCache) -
 
 def score_step(soft: CountedConstraints, pod: PodInfo, domains: DomainCache, weight: int) -> Step:
     """Return one scoring step for all soft constraints."""
-    terms = []
+    terms = []  # (Pod counts, topology, maxSkew - 1) for each constraint
     for each, counter in zip(soft.constraints, soft.counters):
         if each.key == HOSTNAME:
             topology = domains.cached(_hostname_topology, _hostname_topology, domains)  # the function is also its own cache key
             terms.append((counter, topology, each.max_skew - 1))
         elif soft.keys or len(domains.table.label_column(each.key).values) > 1:  # skip a key that no node ever had
             terms.append((counter, _cached_topology(each, soft.keys, pod, domains), each.max_skew - 1))
-    return SpreadScore(weight, terms, bool(soft.keys))
+    needs_all_keys = bool(soft.keys)
+    return SpreadScore(weight, terms, needs_all_keys)
 
 
 def _hostname_topology(domains: DomainCache) -> Topology:

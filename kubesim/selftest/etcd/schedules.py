@@ -27,7 +27,7 @@ from kubesim.selftest.etcd.actions import ACTIONS
 from kubesim.selftest.etcd.lease_rules import LeaseChecks
 
 HEALED_NS_MAX = 20 * SECOND  # once all faults have ended, every client must manage a write within this time
-EVENTS_MAX = 60_000  # the limit on simulation events in one step; duplicated messages can multiply without end
+STEP_EVENTS_MAX = 60_000  # the limit on simulation events in one step; duplicated messages can multiply without end
 CLIENT_TIMEOUT_NS = 4 * SECOND
 # The waits that can follow a step; ``Step.pace`` is an index into them.
 PACES_NS = (0, MILLISECOND, 20 * MILLISECOND, 150 * MILLISECOND, 400 * MILLISECOND, SECOND, 2500 * MILLISECOND)
@@ -91,7 +91,11 @@ class Run:
         # Observes all members. ``checks.raft`` tracks their Raft state, and ``checks.reference`` is the model that they must agree with.
         self.checks = LeaseChecks()
         self.link = LinkProfile(
-            250 * MICROSECOND, knobs.jitter_ns, knobs.loss_percent / 100, knobs.duplication_percent / 100, knobs.reorder_percent / 100
+            latency_ns=250 * MICROSECOND,
+            jitter_ns=knobs.jitter_ns,
+            loss=knobs.loss_percent / 100,
+            duplication=knobs.duplication_percent / 100,
+            reorder=knobs.reorder_percent / 100,
         )
         settings = MemberSettings(
             snapshot_count=knobs.snapshot_count,
@@ -104,7 +108,7 @@ class Run:
             Network(self.kernel),
             schedule.member_count,
             settings=settings,
-            disk=DiskProfile(300 * MICROSECOND, 400 * MICROSECOND),
+            disk=DiskProfile(fsync_ns=300 * MICROSECOND, jitter_ns=400 * MICROSECOND),
             link=self.link,
             observer=self.checks,
             in_turns=knobs.in_turns,
@@ -135,8 +139,8 @@ class Run:
 
     def run_for(self, duration_ns: int) -> None:
         """Let time pass. Raises Undecided if the messages multiply without end."""
-        if self.kernel.run_due(self.kernel.now_ns + duration_ns, EVENTS_MAX) >= EVENTS_MAX:
-            raise Undecided(f"more than {EVENTS_MAX} events in {duration_ns / SECOND} s")
+        if self.kernel.run_due(self.kernel.now_ns + duration_ns, STEP_EVENTS_MAX) >= STEP_EVENTS_MAX:
+            raise Undecided(f"more than {STEP_EVENTS_MAX} events in {duration_ns / SECOND} s")
 
     def finish(self) -> Outcome:
         """End all faults, and check the recorded requests and watches."""
@@ -144,7 +148,7 @@ class Run:
         self.history.check_order()
         self.checks.check()
         self.history.check_responses(self.checks.reference)
-        self._check_watches_current()
+        self._check_watches_caught_up()
         event_count = sum(record.event_count for record in self.history.watches)
         virtual_ns = self.kernel.now_ns - self.kernel.start_ns
         return Outcome(virtual_ns, self.checks.raft.step_count, len(self.history.operations), event_count)
@@ -152,7 +156,7 @@ class Run:
     def heal(self) -> None:
         """End all faults, and require a leader, successful writes and equal members."""
         cluster, kernel = self.cluster, self.kernel
-        cluster.set_links(LinkProfile(250 * MICROSECOND, 250 * MICROSECOND))
+        cluster.set_links(LinkProfile(latency_ns=250 * MICROSECOND, jitter_ns=250 * MICROSECOND))
         cluster.heal()
         deadline_ns = kernel.now_ns + HEALED_NS_MAX
         waiting = set(range(len(self.clients)))
@@ -165,7 +169,7 @@ class Run:
         require(cluster.leader is not None, "liveness", f"no leader {HEALED_NS_MAX // SECOND} s after healing")
         require(not waiting, "liveness", f"the clients {sorted(waiting)} cannot write {HEALED_NS_MAX // SECOND} s after healing")
         self.run_for(10 * SECOND)  # requests in flight end, leases expire and watches catch up
-        self._check_members_current()
+        self._check_members_caught_up()
 
     def _start_added_members(self) -> None:
         """Start each member whose addition took effect although its client got no response. A majority may depend on it."""
@@ -200,7 +204,7 @@ class Run:
 
         self.clients[number].submit(("put", b"healed/%d" % number, number), done)
 
-    def _check_members_current(self) -> None:
+    def _check_members_caught_up(self) -> None:
         """K9, K10: every member has applied the whole log."""
         reference = self.checks.reference
         for host in self.cluster.hosts:
@@ -209,7 +213,7 @@ class Run:
                 require(member.is_running, "liveness", f"{host} does not run")
                 reference.compare_current(member)
 
-    def _check_watches_current(self) -> None:
+    def _check_watches_caught_up(self) -> None:
         """W14: every watch that is still open has reached the last revision."""
         end = self.checks.reference.state.store.revision
         for watch, record in self.watches:

@@ -334,7 +334,7 @@ SCALE_COLUMNS = (
     Column("Age", "string", age_cell),
 )
 COMPONENT_COLUMNS = (
-    Column("Name", "string", name_cell, 0, "name"),
+    Column("Name", "string", name_cell, format="name"),
     Column("Status", "string", lambda obj, now_ns: "Healthy" if obj["conditions"][0]["status"] == "True" else "Unhealthy"),
     Column("Message", "string", lambda obj, now_ns: obj["conditions"][0].get("message", "")),
     Column("Error", "string", lambda obj, now_ns: obj["conditions"][0].get("error", "")),

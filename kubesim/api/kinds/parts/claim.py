@@ -15,7 +15,7 @@ from kubesim.api.meta import annotations_of
 from kubesim.types import Object
 
 ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
-SHORT_MODES = {"ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteMany": "RWX", "ReadWriteOncePod": "RWOP"}
+MODE_ABBREVIATIONS = {"ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteMany": "RWX", "ReadWriteOncePod": "RWOP"}
 NOT_POSITIVE = "must be greater than zero"
 
 
@@ -106,4 +106,4 @@ def claim_template_errors(template: Object, path: str) -> list[FieldError]:
 
 def access_modes_text(modes: Sequence[str]) -> str:
     """Format access modes as ``kubectl`` does: abbreviated, without duplicates and in a fixed order."""
-    return ",".join(short for mode, short in SHORT_MODES.items() if mode in modes)
+    return ",".join(short for mode, short in MODE_ABBREVIATIONS.items() if mode in modes)

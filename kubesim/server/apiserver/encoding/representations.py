@@ -88,7 +88,7 @@ def row(obj: Object, columns: Sequence[Column], now_ns: int, include: str, versi
     """Build the table row of one object."""
     table_row: Object = {"cells": [column.cell(obj, now_ns) for column in columns]}
     are_pods = kind is not None and kind.resource == "pods"
-    condition = _COMPLETED.get((obj.get("status") or {}).get("phase", "")) if are_pods else None
+    condition = _ROW_CONDITION_BY_POD_PHASE.get((obj.get("status") or {}).get("phase", "")) if are_pods else None
     if condition is not None:
         table_row["conditions"] = [condition]
     if include == "None":
@@ -100,12 +100,12 @@ def row(obj: Object, columns: Sequence[Column], now_ns: int, include: str, versi
     return table_row
 
 
-_COMPLETED = {  # the row condition of a finished Pod
+_ROW_CONDITION_BY_POD_PHASE = {
     "Succeeded": {"type": "Completed", "status": "True", "reason": "Succeeded", "message": "The pod has completed successfully."},
     "Failed": {"type": "Completed", "status": "True", "reason": "Failed", "message": "The pod failed."},
 }
 # Upstream returns ``rows: null`` for an empty table of these resources, and of those with the default columns (Name and Created At).
-_NIL_ROWS = frozenset(("csistoragecapacities.storage.k8s.io",))
+_RESOURCES_WITH_NULL_ROWS = frozenset(("csistoragecapacities.storage.k8s.io",))
 
 
 def table(objects: Sequence[Object], metadata: Object, kind: Kind, now_ns: int, include: str, fmt: ResponseFormat) -> Object:
@@ -113,7 +113,7 @@ def table(objects: Sequence[Object], metadata: Object, kind: Kind, now_ns: int, 
     if kind.row_order is not None:
         objects = sorted(objects, key=kind.row_order)
     result = table_with_columns(objects, metadata, kind.columns, now_ns, include, fmt, kind)
-    if not objects and (kind.resource in _NIL_ROWS or any(column.name == "Created At" for column in kind.columns)):
+    if not objects and (kind.resource in _RESOURCES_WITH_NULL_ROWS or any(column.name == "Created At" for column in kind.columns)):
         result["rows"] = None
     return result
 

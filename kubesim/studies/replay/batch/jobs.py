@@ -53,7 +53,7 @@ class JobColumns:
 
     Attributes:
         states: Tracks which jobs wait or run, and their progress.
-        read: The headers of the extra columns that were read through ``other_J``. Only the unread ones are reported as ignored.
+        read: The headers of the extra columns that were read through ``extra_column_J``. Only the unread ones are reported as ignored.
         estimate_ns_J: The run time that backfilling assumes: the time limit, or the actual run time if that is longer.
     """
 
@@ -100,11 +100,11 @@ class JobColumns:
         return {name: np.where(each == NEVER, np.inf, each / SECOND) for name, each in times.items()}
 
     @cached_property
-    def texts_J(self) -> dict[str, NDArray[np.object_]]:
+    def strings_J(self) -> dict[str, NDArray[np.object_]]:
         """The name and the owner of each job."""
         return {"name": np.array(self.trace.job_names(), object), "owner": np.array(self.trace.owners, object)[self.trace.owner_J]}
 
-    def other_J(self, header: str) -> NDArray[Any]:
+    def extra_column_J(self, header: str) -> NDArray[Any]:
         """Return an extra column of the trace's file, one that does not describe the Pods. Raises KeyError if it does not exist."""
         if header not in self._extra_columns:
             self._extra_columns[header] = self.trace.column(header)
@@ -156,17 +156,17 @@ class QueuedJobs:
         # jobs["duration"] means jobs.duration, unless the file has an extra column of that name.
         if isinstance(getattr(QueuedJobs, header, None), property) and header not in self._columns.trace.other_columns:
             return np.asarray(getattr(self, header))
-        return self._columns.other_J(header)[self.index]
+        return self._columns.extra_column_J(header)[self.index]
 
     @property
     def name(self) -> NDArray[np.object_]:
         """Each job's name."""
-        return self._columns.texts_J["name"][self.index]
+        return self._columns.strings_J["name"][self.index]
 
     @property
     def owner(self) -> NDArray[np.object_]:
         """The user or team that owns each job, or an empty string."""
-        return self._columns.texts_J["owner"][self.index]
+        return self._columns.strings_J["owner"][self.index]
 
     @property
     def arrival(self) -> Floats:
