@@ -46,11 +46,14 @@ def envtest(garbage_collection: bool, nodes: int | None, folder: Path | None, as
         raise BadInput(f"{error.filename}: {error.strerror}; choose another folder with --dir") from None
     except ValueError as error:
         raise BadInput(str(error)) from None
-    print_json({"assets": str(written)}) if as_json else click.echo(written)
+    if as_json:
+        print_json({"assets": str(written)})
+    else:
+        click.echo(written)
 
 
 def _check_server_extra() -> None:
-    """envtest hides the output of its programs, so a missing package has to be reported here."""
+    """Raise BadInput if a package of the ``server`` extra is missing. Later, envtest would hide the ImportError from the user."""
     from importlib.util import find_spec
 
     for package in ("uvicorn", "cryptography", "jwt"):
@@ -63,9 +66,9 @@ def _run_as_kube_apiserver() -> None:
     from kubesim.cli.serve import serve
     from kubesim.server.envtest.arguments import translate
 
-    split = sys.argv.index("--")
-    known = {name for option in serve.params for name in option.opts}
-    sys.argv[1:] = ["serve", "--for-envtest", *sys.argv[1:split], *translate(sys.argv[split + 1 :], known)]
+    separator_index = sys.argv.index("--")
+    serve_options = {name for option in serve.params for name in option.opts}
+    sys.argv[1:] = ["serve", "--for-envtest", *sys.argv[1:separator_index], *translate(sys.argv[separator_index + 1 :], serve_options)]
     entry()
 
 

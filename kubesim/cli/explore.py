@@ -14,12 +14,12 @@ from kubesim.cli.errors import BadInput
 from kubesim.cli.reporting import print_json, print_text
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 
-COUNT = click.IntRange(min=0)
-PROGRESS_SECONDS = 30
+NON_NEGATIVE_INT = click.IntRange(min=0)
+PROGRESS_INTERVAL_SECONDS = 30
 
 
 def seconds(value: object) -> float:
-    """The value of a flag for real time."""
+    """Parse the duration of ``--timeout`` or ``--patience`` into seconds."""
     if not 0 < (span_ns := read_duration(value)) <= HOUR:
         raise ValueError("expected more than 0 and at most 1h")
     return span_ns / SECOND
@@ -28,7 +28,7 @@ def seconds(value: object) -> float:
 @click.command(context_settings={"show_default": True})
 @click.argument("scenario")
 @click.argument("command", nargs=-1, required=True)
-@click.option("--seed", type=COUNT, default=0, help="Seed of the cluster and of the combinations.")
+@click.option("--seed", type=NON_NEGATIVE_INT, default=0, help="Seed of the cluster and of the combinations.")
 @click.option("--replay", metavar="STRING", help="Repeat only the run that a violation named.")
 @click.option("--ignore", metavar="FIELD", multiple=True, help="Leave a field or kind out of the checks: Site:status.attempts.")
 @click.option("--keep-going", is_flag=True, help="Go on after a violation, and report one example of each cause.")
@@ -36,8 +36,8 @@ def seconds(value: object) -> float:
 @click.option("--fault", "faults", metavar="KIND[:VERB[:RESOURCE]]", multiple=True, help="Try only these faults: lost-answer:create.")
 @click.option("--skip-fault", "skip_faults", metavar="KIND[:VERB[:RESOURCE]]", multiple=True, help="Do not try these faults: crash*.")
 @click.option("--workers", type=click.IntRange(1, 1024), default=1, metavar="N", help="Local processes, each with an operator of its own.")
-@click.option("--budget", type=COUNT, help="Combinations of faults to try after the systematic runs.  [default: 2]")
-@click.option("--max-runs", type=COUNT, default=2000, help="Run a sample of this size if there are more systematic runs.")
+@click.option("--budget", type=NON_NEGATIVE_INT, help="Combinations of faults to try after the systematic runs.  [default: 2]")
+@click.option("--max-runs", type=NON_NEGATIVE_INT, default=2000, help="Run a sample of this size if there are more systematic runs.")
 @click.option("--timeout", type=seconds, default=30, help="Real time after which the operator counts as hanging.")
 @click.option("--patience", type=seconds, default=5, help="Real time to wait after each change, for a program on the real clock.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
@@ -55,13 +55,13 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     from kubesim import testing
     from kubesim.testing.exploration.scenario_file import read_scenario_file
 
-    start = methodcaller("add_operator", command, timeout=timeout, patience=patience)
+    start_operator = methodcaller("add_operator", command, timeout=timeout, patience=patience)
     try:
         file = read_scenario_file(scenario)
         options |= {name: [*getattr(file, name), *options[name]] for name in ("ignore", "accept", "skip_faults")}
         options["faults"] = options["faults"] or file.faults
-        with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _progress() as progress:
-            covered = testing.explore(partial(file.play, start), nodes=file.nodes, progress=progress, **options)
+        with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _progress_reporter() as progress:
+            coverage = testing.explore(partial(file.play, start_operator), nodes=file.nodes, progress=progress, **options)
     except (ValueError, testing.OperatorError) as error:
         raise BadInput(str(error)) from None
     except testing.Violation as violation:
@@ -69,9 +69,15 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
             raise BadInput(f"{scenario}: the scenario fails without faults: {describe_error(violation.__cause__)}") from None
         findings = [each.as_dict() for each in violation.findings]
         result = {"passed": False, "violation": findings[0], "findings": findings, "coverage": violation.coverage}
-        print_json(result) if as_json else print_text(str(violation))
+        if as_json:
+            print_json(result)
+        else:
+            print_text(str(violation))
         return 1
-    print_json({"passed": True, "coverage": covered}) if as_json else print_text(str(covered))
+    if as_json:
+        print_json({"passed": True, "coverage": coverage})
+    else:
+        print_text(str(coverage))
     return 0
 
 
@@ -82,18 +88,20 @@ def describe_error(error: BaseException | None) -> str:
 
 
 @contextmanager
-def _interrupted_by(*numbers: int) -> Iterator[None]:
+def _interrupted_by(*signal_numbers: int) -> Iterator[None]:
     """Treat signals as Ctrl-C, so that the operator's process group is killed on the way out."""
-    former = {number: signal.signal(number, signal.default_int_handler) for number in numbers if signal.getsignal(number) != signal.SIG_IGN}
+    previous_handlers = {
+        number: signal.signal(number, signal.default_int_handler) for number in signal_numbers if signal.getsignal(number) != signal.SIG_IGN
+    }
     try:
         yield
     finally:
-        for number, handler in former.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)
 
 
 @contextmanager
-def _progress() -> Iterator[Callable[[int, int], object]]:
+def _progress_reporter() -> Iterator[Callable[[int, int], object]]:
     from rich.console import Console
 
     console = Console(stderr=True)
@@ -105,7 +113,7 @@ def _progress() -> Iterator[Callable[[int, int], object]]:
 
 
 class PipedProgress:
-    """Prints the number of finished runs to stderr, at most once in ``PROGRESS_SECONDS``. A short search prints nothing."""
+    """Prints the number of finished runs to stderr, at most once in ``PROGRESS_INTERVAL_SECONDS``. A short search prints nothing."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -113,6 +121,6 @@ class PipedProgress:
 
     def __call__(self, done: int, total: int) -> None:
         """Note that ``done`` of ``total`` runs have finished."""
-        if self._clock() - self._printed_seconds >= PROGRESS_SECONDS:
+        if self._clock() - self._printed_seconds >= PROGRESS_INTERVAL_SECONDS:
             self._printed_seconds = self._clock()
             click.echo(f"kubesim: {done} of {total} runs with faults", err=True)

@@ -84,7 +84,8 @@ class App:
         self.authorizer = authorizer
         self.pages: NonResourceHandler  # handles non-resource URLs, such as /version and discovery
         self.reviews: Reviews  # handles access reviews and tokens
-        self.streaming = StreamingSubresources(Containers(server, None), wake, lambda: self.is_stopping)  # handles logs, exec and attach
+        containers = Containers(server, None)
+        self.streaming = StreamingSubresources(containers, wake, lambda: self.is_stopping)  # handles logs, exec and attach
         self.encoder = Encoder(server.registry.by_type)
         server.audit.append(self.encoder.invalidate)  # ``server.audit`` is the list of callbacks that run after each write
         self.operations = Operations(server, self.encoder, authorizer)
@@ -96,7 +97,7 @@ class App:
         self.remote: ExternalEtcd | None = None  # set when using an external etcd
         self.faults: Faults | None = None  # the injected API faults; ``faults.is_armed`` is false while there is nothing to check
         # Called with the outcome of each resource request that was handled, but only while ``faults.is_armed``.
-        self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda attempt, error: None
+        self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda request_info, error: None
         self.control: Control | None = None  # handles the test endpoints under /kubesim/
         self.audit: Audit | None = None
         self.startup_warnings: list[str] = []  # sent with the first resource request
@@ -106,7 +107,7 @@ class App:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        call = self._call_of(scope)
+        call = self._make_call(scope)
         if scope["type"] == "websocket":
             if not call.is_watch or self.server.api_services.backend_at(call.path) is not None:
                 await self._serve_websocket(call, scope, receive, send)
@@ -138,7 +139,8 @@ class App:
         elif isinstance(outcome, Response):
             self._audit_response(call, outcome.status, outcome.body)
             if self.deletion_gap_seconds and call.method == "DELETE" and "/pods/" in call.path:
-                # Respond after the second write, as upstream does. Otherwise the gaps add up, and Pod watches fall behind all others.
+                # Watches delay each Pod's DELETED event, so delay the response too, as upstream's second write does. Otherwise a client
+                # could delete Pods faster than their events are sent, and Pod watches would fall behind all others.
                 await asyncio.sleep(self.deletion_gap_seconds)
             await self._send(call, outcome, send)
         else:
@@ -155,7 +157,7 @@ class App:
                 self.requests.add(call, status, time.perf_counter() - call.start)
 
     async def _let_watches_send_first(self) -> None:
-        """Let the watches send the events of a write before its response, as upstream's mostly do.
+        """Let the watches send the events of a write before its response, which is the usual order upstream.
 
         Operators read from their informers' caches right after a write. If the response comes first, they miss their own write more often.
         """
@@ -224,7 +226,7 @@ class App:
             call.restart_with(await resumed)
             self.wake()
 
-    def _call_of(self, scope: Scope) -> Call:
+    def _make_call(self, scope: Scope) -> Call:
         """Build a ``Call`` from an ASGI scope. The ``kubesim.*`` keys are added by ``protocol.py``."""
         headers = [(name.decode("latin-1").lower(), value.decode("latin-1")) for name, value in scope["headers"]]
         raw_path = scope.get("raw_path") or scope["path"].encode()
@@ -275,24 +277,24 @@ class App:
         """Handle a request under the injected faults that match it. They may delay it, fail it or drop its connection."""
         assert self.faults is not None
         self.admit(call)
-        attempt = request_info_of(call)
-        hit = self.faults.hit(attempt)  # the combined effect of the matching faults
-        if hit.delay_ns:
-            await self._sleep_on_cluster_clock(hit.delay_ns)
-        if hit.breaks_before:  # the connection drops before the request is handled
+        request_info = request_info_of(call)
+        fault_effects = self.faults.hit(request_info)
+        if fault_effects.delay_ns:
+            await self._sleep_on_cluster_clock(fault_effects.delay_ns)
+        if fault_effects.breaks_before:  # the connection drops before the request is handled
             return DroppedConnection(scope.get("kubesim.abort"))
-        if hit.error is not None:
-            raise hit.error
-        call.read_at = hit.read_at  # the revision that a stale read sees, or 0
+        if fault_effects.error is not None:
+            raise fault_effects.error
+        call.read_at = fault_effects.read_at  # the revision that a stale read sees, or 0
         try:
             outcome = await self._handle(call)
         except ApiError as error:
-            self.on_response(attempt, error)
+            self.on_response(request_info, error)
             raise
-        self.on_response(attempt, None)
-        if hit.is_expired and isinstance(outcome, WatchStream):
+        self.on_response(request_info, None)
+        if fault_effects.is_expired and isinstance(outcome, WatchStream):
             outcome.expire(too_old())
-        return DroppedConnection(scope.get("kubesim.abort")) if hit.breaks_after else outcome
+        return DroppedConnection(scope.get("kubesim.abort")) if fault_effects.breaks_after else outcome
 
     async def _sleep_on_cluster_clock(self, delay_ns: int) -> None:
         elapsed = asyncio.Event()
@@ -387,9 +389,11 @@ class App:
     def _attributes(self, call: Call) -> Attributes:
         target = call.target
         if not target.is_resource:
-            return Attributes(call.method.lower(), False, path=unquote(call.path))
+            return Attributes(call.method.lower(), is_resource=False, path=unquote(call.path))
         verb = target.verb or call.method.lower()
-        return Attributes(verb, True, target.group, target.resource, target.subresource, target.namespace, target.name)
+        return Attributes(
+            verb, group=target.group, resource=target.resource, subresource=target.subresource, namespace=target.namespace, name=target.name
+        )
 
     def _authorize(self, call: Call) -> None:
         attributes = self._attributes(call)
@@ -538,7 +542,7 @@ class App:
         elif view is not None:
             options["fieldSelector"] = view.field_selector(options.get("fieldSelector", ""))
         stream = WatchStream(self.server, resource, call.target.namespace if resource.namespaced else "", options, encode, call.read_at)
-        stream.gap_seconds = self.deletion_gap_seconds
+        stream.deletion_gap_seconds = self.deletion_gap_seconds
         if isinstance(view, WebhookView):
             stream.convert_with(view)
         if self.faults is not None:
@@ -565,7 +569,7 @@ class App:
             await send({"type": "http.response.start", "status": 200, "headers": headers})
             next_bookmark = loop.time() + BOOKMARK_SECONDS
             await self._send_events(stream.take(), send)
-            while not stream.is_over and not disconnected.done() and not self.is_stopping:
+            while not stream.has_ended and not disconnected.done() and not self.is_stopping:
                 now = loop.time()
                 if now >= deadline:
                     break

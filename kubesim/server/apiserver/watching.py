@@ -32,7 +32,7 @@ from kubesim.server.apiserver.faulty_watch import FaultyWatch, WatchCut
 from kubesim.server.apiserver.outbound.converting import ConversionQueue
 from kubesim.types import Object
 
-INITIAL_END = "k8s.io/initial-events-end"
+INITIAL_EVENTS_END_ANNOTATION = "k8s.io/initial-events-end"
 NOT_OLDER_THAN = "NotOlderThan"
 BOOKMARK_SECONDS = 60.0
 LEASES = "leases.coordination.k8s.io"
@@ -148,12 +148,12 @@ class WatchStream:
         self._is_timed_out = False
         self._is_frozen = False  # between ``freeze`` and ``thaw``
         self._has_missed_events = False  # events arrived while the stream was frozen
-        self._is_delaying_deletion = False  # a DELETED event is being delayed by ``gap_seconds``
-        self.gap_seconds = 0.0  # real time by which a DELETED event is delayed if it directly follows the object's MODIFIED
-        self.is_over = False  # the stream has ended, apart from the queued events
+        self._is_delaying_deletion = False  # a DELETED event is being delayed by ``deletion_gap_seconds``
+        self.deletion_gap_seconds = 0.0  # real time by which a DELETED event is delayed if it directly follows the object's MODIFIED
+        self.has_ended = False  # the stream has ended, apart from the queued events
         check_options(options)
         if encode.is_unsupported:
-            self.is_over = True
+            self.has_ended = True
             return
         labels, fields = options.get("labelSelector", ""), options.get("fieldSelector", "")
         version_text = options.get("resourceVersion") or ""
@@ -177,12 +177,12 @@ class WatchStream:
 
     def _poll_leases(self, namespace: str) -> None:
         """List the Leases periodically. kubesim renews Node Leases only when they are read, so a watch alone would see no renewals."""
-        if not self.is_over:
+        if not self.has_ended:
             self._server.submit(Request("list", LEASES, namespace), lambda outcome: None)
             self._server.kernel.after(LEASE_POLL_NS, self._poll_leases, namespace, priority=PRIORITY_BACKGROUND)
 
-    def _start_with_initial_events(self, selection: dict[str, str], marks_end: bool, read_at: int) -> None:
-        """Queue an ADDED event for each object, and watch from there. ``marks_end`` adds the annotated bookmark."""
+    def _start_with_initial_events(self, selection: dict[str, str], adds_end_bookmark: bool, read_at: int) -> None:
+        """Queue an ADDED event for each object, and watch from there."""
         name = self._resource.name
         if read_at:
             selectors = {"labelSelector": selection["label_selector"], "fieldSelector": selection["field_selector"]}
@@ -193,9 +193,9 @@ class WatchStream:
         else:
             items, revision, self._watch = self._server.watch_list(name, on_ready=self._ready.set, **selection)
         self._queued_events = [("ADDED", obj) for obj in items]
-        if marks_end and self._allows_bookmarks:
+        if adds_end_bookmark and self._allows_bookmarks:
             bookmark = self._bookmark_object(revision)
-            bookmark["metadata"]["annotations"] = {INITIAL_END: "true"}
+            bookmark["metadata"]["annotations"] = {INITIAL_EVENTS_END_ANNOTATION: "true"}
             self._queued_events.append(("BOOKMARK", bookmark))
 
     def _bookmark_object(self, revision: int) -> Object:
@@ -210,7 +210,7 @@ class WatchStream:
             return b""
         events: Sequence[tuple[Any, ...]]  # (type, stored object), followed by the converted object if a webhook converts it
         events, self._queued_events = self._queued_events, []
-        if not self.is_over:
+        if not self.has_ended:
             self._ready.clear()
             try:
                 source = self._watch if self._faulty_watch is None else self._faulty_watch
@@ -218,16 +218,16 @@ class WatchStream:
             except ApiError as error:
                 events.append(("ERROR", error.status))
             except WatchCut:
-                self.is_over = True
-        if self.gap_seconds:
+                self.has_ended = True
+        if self.deletion_gap_seconds:
             events = self._split_at_deletion(events)
         if self._conversions is not None:
             events = self._conversions.process(events)
-        self.is_over = self.is_over or any(event[0] == "ERROR" for event in events)
+        self.has_ended = self.has_ended or any(event[0] == "ERROR" for event in events)
         data = b"".join([self._event_encoder.encode(*event) for event in events])
         if self._is_timed_out:
             data += self.bookmark()  # the client resumes from here
-            self.is_over = True
+            self.has_ended = True
         return data
 
     def end_after(self, seconds: float) -> None:
@@ -256,7 +256,7 @@ class WatchStream:
     def expire(self, error: ApiError) -> None:
         """Send only this error, and end the stream."""
         self._queued_events = [("ERROR", error.status)]
-        self.is_over = True
+        self.has_ended = True
 
     def freeze(self) -> None:
         """Send nothing until ``thaw``."""
@@ -276,7 +276,7 @@ class WatchStream:
 
     def apply_faults(self, faults: WatchFaults) -> None:
         """Apply faults to all later events."""
-        if not self.is_over:
+        if not self.has_ended:
             self._faulty_watch = FaultyWatch(self._watch, faults, self._server.kernel, self._ready.set)
 
     def convert_with(self, view: WebhookView) -> None:
@@ -286,7 +286,7 @@ class WatchStream:
     async def wait(self, seconds: float) -> bool:
         """Wait until ``take`` should be called. Return False if ``seconds`` pass first."""
         if self._is_delaying_deletion:
-            await asyncio.sleep(self.gap_seconds)
+            await asyncio.sleep(self.deletion_gap_seconds)
             return True
         if self._ready.is_set():
             return True
@@ -305,13 +305,13 @@ class WatchStream:
         """Return an encoded bookmark. It is empty if the client did not request bookmarks, or if earlier events are still withheld."""
         is_delaying = self._faulty_watch is not None and self._faulty_watch.is_delaying
         is_converting = self._conversions is not None and self._conversions.is_busy
-        if not self._allows_bookmarks or self.is_over or is_delaying or is_converting or self._is_frozen:
+        if not self._allows_bookmarks or self.has_ended or is_delaying or is_converting or self._is_frozen:
             return b""
         return self._event_encoder.encode("BOOKMARK", self._bookmark_object(self._server.store.revision))
 
     def close(self) -> None:
         """Stop the watch."""
-        self.is_over = True
+        self.has_ended = True
         self._server.kernel.cancel(self._end_timer)
         if hasattr(self, "_watch"):
             self._watch.cancel()

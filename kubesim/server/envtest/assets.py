@@ -14,7 +14,7 @@ from pathlib import Path
 
 from kubesim.output import write_file
 
-MARK = "# Written by `kubesim envtest`."
+MARKER_COMMENT = "# Written by `kubesim envtest`."
 # envtest calls --help before each start and looks for flags in the output. The shell answers that without starting Python.
 SCRIPT = """#!/bin/sh
 {mark}
@@ -43,7 +43,7 @@ def write_assets(serve_arguments: Sequence[str], folder: Path | None = None) -> 
         commands["kubectl"] = [str(Path(kubectl).absolute())]
     folder.mkdir(parents=True, exist_ok=True)
     for name, command in commands.items():
-        _write_script(folder / name, SCRIPT.format(mark=MARK, name=name, command=shlex.join(command)).encode())
+        _write_script(folder / name, SCRIPT.format(mark=MARKER_COMMENT, name=name, command=shlex.join(command)).encode())
     return folder
 
 
@@ -54,7 +54,7 @@ def _cache_folder(identity: str) -> Path:
 
 def _is_stand_in(path: Path) -> bool:
     with path.open("rb") as file:
-        return MARK.encode() in file.read(100)
+        return MARKER_COMMENT.encode() in file.read(100)
 
 
 def _write_script(path: Path, content: bytes) -> None:

@@ -8,26 +8,29 @@ import sys
 from contextlib import suppress
 from urllib.parse import urlsplit
 
-FLAG = "--listen-client-urls="
-BODY = b'{"health":"true","reason":""}'
-HEALTHY = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s" % (len(BODY), BODY)
-UNKNOWN = b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-REQUEST_SECONDS = 5
+LISTEN_FLAG = "--listen-client-urls="
+HEALTH_BODY = b'{"health":"true","reason":""}'
+HEALTHY_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s" % (
+    len(HEALTH_BODY),
+    HEALTH_BODY,
+)
+NOT_FOUND_RESPONSE = b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+REQUEST_TIMEOUT_SECONDS = 5
 
 
 def main(arguments: list[str]) -> None:
     """Serve the health page until the process is killed."""
-    urls = [each.removeprefix(FLAG) for each in arguments if each.startswith(FLAG)]
+    urls = [each.removeprefix(LISTEN_FLAG) for each in arguments if each.startswith(LISTEN_FLAG)]
     url = urlsplit(urls[-1].split(",")[0] if urls else "")
     if url.scheme != "http" or not url.hostname or not url.port:
-        sys.exit(f"kubesim's stand-in for etcd expected {FLAG}http://HOST:PORT")
+        sys.exit(f"kubesim's stand-in for etcd expected {LISTEN_FLAG}http://HOST:PORT")
     family = socket.AF_INET6 if ":" in url.hostname else socket.AF_INET
     with socket.create_server((url.hostname, url.port), family=family) as listener:
         while True:
             with suppress(OSError), listener.accept()[0] as connection:
-                connection.settimeout(REQUEST_SECONDS)
+                connection.settimeout(REQUEST_TIMEOUT_SECONDS)
                 is_health_check = connection.recv(8192).startswith(b"GET /health")
-                connection.sendall(HEALTHY if is_health_check else UNKNOWN)
+                connection.sendall(HEALTHY_RESPONSE if is_health_check else NOT_FOUND_RESPONSE)
 
 
 if __name__ == "__main__":

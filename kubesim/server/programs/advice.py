@@ -2,7 +2,7 @@
 
 import re
 
-IN_CLUSTER = (
+NO_POD_ADVICE = (
     "It does not run in a Pod, so it has no cluster DNS and no ServiceAccount files. Let it read the apiserver's address and its "
     "credentials from the file that KUBECONFIG names. If it takes that file only as a flag, start it through a shell: "
     "sh -c 'exec ./manager -kubeconfig \"$KUBECONFIG\"'"
@@ -16,7 +16,7 @@ ADVICE = {  # a regular expression for the operator's output -> what to do
         "It finds no serving certificate. Put its webhook configurations into the scenario's setup, and if it has a fixed folder for "
         "certificates, point that to $KUBESIM_CERT_DIR."
     ),
-    r"kubernetes\.default|in-cluster config|KUBERNETES_SERVICE_HOST|Service host/port is not set|secrets/kubernetes\.io/": IN_CLUSTER,
+    r"kubernetes\.default|in-cluster config|KUBERNETES_SERVICE_HOST|Service host/port is not set|secrets/kubernetes\.io/": NO_POD_ADVICE,
 }
 
 

@@ -14,8 +14,8 @@ from kubesim.server.programs.procfs import ProcessTree
 OUTPUT_BYTES_MAX = 8192
 
 
-class Child:
-    """Starts ``command`` in a process group of its own, which is killed with this object. Raises OSError."""
+class ChildProcess:
+    """Starts ``command`` in a new process group, which is killed by ``kill`` or when this object is collected. Raises OSError."""
 
     def __init__(self, command: Sequence[str], env: Mapping[str, str], log: Path) -> None:
         environment = {name: value for name, value in {**os.environ, **env}.items() if name not in IN_CLUSTER}

@@ -9,18 +9,18 @@ import socket
 import sys
 from typing import NamedTuple
 
-VARIABLE = "KUBESIM_CLOCK"
+ADDRESS_VARIABLE = "KUBESIM_CLOCK"
 
 
 class ClockReport(NamedTuple):
     """A program's response to a new time: the timers and the network calls that it waits for."""
 
-    call_seconds: float  # the real age of its latest unanswered request to another server; infinite if there is none
+    call_age_seconds: float  # the real age of its latest unanswered request to another server; infinite if there is none
     renewal_ns: int  # when it next renews a leader election Lease; centuries ahead if it holds none
     timers_ns: list[int]  # when its other timers are due, earliest first, without the housekeeping of its libraries
 
 
-class ClockLink:
+class ClockSocket:
     """Sets the clock of one process at a time, until ``close``.
 
     Attributes:
@@ -43,7 +43,7 @@ class ClockLink:
             self._listener.bind(f"\0{self._name}")
             self._listener.listen()
             self._listener.setblocking(False)
-            self.environment[VARIABLE] = f"@{self._name}"
+            self.environment[ADDRESS_VARIABLE] = f"@{self._name}"
 
     def accept(self, now_ns: int) -> bool:
         """Accept a waiting process and send it the time. Return whether one has connected and now uses the cluster's clock."""

@@ -11,7 +11,7 @@ from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
 from kubesim.server.programs.leases import HeldLeases
-from kubesim.server.programs.requests import Requests
+from kubesim.server.programs.requests import RequestMiddleware
 
 
 class Clock(Protocol):
@@ -46,13 +46,13 @@ class Program(Protocol):
     """The members of ``ProcessOperator`` that a clock uses."""
 
     name: str
-    kernel: Kernel
-    supervisor: Supervisor
-    wakeup: Wakeup
-    requests: Requests
+    kernel: Kernel  # the simulation's event loop and clock
+    supervisor: Supervisor  # manages all controllers that the user has added
+    wakeup: Wakeup  # setting it schedules a turn at the current time
+    requests: RequestMiddleware
     leases: HeldLeases
     clock: Clock
-    real_patience: float  # the ``patience`` option: how many real seconds to wait for the program
+    patience_seconds: float  # the user's limit on the real time to wait for the program after a change
 
     @property
     def is_up(self) -> bool:

@@ -11,8 +11,8 @@ LEASES = "leases.coordination.k8s.io"
 class HeldLeases:
     """The Leases that a program holds.
 
-    After a restart, the program would wait until its former Lease expires, usually for 15 s. That is longer than kubesim waits for it, and
-    than the faults that follow a restart. So the Lease is released, which is safe because the former holder is dead.
+    After a restart, the program would wait until its former Lease expires, usually for 15 s. By then kubesim would have stopped waiting for
+    it, and any faults that follow the restart would be over. So the Lease is released, which is safe because the former holder is dead.
 
     Attributes:
         is_contended: Whether another client has requested one of the Leases, and would take it if it were not renewed in time.
@@ -40,7 +40,7 @@ class HeldLeases:
             if holder and _holder(self._plane.apiserver.peek(LEASES, namespace, name) or {}) == holder:
                 patch = {"spec": {"holderIdentity": ""}}
                 options = {"patchType": "merge", "skipsWebhooks": True}
-                self._plane.send(Request("patch", LEASES, namespace, name, patch, "", options, "fault"))
+                self._plane.send(Request("patch", LEASES, namespace, name, patch, options=options, user="fault"))
 
 
 def _holder(lease: Object) -> str:

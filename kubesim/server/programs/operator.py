@@ -1,7 +1,9 @@
 """Runs a command line as an operator of a simulated cluster. ``Cluster.add_operator`` and ``kubesim explore`` use it.
 
-The process (the program) gets a kubeconfig for a loopback server. It alternates with the simulation: in each turn the cluster's clock is
-paused, and the program's requests are served until all its threads sleep. A ``Clock`` schedules the turns.
+The process (the program) gets a kubeconfig for a loopback server, the ``Gateway``. It takes turns with the simulation: in a turn, the
+cluster's clock is paused, and the program's requests are served until all its threads sleep. A ``Clock`` schedules the turns.
+
+The ``Supervisor`` manages all controllers that the user has added. Its ``progress.count`` grows with each change of the cluster.
 """
 
 import shlex
@@ -21,22 +23,22 @@ from kubesim.server.operators.gateway import Gateway, application
 from kubesim.server.operators.operator import OUTPUT_LINES_MAX, Operator
 from kubesim.server.programs import output, procfs
 from kubesim.server.programs.advice import advice_for
-from kubesim.server.programs.child import Child
-from kubesim.server.programs.clock_link import ClockLink
+from kubesim.server.programs.child import ChildProcess
+from kubesim.server.programs.clock_link import ClockSocket
 from kubesim.server.programs.contract import Clock
 from kubesim.server.programs.leases import LEASES, HeldLeases
 from kubesim.server.programs.real_clock import RealClock
-from kubesim.server.programs.requests import Requests, wait_for_traffic
+from kubesim.server.programs.requests import RequestMiddleware, wait_for_traffic
 from kubesim.server.programs.virtual_clock import VirtualClock
 from kubesim.server.programs.webhooks import ProgramWebhooks
 from kubesim.types import Object
 
-USER = "kubectl"
+TEST_USER = "kubectl"  # the API user of the writes that the user's test makes
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0001, 0.004
-SILENCE_SECONDS = 0.02  # without /proc, a program counts as idle after this long without a request
-REQUESTS_MAX = 100  # in one turn, for a program that never sleeps
+IDLE_WITHOUT_PROCFS_SECONDS = 0.02  # without /proc, a program counts as idle after this long without a request
+TURN_REQUESTS_MAX = 100  # ends the turn of a program that never sleeps
 START_STEP_NS = 100 * MILLISECOND
-START_QUIET_SECONDS = 0.25  # a program counts as started after this long without a request of a new kind
+STARTUP_SILENCE_SECONDS = 0.25  # a program counts as started after this long without a request of a new kind
 
 
 class ProcessOperator(Operator, ExternalProgram):
@@ -44,8 +46,8 @@ class ProcessOperator(Operator, ExternalProgram):
 
     Attributes:
         clock: A ``VirtualClock`` if the program connects to kubesim's clock socket when it starts, and otherwise a ``RealClock``.
-        real_patience: The ``patience`` argument: how many real seconds to wait for the program after a change. On the virtual clock it
-            applies only to the program's calls to other servers and to its subprocesses.
+        patience_seconds: The ``patience`` argument: how many real seconds to wait for the program after a change. On the virtual clock
+            it applies only to the program's calls to other servers and to its subprocesses.
     """
 
     clock: Clock
@@ -58,18 +60,18 @@ class ProcessOperator(Operator, ExternalProgram):
             raise ValueError("the command is empty; expected a program and its arguments")
         self.gateway = Gateway(application(supervisor), Endpoint(uses_tls=True), self.name, SteppedLoop(time.monotonic, self.wakeup.set))
         self.webhooks = ProgramWebhooks(self.gateway.app.server, self)
-        self.requests = Requests(self.gateway, supervisor.progress, lambda: self.is_in_webhook)
-        self.patience = self.real_patience = patience
+        self.requests = RequestMiddleware(self.gateway, supervisor.progress, lambda: self.is_in_webhook)
+        self.patience = self.patience_seconds = patience
         self._command = [str(each) for each in command]
         self._env = env
-        self._child: Child | None = None
-        self._link: ClockLink | None = None
+        self._child: ChildProcess | None = None
+        self._clock_socket: ClockSocket | None = None
         self.leases = HeldLeases(supervisor.plane)
-        self._has_requested = False  # whether the current process has requested a resource
-        self._progress_count = self._attempt_count = 0
+        self._has_requested_resource = False  # reset for each new process
+        self._progress_count = self._resource_request_count = 0
         self._ports: frozenset[int] = frozenset()
         self._last_lines: deque[str] = deque(maxlen=OUTPUT_LINES_MAX)  # unlike ``last_error``, these include debug lines
-        supervisor.faults.observers.append(self._on_attempt)
+        supervisor.faults.observers.append(self._on_request)
         supervisor.plane.apiserver.audit.append(self._on_write)
 
     @property
@@ -88,7 +90,7 @@ class ProcessOperator(Operator, ExternalProgram):
 
     def start(self) -> None:
         self._kill_now()
-        self.gateway.release()  # refuses what the last process had sent
+        self.gateway.release()  # rejects the pending requests of the previous process
         self.leases.release()
         self.start_count += 1
         start_seconds = time.monotonic()
@@ -99,53 +101,63 @@ class ProcessOperator(Operator, ExternalProgram):
 
     def _spawn(self) -> None:
         endpoint = self.gateway.endpoint
-        self._link = ClockLink(self.timeout, endpoint.port)
-        env = {**self.webhooks.certificate_environment(), **self._link.environment, **self._env, "KUBECONFIG": str(endpoint.kubeconfig)}
+        self._clock_socket = ClockSocket(self.timeout, endpoint.port)
+        env = {
+            **self.webhooks.certificate_environment(),
+            **self._clock_socket.environment,
+            **self._env,
+            "KUBECONFIG": str(endpoint.kubeconfig),
+        }
         try:
-            self._child = Child(self._command, env, endpoint.home / "output")
+            self._child = ChildProcess(self._command, env, endpoint.home / "output")
         except OSError as error:
             raise OperatorError(f"{self.name} did not start: {shlex.join(self._command)}: {error.strerror}") from None
-        self.gateway.is_open, self._has_requested = True, False
+        self.gateway.is_open, self._has_requested_resource = True, False
 
     def _choose_clock(self, start_seconds: float | None = None) -> None:
         """Serve until the program connects to the virtual clock, or requests a resource first."""
-        assert self._link is not None
-        deadline, count = time.monotonic() + self.timeout, self._attempt_count
-        while not self._link.accept(self.kernel.now_ns):
+        assert self._clock_socket is not None
+        deadline = time.monotonic() + self.timeout
+        initial_request_count = self._resource_request_count
+        while not self._clock_socket.accept(self.kernel.now_ns):
             self.serve_for(POLL_SECONDS_MAX / 2)
             if not self.is_up and hasattr(self, "clock"):
                 return
-            if self._attempt_count > count or not self.is_up:
-                self.patience, self.wall_clock_ns = self.real_patience, time.time_ns
-                self.clock = RealClock(self, self._link.fallback_reason, start_seconds or time.monotonic())
-                self._link.close()
+            if self._resource_request_count > initial_request_count or not self.is_up:
+                self.patience, self.wall_clock_ns = self.patience_seconds, time.time_ns
+                self.clock = RealClock(self, self._clock_socket.fallback_reason, start_seconds or time.monotonic())
+                self._clock_socket.close()
                 return
             if time.monotonic() > deadline:
-                raise self._not_started()
+                raise self._startup_timeout_error()
         self.patience, self.wall_clock_ns = 0, None
         if self._child is not None:
             self._child.tree.find_pids()
-        self.clock = VirtualClock(self, self._link)
+        self.clock = VirtualClock(self, self._clock_socket)
 
     def _run_until_started(self, deadline: float) -> None:
         """Run the cluster until the program has filled its caches and serves its webhooks."""
-        novel_count, quiet_seconds = -1, 0.0
+        distinct_count, last_new_request_seconds = -1, 0.0
         while self.is_up:
-            if self.requests.novel_count != novel_count:
-                novel_count, quiet_seconds = self.requests.novel_count, self.clock.seconds()
-            silence = self.clock.seconds() - quiet_seconds
-            if self._has_requested and silence > START_QUIET_SECONDS and (silence > self.real_patience or self.webhooks.is_ready()):
+            if self.requests.distinct_count != distinct_count:
+                distinct_count, last_new_request_seconds = self.requests.distinct_count, self.clock.seconds()
+            silence = self.clock.seconds() - last_new_request_seconds
+            if (
+                self._has_requested_resource
+                and silence > STARTUP_SILENCE_SECONDS
+                and (silence > self.patience_seconds or self.webhooks.is_ready())
+            ):
                 return
             if time.monotonic() > deadline:
-                if self._has_requested:
+                if self._has_requested_resource:
                     return
-                raise self._not_started()
+                raise self._startup_timeout_error()
             if self.wall_clock_ns is not None:
-                self._on_change(is_external=True)  # so that the cluster stays in step
+                self._on_change(is_external=True)  # keeps the cluster's clock at the pace of real time
             self.before_run(self.kernel.now_ns + START_STEP_NS)
             self.kernel.run_due(self.kernel.now_ns + START_STEP_NS)
 
-    def _not_started(self) -> OperatorError:
+    def _startup_timeout_error(self) -> OperatorError:
         return self.failure(f"did not start, or hangs: it asked for no resource within {self.timeout:g} s (timeout=, --timeout)")
 
     def failure(self, what: str) -> OperatorError:
@@ -156,24 +168,24 @@ class ProcessOperator(Operator, ExternalProgram):
         return OperatorError(f"{error}\nhint: {advice}") if advice else error
 
     def on_clock_lost(self) -> None:
-        assert self._link is not None
-        if self._link.has_timed_out:
+        assert self._clock_socket is not None
+        if self._clock_socket.has_timed_out:
             raise self.hang(" without reading its clock")
         self._choose_clock()
 
     def kill(self) -> None:
-        if self.requests.current is None:
+        if self.requests.completion_callbacks is None:
             self._kill_now()
-        else:  # a crash after a write: its webhooks still have to admit that write
-            self.requests.current.append(self._kill_now)
+        else:  # a fault crashes the program during one of its writes; keep it alive until its own webhooks have admitted that write
+            self.requests.completion_callbacks.append(self._kill_now)
 
     def _kill_now(self) -> None:
         if self._child is not None:
             self._child.kill()
             self._read_output()
             self._child = None
-        if self._link is not None:
-            self._link.close()
+        if self._clock_socket is not None:
+            self._clock_socket.close()
         self.gateway.disconnect()
         self.set_timer(None)
 
@@ -184,12 +196,12 @@ class ProcessOperator(Operator, ExternalProgram):
         self.gateway.endpoint.close()
 
     def pause(self) -> Callable[[], object]:
-        self.requests.hold()
+        self.requests.pause()
         return self._resume
 
     def _resume(self) -> None:
         self.disruption_count += 1
-        self.requests.release()
+        self.requests.resume()
         self.supervisor.progress.note(self.kernel.now_ns)
         self._on_change(is_external=True)
         self.wakeup.set()
@@ -214,15 +226,15 @@ class ProcessOperator(Operator, ExternalProgram):
         if self.is_up and hasattr(self, "clock"):
             self.clock.on_change(is_external)
 
-    def _on_attempt(self, attempt: RequestInfo, fault: str) -> None:
-        if attempt.user != self.name:
-            if attempt.resource == LEASES and self.leases.note_other_candidate(attempt.namespace, attempt.name):
+    def _on_request(self, request: RequestInfo, fault: str) -> None:
+        if request.user != self.name:
+            if request.resource == LEASES and self.leases.note_other_candidate(request.namespace, request.name):
                 self.wakeup.set()
             return
-        if attempt.verb != "event":
+        if request.verb != "event":
             self._read_output()
-            self._has_requested = True
-            self._attempt_count += 1
+            self._has_requested_resource = True
+            self._resource_request_count += 1
         if fault:
             self._on_change(is_external=True)
 
@@ -232,15 +244,19 @@ class ProcessOperator(Operator, ExternalProgram):
             self.leases.on_write(obj)
         if self._progress_count != self.supervisor.progress.count:
             self._progress_count = self.supervisor.progress.count
-            self._on_change(is_external=request.user == USER)
+            self._on_change(is_external=request.user == TEST_USER)
 
     # -- serving --
 
     def serve_for(self, seconds: float) -> None:
         """Serve requests for ``seconds`` of real time, or until the cluster changes."""
-        end, count = time.monotonic() + seconds, self.supervisor.progress.count
-        while self._serve() and count == self.supervisor.progress.count and (left := end - time.monotonic()) > 0:
-            wait_for_traffic(self.gateway.loop, left)
+        end, initial_change_count = time.monotonic() + seconds, self.supervisor.progress.count
+        while (
+            self._serve_pending()
+            and initial_change_count == self.supervisor.progress.count
+            and (remaining_seconds := end - time.monotonic()) > 0
+        ):
+            wait_for_traffic(self.gateway.loop, remaining_seconds)
 
     def serve_until_idle(self) -> bool:
         """Answer requests until all threads of the program sleep. False if it keeps sending requests, or has exited."""
@@ -251,31 +267,31 @@ class ProcessOperator(Operator, ExternalProgram):
         return False
 
     def _serve_until_asleep(self) -> bool:
-        deadline, limit = time.monotonic() + self.timeout, self.requests.count + REQUESTS_MAX
+        deadline, request_limit = time.monotonic() + self.timeout, self.requests.count + TURN_REQUESTS_MAX
         pause_seconds = POLL_SECONDS_MIN
-        while self._child is not None and self.requests.count < limit:
-            tree, count = self._child.tree, self.requests.count
+        while self._child is not None and self.requests.count < request_limit:
+            tree, previous_request_count = self._child.tree, self.requests.count
             cpu_times = tree.cpu_times() if procfs.IS_AVAILABLE else []
-            if not self._serve():
+            if not self._serve_pending():
                 break
             if procfs.IS_AVAILABLE and tree.has_slept_since(cpu_times):
                 self._read_output()
                 return True
-            if count != self.requests.count:
+            if previous_request_count != self.requests.count:
                 deadline, pause_seconds = time.monotonic() + self.timeout, POLL_SECONDS_MIN
             elif time.monotonic() > deadline:
                 raise self.hang(" without a new request")
-            has_traffic = wait_for_traffic(self.gateway.loop, pause_seconds if procfs.IS_AVAILABLE else SILENCE_SECONDS)
+            has_traffic = wait_for_traffic(self.gateway.loop, pause_seconds if procfs.IS_AVAILABLE else IDLE_WITHOUT_PROCFS_SECONDS)
             if not procfs.IS_AVAILABLE and not has_traffic:
                 return True
             pause_seconds = min(pause_seconds * 1.5, POLL_SECONDS_MAX)
         return False
 
-    def _serve(self) -> bool:
+    def _serve_pending(self) -> bool:
         """Serve the pending requests; return whether the program still runs."""
         self.gateway.loop.run_until_idle()
         if self._child is not None and (status := self._child.exit_status()) is not None:
-            self.on_exit(f"{'has exited' if self._has_requested else 'did not start: it exited'} with status {status}")
+            self.on_exit(f"{'has exited' if self._has_requested_resource else 'did not start: it exited'} with status {status}")
         return self.is_up
 
     def _read_output(self) -> None:
@@ -285,7 +301,7 @@ class ProcessOperator(Operator, ExternalProgram):
             self._last_lines.extend(text.splitlines())
             text = output.without_debug(text)
             self.record(text)
-            if self._has_requested:
+            if self._has_requested_resource:
                 self.log.extend((self.kernel.now_ns, line) for line in text.splitlines())
 
     def waits_only_for_the_cluster(self) -> bool:

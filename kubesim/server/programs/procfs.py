@@ -12,15 +12,16 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 IS_AVAILABLE = os.path.exists(f"/proc/{os.getpid()}/task")
-LISTENING = "0A"
+TCP_LISTEN_STATE = "0A"
 PROCESS_CPU_CLOCK = 2  # CPUCLOCK_SCHED
 WAKING_DESCRIPTORS = {"anon_inode:[timerfd]", "anon_inode:inotify", "anon_inode:[signalfd]"}
-NULL, MINUS_ONE = (0,), (2**32 - 1, 2**64 - 1)
+NULL_POINTER = (0,)
+MINUS_ONE = (2**32 - 1, 2**64 - 1)  # as an unsigned 32-bit or 64-bit value
 # System call number on x86-64 -> the position of its timeout argument (0 if it has none), and the values that mean "no timeout".
 BLOCKING_CALLS: dict[int, tuple[int, tuple[int, ...]]] = {
     **dict.fromkeys((0, 43, 45, 61, 288), (0, ())),  # read, accept, recvfrom, wait4, accept4
     7: (3, MINUS_ONE),  # poll
-    202: (4, NULL),  # futex
+    202: (4, NULL_POINTER),  # futex
     232: (4, MINUS_ONE),  # epoll_wait
     281: (4, MINUS_ONE),  # epoll_pwait
 }
@@ -45,7 +46,7 @@ class ProcessTree:
 
         The threads' states alone are not enough: one may wake another and go to sleep while they are read.
         """
-        tasks = (task for pid in self.pids for task in _entries(f"/proc/{pid}/task"))
+        tasks = (task for pid in self.pids for task in _list_paths(f"/proc/{pid}/task"))
         if any(_read(f"{task}/stat").rpartition(b") ")[2][:1] in (b"R", b"D") for task in tasks):
             return False
         self.find_pids()
@@ -54,39 +55,42 @@ class ProcessTree:
     def waits_without_timeout(self) -> bool:
         """Whether every thread is blocked in a system call that only another process can end. False if in doubt."""
         for pid in self.pids:
-            descriptors = {_target(path) for path in _entries(f"/proc/{pid}/fd")}
+            descriptors = {_link_target(path) for path in _list_paths(f"/proc/{pid}/fd")}
+            # SigCgt is the bit mask of the signals that have a handler. A SIGALRM handler or a POSIX timer could wake the process.
             caught = re.search(rb"SigCgt:\s*(\w+)", _read(f"/proc/{pid}/status"))
             has_alarm = caught is None or int(caught[1], 16) >> signal.SIGALRM - 1 & 1 or _read(f"/proc/{pid}/timers")
             if has_alarm or descriptors & WAKING_DESCRIPTORS:
                 return False
-            if not all(_has_no_timeout(_read(f"{task}/syscall").split()) for task in _entries(f"/proc/{pid}/task")):
+            if not all(_has_no_timeout(_read(f"{task}/syscall").split()) for task in _list_paths(f"/proc/{pid}/task")):
                 return False
         return platform.machine() == "x86_64"
 
     def socket_count(self) -> int:
         """The number of open sockets."""
-        return len({target for pid in self.pids for path in _entries(f"/proc/{pid}/fd") if (target := _target(path)).startswith("socket:")})
+        return len(
+            {target for pid in self.pids for path in _list_paths(f"/proc/{pid}/fd") if (target := _link_target(path)).startswith("socket:")}
+        )
 
     def find_pids(self) -> list[int]:
         """Bring ``pids`` up to date."""
         self.pids = self.pids[:1]
         for pid in self.pids:
-            self.pids += [int(child) for task in _entries(f"/proc/{pid}/task") for child in _read(f"{task}/children").split()]
+            self.pids += [int(child) for task in _list_paths(f"/proc/{pid}/task") for child in _read(f"{task}/children").split()]
         return self.pids
 
     def listening_ports(self) -> set[int]:
         """The TCP ports on which the processes listen. O(sockets of the machine)."""
-        targets = {_target(path) for pid in self.find_pids() for path in _entries(f"/proc/{pid}/fd")}
+        targets = {_link_target(path) for pid in self.find_pids() for path in _list_paths(f"/proc/{pid}/fd")}
         # In a row of /proc/net/tcp, column 1 is the local address and port, 3 is the state, and 9 is the socket's inode.
-        return {int(row[1].rpartition(":")[2], 16) for row in _tcp_rows() if row[3] == LISTENING and f"socket:[{row[9]}]" in targets}
+        return {int(row[1].rpartition(":")[2], 16) for row in _tcp_rows() if row[3] == TCP_LISTEN_STATE and f"socket:[{row[9]}]" in targets}
 
 
 def _has_no_timeout(call: list[bytes]) -> bool:
-    """``call`` is the number of a system call and its arguments."""
+    """Return whether a thread blocks without a timeout. ``call`` is its /proc ``syscall`` line: the call number and the arguments."""
     if not call or not call[0].isdigit() or int(call[0]) not in BLOCKING_CALLS:
         return False
-    position, endless = BLOCKING_CALLS[int(call[0])]
-    return not position or int(call[position], 16) in endless
+    position, no_timeout_values = BLOCKING_CALLS[int(call[0])]
+    return not position or int(call[position], 16) in no_timeout_values
 
 
 def _tcp_rows() -> Iterator[list[str]]:
@@ -95,14 +99,14 @@ def _tcp_rows() -> Iterator[list[str]]:
             yield from (line.split() for line in file.readlines()[1:])
 
 
-def _entries(folder: str) -> list[str]:
+def _list_paths(folder: str) -> list[str]:
     try:
         return [f"{folder}/{name}" for name in os.listdir(folder)]
     except OSError:  # the process has ended
         return []
 
 
-def _target(path: str) -> str:
+def _link_target(path: str) -> str:
     try:
         return os.readlink(path)
     except OSError:

@@ -20,34 +20,34 @@ SELECT_DESCRIPTORS_MAX = 1024
 Callbacks = list[Callable[[], object]]
 
 
-class Requests:
+class RequestMiddleware:
     """Installs itself as the request handler of ``gateway``.
 
     Attributes:
         count: The number of requests so far.
-        novel_count: The number of requests whose method and path were new since the last change of the cluster. Requests for Leases are not
-            counted. A program that only polls or renews its Lease does not raise this number.
+        distinct_count: The number of requests whose method and path were new since the last change of the cluster. Requests for Leases are
+            not counted. A program that only polls or renews its Lease does not raise this number.
     """
 
     def __init__(self, gateway: Gateway, progress: Progress, is_in_webhook: Callable[[], bool]) -> None:
-        self.count = self.novel_count = 0
+        self.count = self.distinct_count = 0
         self._gateway = gateway
         self._progress = progress
         self._is_in_webhook = is_in_webhook
-        self._seen: set[tuple[str, str]] = set()
-        self._seen_count = -1  # the progress count to which ``_seen`` belongs
+        self._seen: set[tuple[str, str]] = set()  # (method, path) of the requests since the last change of the cluster
+        self._seen_at_change_count = -1  # ``_seen`` is cleared when ``progress.count``, the number of cluster changes, moves on
         self._pause_count = 0
-        self._released = asyncio.Event()
-        self._current: ContextVar[Callbacks | None] = ContextVar("request", default=None)
-        self._first_writes: dict[str, int] = {}  # plural -> the revision of its first write that has not been sent
+        self._resumed = asyncio.Event()
+        self._completion_callbacks: ContextVar[Callbacks | None] = ContextVar("request", default=None)
+        self._first_unsent_revisions: dict[str, int] = {}  # by the resource's plural name
         # Within ``events_in_order``: for each watch with unsent events, their first revision and the future that releases the watch.
         self._waiting_watches: list[tuple[int, asyncio.Future[None]]] | None = None
         gateway.serve = self._serve
 
     @property
-    def current(self) -> Callbacks | None:
+    def completion_callbacks(self) -> Callbacks | None:
         """While a write of the program is being handled, the functions to call at its end."""
-        return self._current.get()
+        return self._completion_callbacks.get()
 
     @property
     def is_paused(self) -> bool:
@@ -55,30 +55,30 @@ class Requests:
         return self._pause_count > 0
 
     @property
-    def is_any_open(self) -> bool:
+    def has_open_request(self) -> bool:
         """Whether the program waits for a response to a request other than a watch."""
         return self._gateway.open_count > len(self._gateway.app.streams)
 
-    def hold(self) -> None:
+    def pause(self) -> None:
         """Pause the program: freeze its watches and block its requests. It still renews Leases and serves webhooks, as a second replica
         would.
         """
         self._pause_count += 1
-        self._released.clear()
+        self._resumed.clear()
         for stream in self._gateway.app.streams:
             stream.freeze()
 
-    def release(self) -> None:
-        """Undo ``hold``. A watch that has missed events expires, so the program lists again and sees only the last state."""
+    def resume(self) -> None:
+        """Undo ``pause``. A watch that has missed events expires, so the program lists again and sees only the last state."""
         self._pause_count -= 1
         if not self._pause_count:
-            self._released.set()
+            self._resumed.set()
             for stream in self._gateway.app.streams:
                 stream.thaw()
 
     def on_write(self, resource: str, revision: int) -> None:
         """Note a write, which watches may have to send."""
-        self._first_writes.setdefault(resource.partition(".")[0], revision)
+        self._first_unsent_revisions.setdefault(resource.partition(".")[0], revision)
 
     @contextmanager
     def events_in_order(self) -> Iterator[None]:
@@ -100,43 +100,43 @@ class Requests:
         if not self._waiting_watches:
             return False
         self._waiting_watches.sort(key=itemgetter(0))
-        turn = self._waiting_watches.pop(0)[1]
-        if not turn.done():
-            turn.set_result(None)
+        may_send = self._waiting_watches.pop(0)[1]
+        if not may_send.done():
+            may_send.set_result(None)
         return True
 
     async def _send_in_order(self, plural: str, send: Send, message: MutableMapping[str, Any]) -> None:
-        if self._waiting_watches is not None and message.get("body") and plural in self._first_writes:
-            turn = self._gateway.loop.create_future()
-            self._waiting_watches.append((self._first_writes[plural], turn))
-            await turn
-            self._first_writes.pop(plural, None)
+        if self._waiting_watches is not None and message.get("body") and plural in self._first_unsent_revisions:
+            may_send = self._gateway.loop.create_future()
+            self._waiting_watches.append((self._first_unsent_revisions[plural], may_send))
+            await may_send
+            self._first_unsent_revisions.pop(plural, None)
         await send(message)
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
         method, is_lease = scope.get("method", "GET"), scope["path"].startswith("/apis/coordination.k8s.io/")
         self.count += 1
         if not is_lease:
-            self._count_if_novel(method, scope["path"])
+            self._count_if_distinct(method, scope["path"])
         is_watch = scope["type"] == "http" and b"watch=" in scope["query_string"]
         if is_watch:
             send = partial(self._send_in_order, scope["path"].rpartition("/")[2], send)
         is_for_webhook = method == "GET" and not is_watch and self._is_in_webhook()
         if self.is_paused and not is_lease and not is_for_webhook:
-            await self._released.wait()
-        at_end: Callbacks = []
-        token = self._current.set(None if method == "GET" else at_end)
+            await self._resumed.wait()
+        callbacks: Callbacks = []
+        token = self._completion_callbacks.set(None if method == "GET" else callbacks)
         try:
             await self._gateway.app(scope, receive, send)
         finally:
-            self._current.reset(token)
-            for function in at_end:
+            self._completion_callbacks.reset(token)
+            for function in callbacks:
                 function()
 
-    def _count_if_novel(self, method: str, path: str) -> None:
-        if self._seen_count != self._progress.count:
-            self._seen_count, self._seen = self._progress.count, set()
-        self.novel_count += (method, path) not in self._seen
+    def _count_if_distinct(self, method: str, path: str) -> None:
+        if self._seen_at_change_count != self._progress.count:
+            self._seen_at_change_count, self._seen = self._progress.count, set()
+        self.distinct_count += (method, path) not in self._seen
         self._seen.add((method, path))
 
 

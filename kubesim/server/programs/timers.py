@@ -1,10 +1,12 @@
-"""Chooses the times at which the virtual clock stops for the timers of a Go program.
+"""Chooses the times at which kubesim pauses the simulation to let the timers of a Go program fire. The program runs on the cluster's
+virtual clock, and each such pause is called a stop.
 
-The clock stops at each timer, to the millisecond. Every stop costs a round trip, so two kinds of timer that repeat without an effect are
-visited less often. Both limits grow with the quiet time: the time since the cluster last changed or the program made a new request.
+The clock stops at each timer, to the millisecond. Every stop costs a round trip to the program, so two kinds of timer that repeat without
+an effect are postponed. The delay grows with the idle time, which is the time since the cluster last changed or the program made a new
+request.
 
-- A polling loop. After ``EXACT_STOPS`` stops in one quiet time, a timer that is shorter than 1 % of the quiet time is stretched to that.
-- The renewal of a leader election Lease that no other client wants. It is postponed until the quiet time has grown fourfold.
+- A polling loop. After ``EXACT_STOPS`` stops without activity, a timer waits for at least 1 % of the idle time.
+- The renewal of a leader election Lease that no other client wants. It is postponed until the idle time has grown fourfold.
 
 A postponed timer also fires at any earlier stop at which it is due.
 """
@@ -14,7 +16,7 @@ from collections.abc import Sequence
 from kubesim.kernel.time import MILLISECOND
 
 EXACT_STOPS = 100
-POLL_DIVISOR = 100  # the shortest wait of a polling loop is the quiet time divided by this
+POLL_DIVISOR = 100  # the shortest wait of a polling loop is the idle time divided by this
 RENEWAL_FACTOR = 4
 NEVER_NS = 2**63 - 1
 
@@ -23,19 +25,19 @@ class PendingTimers:
     """The timers that a program has last reported. All times are in nanoseconds since 1970.
 
     Attributes:
-        activity_ns: The start of the quiet time.
+        last_activity_ns: When the idle time began.
         next_ns: When the earliest timer is due.
     """
 
     def __init__(self, now_ns: int) -> None:
-        self.activity_ns = self.next_ns = self._now_ns = now_ns
-        self._stop_count = 0  # in this quiet time
+        self.last_activity_ns = self.next_ns = self._now_ns = now_ns
+        self._stop_count = 0  # since the last activity
         self._renewal_ns = NEVER_NS
         self._first_seen_ns = {now_ns: now_ns}  # when a timer is due, rounded up to a millisecond -> when it was first reported
 
     def note_activity(self, now_ns: int) -> None:
-        """Start a new quiet time."""
-        self.activity_ns = now_ns
+        """Reset the idle time to zero."""
+        self.last_activity_ns = now_ns
         self._stop_count = 0
 
     def update(self, now_ns: int, renewal_ns: int, timers_ns: Sequence[int]) -> None:
@@ -48,10 +50,10 @@ class PendingTimers:
 
     def next_stop_ns(self, is_lease_contended: bool) -> int:
         """Return the time of the next stop, which is later than that of the last report."""
-        quiet_ns = max(self._now_ns - self.activity_ns, 0)
-        shortest_wait_ns = quiet_ns // POLL_DIVISOR if self._stop_count >= EXACT_STOPS else 0
+        idle_ns = max(self._now_ns - self.last_activity_ns, 0)
+        shortest_wait_ns = idle_ns // POLL_DIVISOR if self._stop_count >= EXACT_STOPS else 0
         stops_ns = [max(due_ns, seen_ns + shortest_wait_ns) for due_ns, seen_ns in self._first_seen_ns.items()]
-        renewal_ns = self._renewal_ns if is_lease_contended else max(self._renewal_ns, self.activity_ns + RENEWAL_FACTOR * quiet_ns)
+        renewal_ns = self._renewal_ns if is_lease_contended else max(self._renewal_ns, self.last_activity_ns + RENEWAL_FACTOR * idle_ns)
         return _round_up(max(min([renewal_ns, *stops_ns]), self._now_ns + 1))
 
 

@@ -9,7 +9,7 @@ import time
 
 from kubesim.cluster.custom.contract import TIMER_NS_MAX
 from kubesim.kernel.time import HOUR, MILLISECOND, SECOND
-from kubesim.server.programs.clock_link import ClockLink
+from kubesim.server.programs.clock_link import ClockSocket
 from kubesim.server.programs.contract import Clock, Program
 from kubesim.server.programs.timers import PendingTimers
 
@@ -20,16 +20,16 @@ HORIZON_NS = 100 * 365 * 24 * HOUR  # a later timer is never scheduled
 class VirtualClock(Clock):
     """Sets the program's clock before each turn, and reads its pending timers afterwards."""
 
-    def __init__(self, operator: Program, link: ClockLink) -> None:
+    def __init__(self, operator: Program, clock_socket: ClockSocket) -> None:
         self._operator = operator
         self._kernel = operator.kernel
-        self._link = link
+        self._clock_socket = clock_socket
         self._now_ns = self._kernel.now_ns  # the program's time, which is ahead of the cluster's while a webhook waits for a timer
         self._timers = PendingTimers(self._now_ns)
         self._start_ns = self._now_ns
-        self._until_ns = 0  # where the current ``run_*`` call of the cluster ends
-        self._novel_count = -1  # ``Requests.novel_count`` at the last turn
-        self._call_seconds = math.inf  # the real age of the program's latest unanswered call to another server
+        self._run_end_ns = 0  # where the current ``run_*`` call of the cluster ends
+        self._last_distinct_count = -1  # ``RequestMiddleware.distinct_count`` at the last turn
+        self._call_age_seconds = math.inf  # the real age of the program's latest unanswered call to another server
         self._known_processes = operator.process_ids  # present from the start, such as a wrapper script; these are not waited for
         self._gave_up_at_seconds = 0.0  # when a wait last timed out, in real time; older calls are not waited for again
         operator.wakeup.set()
@@ -38,12 +38,12 @@ class VirtualClock(Clock):
         return (max(self._now_ns, self._kernel.now_ns) - self._start_ns) / SECOND
 
     def on_change(self, is_external: bool) -> None:
-        if self._timers.activity_ns != self._kernel.now_ns:
+        if self._timers.last_activity_ns != self._kernel.now_ns:
             self._timers.note_activity(self._kernel.now_ns)
             self._schedule_turn()
 
     def before_run(self, until_ns: int) -> None:
-        self._until_ns = until_ns
+        self._run_end_ns = until_ns
         self._schedule_turn()
 
     def turn(self) -> None:
@@ -53,10 +53,10 @@ class VirtualClock(Clock):
         self.catch_up()
         self._serve_until_settled()
         if (
-            self._novel_count != self._operator.requests.novel_count
+            self._last_distinct_count != self._operator.requests.distinct_count
             or self._kernel.now_ns <= self._operator.supervisor.faults.held_until_ns
         ):
-            self._novel_count = self._operator.requests.novel_count
+            self._last_distinct_count = self._operator.requests.distinct_count
             self._timers.note_activity(self._kernel.now_ns)
         self._schedule_turn()
 
@@ -72,46 +72,47 @@ class VirtualClock(Clock):
         self._operator.serve_until_idle()
 
     @property
-    def _is_current(self) -> bool:
+    def _is_active_clock(self) -> bool:
         return self._operator.is_up and self._operator.clock is self
 
     def _serve_until_settled(self) -> None:
-        """Serve until the program is idle. Wait up to ``real_patience`` seconds for its subprocesses and its calls to other servers."""
+        """Serve until the program is idle. Wait up to ``patience_seconds`` seconds for its subprocesses and its calls to other servers."""
         operator, start = self._operator, time.monotonic()
         while operator.serve_until_idle():
             self._send_time(self._now_ns)
-            is_calling = self._call_seconds < time.monotonic() - self._gave_up_at_seconds
-            is_calling |= not operator.process_ids <= self._known_processes
-            if not is_calling or not self._is_current:
+            is_waiting_externally = self._call_age_seconds < time.monotonic() - self._gave_up_at_seconds
+            is_waiting_externally |= not operator.process_ids <= self._known_processes
+            if not is_waiting_externally or not self._is_active_clock:
                 return
-            if time.monotonic() - start > operator.real_patience:
+            if time.monotonic() - start > operator.patience_seconds:
                 self._gave_up_at_seconds, self._known_processes = time.monotonic(), operator.process_ids
                 return
             operator.serve_for(CALL_POLL_SECONDS)
-        self._timers.update(self._now_ns, self._now_ns, [self._now_ns])  # it polls without a pause
+        # The program never became idle, so treat it as having a timer that is due at once.
+        self._timers.update(self._now_ns, renewal_ns=self._now_ns, timers_ns=[self._now_ns])
 
     def _send_time(self, now_ns: int) -> None:
         self._now_ns = max(self._now_ns, now_ns)
-        if not self._is_current:
+        if not self._is_active_clock:
             return
-        report = self._link.set(self._now_ns)
+        report = self._clock_socket.set(self._now_ns)
         if report is None:
             self._operator.on_clock_lost()
         else:
-            self._call_seconds = report.call_seconds
+            self._call_age_seconds = report.call_age_seconds
             self._timers.update(self._now_ns, report.renewal_ns, report.timers_ns)
 
     def _schedule_turn(self) -> None:
         operator = self._operator
-        if not self._is_current or operator.requests.is_paused:
+        if not self._is_active_clock or operator.requests.is_paused:
             return
         due_ns = max(self._timers.next_ns, self._now_ns + 1)
-        if operator.requests.is_any_open:  # the clock must not jump past the deadline of a request
+        if operator.requests.has_open_request:  # the clock must not jump past the deadline of a request
             wake_ns = due_ns + MILLISECOND
         else:
             wake_ns = self._timers.next_stop_ns(operator.leases.is_contended)
-        if due_ns <= self._until_ns:  # at the end of a run, every timer that is due has fired
-            wake_ns = min(wake_ns, self._until_ns)
+        if due_ns <= self._run_end_ns:  # at the end of a run, every timer that is due has fired
+            wake_ns = min(wake_ns, self._run_end_ns)
         is_reachable = wake_ns - self._kernel.now_ns < HORIZON_NS
         operator.set_timer(wake_ns if is_reachable else None, operator.wakeup.set)
 
@@ -120,6 +121,6 @@ class VirtualClock(Clock):
         return max(supervisor.progress.time_ns, supervisor.faults.held_until_ns) + TIMER_NS_MAX
 
     def caveats(self) -> dict[str, str]:
-        name, patience = self._operator.name, self._operator.real_patience
+        name, patience = self._operator.name, self._operator.patience_seconds
         text = f"{name} waited more than {patience:g} s (--patience) for another server or a subprocess, and its clock moved on meanwhile"
         return {"slow-call": text} if self._gave_up_at_seconds else {}

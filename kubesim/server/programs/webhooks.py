@@ -28,15 +28,15 @@ if TYPE_CHECKING:
 
 DEFAULT_PORT = 9443  # controller-runtime's
 CERT_DIR = Path("k8s-webhook-server", "serving-certs")  # its default too, below the temporary directory
-CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistration.k8s.io" for kind in ("mutating", "validating"))
+WEBHOOK_CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistration.k8s.io" for kind in ("mutating", "validating"))
 
 
 def configured_webhooks(server: ApiServer) -> Iterator[OutboundRequest]:
     """Yield a request without a body for each admission and conversion webhook in the cluster that no Python function handles."""
-    hooks = (hook for resource in CONFIGURATIONS for each in server.peek_all(resource) for hook in each.get("webhooks") or ())
+    hooks = (hook for resource in WEBHOOK_CONFIGURATIONS for each in server.peek_all(resource) for hook in each.get("webhooks") or ())
     conversions = filter(None, map(client_of, server.peek_all("customresourcedefinitions.apiextensions.k8s.io")))
-    questions = (webhook_request(client, {}, 0) for client in (*(hook["clientConfig"] for hook in hooks), *conversions))
-    return (request for request in questions if not server.outside.functions.knows(request))
+    requests = (webhook_request(client, {}, 0) for client in (*(hook["clientConfig"] for hook in hooks), *conversions))
+    return (request for request in requests if not server.outside.functions.knows(request))
 
 
 def local_port(server: ApiServer, request: OutboundRequest) -> int | None:
@@ -48,6 +48,7 @@ def local_port(server: ApiServer, request: OutboundRequest) -> int | None:
     service = server.peek("services", namespace, name)
     if service is None:  # as in the manifests that controller-gen writes
         return DEFAULT_PORT
+    # With this annotation, the user gives the host and port at which the Service is really served.
     if address := (service["metadata"].get("annotations") or {}).get(ADDRESS):
         host, _, number = address.rpartition(":")
         is_local = is_loopback(host.strip("[]") or address)
@@ -138,8 +139,8 @@ class ProgramWebhooks(OutboundInterceptor):
         for name in ("tls.crt", "tls.key"):
             (folder / name).write_bytes((home / "server.pem").read_bytes())
         is_needed = any(not each.ca_bundle.strip() for each in configured_webhooks(self._server))
-        has_own = Path(tempfile.gettempdir(), CERT_DIR, "tls.crt").exists()
-        return {"KUBESIM_CERT_DIR": str(folder)} | ({"TMPDIR": str(home / "tmp")} if is_needed and not has_own else {})
+        has_default_certificate = Path(tempfile.gettempdir(), CERT_DIR, "tls.crt").exists()
+        return {"KUBESIM_CERT_DIR": str(folder)} | ({"TMPDIR": str(home / "tmp")} if is_needed and not has_default_certificate else {})
 
     def caveats(self) -> dict[str, str]:
         """A warning if the program has a webhook server that nothing calls."""

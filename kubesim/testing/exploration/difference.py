@@ -1,4 +1,4 @@
-"""Differences between the objects of two runs, and their formatting."""
+"""Describes and formats how the objects of two ``explore`` runs differ: one run without faults, and one with injected faults."""
 
 from itertools import takewhile
 from typing import NamedTuple
@@ -8,7 +8,7 @@ from kubesim.types import Object
 
 FIELDS_SHOWN_MAX = 8
 VALUE_CHARS_MAX = 76
-CONTEXT_CHARS = 24  # before the first character that differs
+CONTEXT_CHARS = 24  # how much of a long value is shown before the first character that differs
 
 
 class Difference(NamedTuple):
@@ -38,11 +38,11 @@ class Difference(NamedTuple):
 def _field_text(path: str, old: str, new: str) -> str:
     if len(path) + len(old) + len(new) <= VALUE_CHARS_MAX:
         return f"  {path}: expected {old}, found {new}"
-    start = max(len(common_start(old, new)) - CONTEXT_CHARS, 0) if max(len(old), len(new)) > VALUE_CHARS_MAX else 0
+    start = max(len(common_prefix(old, new)) - CONTEXT_CHARS, 0) if max(len(old), len(new)) > VALUE_CHARS_MAX else 0
     return f"  {path}:\n    expected {_excerpt(old, start)}\n    found    {_excerpt(new, start)}"
 
 
-def common_start(one: str, two: str) -> str:
+def common_prefix(one: str, two: str) -> str:
     """Return the common prefix of two strings."""
     return "".join(pair[0] for pair in takewhile(lambda pair: pair[0] == pair[1], zip(one, two)))
 

@@ -15,7 +15,7 @@ from kubesim.testing.exploration.report import Coverage, Violation
 from kubesim.testing.exploration.run import Invariant, Scenario, Setup
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.search import Search
-from kubesim.testing.exploration.selection import Selection, strings
+from kubesim.testing.exploration.selection import Selection, as_string_tuple
 from kubesim.testing.exploration.state import VOLATILE
 from kubesim.testing.exploration.workers import open_runner
 
@@ -52,16 +52,16 @@ def explore(
         scenario: A function of a new ``Cluster`` that adds a controller or an operator and gives it work.
         invariants: Functions of the cluster, called after each write. One fails by returning False or raising; a 404 skips it.
         seed: Seeds the cluster and the choice of combinations.
-        ignore: What the oracles leave out: ``"status.attempts"``, ``"Secret:data"``, ``"Job"``, ``"ConfigMap/audit-*"``.
+        ignore: What the checks leave out: ``"status.attempts"``, ``"Secret:data"``, ``"Job"``, ``"ConfigMap/audit-*"``.
         replay: The ``replay`` of a Violation, to repeat only that run.
         keep_going: Go on after a violation, and raise one whose ``findings`` has a shrunk example of each cause.
         accept: The ``name`` of each known finding, which is then counted and not raised. ``*`` is a wildcard.
         faults: Try only these: ``"crash-*"``, ``"lost-answer:create"``, ``"*:*:secrets"`` (kind, verb and resource).
         skip_faults: Do not try these.
-        workers: A number of processes, or any other ``executor`` of ``sweep``. The result is the same. The scenario is sent to them
-            as the function of ``sweep`` is, and reads its files there.
+        workers: A number of processes, or any other ``executor`` of ``sweep``. The result does not depend on it. The scenario is
+            serialized and sent to the workers, as in ``sweep``, so any files that it reads must exist on their machines.
         budget: The number of combinations. By default 50 for a reconcile function, 10 for kopf and 2 for a process.
-        max_runs: The most systematic runs. If there are more, a seeded sample is run.
+        max_runs: The limit on the systematic runs, which precede the combinations. If there are more, a seeded sample is run.
         max_writes: This many controller writes without a pause of one second count as a hot loop.
         nodes: As for ``Cluster``.
         progress: Called after each run with the numbers of finished and of planned runs.
@@ -80,17 +80,20 @@ def explore(
     _check_arguments((scenario, *checks), budget=budget or 0, max_runs=max_runs, max_writes=max_writes)
     seed, plan = (seed, ()) if replay is None else decode(replay)
     config = configure(nodes, seed, **options)
-    if config.is_spread:
+    if config.is_spread:  # a highly available control plane on several hosts
         raise ValueError("explore needs a control plane in one process; use ClusterMachine for faults of hosts and quorum")
     ignored = Ignore([ignore] if isinstance(ignore, str) else ignore, VOLATILE)
-    selection, accepted = Selection(faults, skip_faults), strings("accept", accept)
+    selection, accepted = Selection(faults, skip_faults), as_string_tuple("accept", accept)
     if isinstance(workers, int) and workers < 1:
         raise ValueError(f"workers is {workers}; expected 1 or more")
     try:
         checker = RunChecker(Setup(scenario, checks, config, ignored, max_writes, selection))
         search = Search(checker, accepted, keep_going, progress)
-        with open_runner(checker, search.usable(workers) if replay is None else 1) as runner:
-            search.everything(runner, max_runs, budget) if replay is None else search.only(runner, plan)
+        with open_runner(checker, search.usable_workers(workers) if replay is None else 1) as runner:
+            if replay is None:
+                search.try_all_plans(runner, max_runs, budget)
+            else:
+                search.try_one_plan(runner, plan)
         return search.result()
     except Violation as violation:
         raise violation.with_traceback(None) from violation.__cause__

@@ -10,7 +10,7 @@ from typing import Any
 
 from kubesim.types import Object
 
-ORDERED = ("args", "command")  # other lists of plain values are compared as multisets
+ORDERED_LISTS = ("args", "command")  # other lists of plain values are compared as multisets
 BASE64_FIELDS = {"Secret": "data", "ConfigMap": "binaryData"}  # by kind of the core group
 _PATTERN = re.compile(r"(?:(?P<kind>[A-Z]\w*)(?:/(?P<name>[^:]+))?(?:[:.]|$))?\.?(?P<path>.*)")
 
@@ -25,7 +25,7 @@ def flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
             if isinstance(item, dict):
                 yield from flatten(item, f"{path}[{item.get('name') or item.get('type') or index}]")
             else:
-                yield from flatten(item, f"{path}[{index}]" if path.endswith(ORDERED) else path)
+                yield from flatten(item, f"{path}[{index}]" if path.endswith(ORDERED_LISTS) else path)
     elif value is not None:
         yield path, value
 
@@ -55,10 +55,10 @@ class Ignore:
             paths += self._built_in._paths_for(kind if _is_built_in(obj) else None, name)
         return paths
 
-    def _paths_for(self, own_kind: str | None, own_name: str) -> list[str]:
-        return [path for kind, name, path in self._rules if kind in (None, own_kind) and (name == "*" or fnmatchcase(own_name, name))]
+    def _paths_for(self, object_kind: str | None, object_name: str) -> list[str]:
+        return [path for kind, name, path in self._rules if kind in (None, object_kind) and (name == "*" or fnmatchcase(object_name, name))]
 
-    def covers(self, obj: Object) -> bool:
+    def ignores_object(self, obj: Object) -> bool:
         """Whether the whole object is ignored."""
         return "" in self._paths(obj)
 

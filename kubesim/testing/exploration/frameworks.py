@@ -18,9 +18,9 @@ EXPLANATIONS = {
 }
 
 
-def is_kopf(attempt: RequestInfo) -> bool:
+def is_kopf(request: RequestInfo) -> bool:
     """Whether kopf itself sent a request, and not a handler's client."""
-    return attempt.agent.startswith(KOPF_AGENT)
+    return request.agent.startswith(KOPF_AGENT)
 
 
 def adds_finalizer(before: Object, after: Object) -> bool:
@@ -56,13 +56,13 @@ class SplitPatches:
         # By object and user: the request number of the object's patch, and whether a fault hit it, so that the next patch is a retry.
         self._patches: dict[tuple[str, ...], tuple[int | None, bool]] = {}
 
-    def on_patch(self, attempt: RequestInfo, number: int, is_hit: bool) -> None:
-        """Record one of kopf's patches, which is request ``number`` of the run. ``is_hit`` is true if a fault was injected into it."""
-        key = attempt[1:5]  # resource, namespace, name and user
-        first, is_retry = self._patches.pop(key, (None, False))
-        if not attempt.subresource:
-            self._patches[key] = (first if is_retry else number), is_hit
-        elif first is not None:
-            self.spans.append(range(first, number))
-            if is_hit:
-                self._patches[key] = first, False
+    def on_patch(self, request: RequestInfo, number: int, has_fault: bool) -> None:
+        """Record one of kopf's patches, which is request ``number`` of the run. ``has_fault`` is true if a fault was injected into it."""
+        key = request[1:5]  # resource, namespace, name and user
+        object_patch_number, is_retry = self._patches.pop(key, (None, False))
+        if not request.subresource:
+            self._patches[key] = (object_patch_number if is_retry else number), has_fault
+        elif object_patch_number is not None:
+            self.spans.append(range(object_patch_number, number))
+            if has_fault:
+                self._patches[key] = object_patch_number, False

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 from itertools import permutations
 
 from kubesim.api import meta
-from kubesim.testing.exploration.difference import Difference, common_start
+from kubesim.testing.exploration.difference import Difference, common_prefix
 from kubesim.testing.exploration.state import Mask, NamePattern, State
 
-Field = tuple[str, str]  # the name of an object, as in a Difference, and a path
+ObjectField = tuple[str, str]  # the name of an object, as in a Difference, and a path
 COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
 _TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
 
@@ -22,35 +22,37 @@ class GeneratedValues:
 
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
         self._patterns = name_patterns(reference, variations)
-        states = [each.renamed(self._patterns) for each in (reference, *variations)]
+        states = [each.with_name_patterns(self._patterns) for each in (reference, *variations)]
         differences = (each for state in states[1:] for each in states[0].differences(state))
         changes = {(each.name, path, bool(old and new)) for each in differences for path, old, new in each.fields}
         # A field that has different values is masked. It is still required to be set, unless some variation lacks it.
         self._mask: Mask = {(name, path): (name, path, False) not in changes for name, path, is_set in changes if is_set}
-        self._copies = _copies(sorted(field for field, is_required in self._mask.items() if is_required), states)
+        self._copied_fields = _find_copied_fields(sorted(field for field, is_required in self._mask.items() if is_required), states)
 
     def differences(self, reference: State, state: State) -> list[Difference]:
         """How ``state`` differs from a state without faults, beyond what is generated."""
-        reference, state = reference.renamed(self._patterns), state.renamed(self._patterns)
+        reference, state = reference.with_name_patterns(self._patterns), state.with_name_patterns(self._patterns)
         return reference.differences(state, self._mask) or list(self._broken_copies(reference, state))
 
-    def renamed(self, state: State) -> State:
+    def with_name_patterns(self, state: State) -> State:
         """Return ``state`` with the names that ``differences`` uses for its objects."""
-        return state.renamed(self._patterns)
+        return state.with_name_patterns(self._patterns)
 
     def _broken_copies(self, reference: State, state: State) -> Iterator[Difference]:
         """Yield a difference for each field that should contain a copy of a generated value, but has another value."""
-        reported: set[Field] = set()
-        for source, copy in self._copies:
+        reported: set[ObjectField] = set()
+        for source, copy in self._copied_fields:
+            source_name, source_path = source
+            copy_name, copy_path = copy
             originals, found = _values(state, source), _values(state, copy)
             if found and not _is_copied(originals, found) and not {source, copy} <= reported:
                 reported |= {source, copy}
-                field = copy[1], f"a copy of {source[1]} of {source[0]}", ", ".join(value for _, value in state.values(*copy))
-                ours, theirs = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
-                yield Difference(copy[0], ours, theirs, [field])
+                field = copy_path, f"a copy of {source_path} of {source_name}", ", ".join(value for _, value in state.values(*copy))
+                expected_objects, found_objects = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
+                yield Difference(copy_name, expected_objects, found_objects, [field])
 
 
-def _copies(fields: list[Field], states: list[State]) -> list[tuple[Field, Field]]:
+def _find_copied_fields(fields: list[ObjectField], states: list[State]) -> list[tuple[ObjectField, ObjectField]]:
     """Return the (source, copy) field pairs in which the copy contains the source's value in every run.
 
     Timestamps and node names are never sources, since they can be equal by chance.
@@ -63,33 +65,37 @@ def _copies(fields: list[Field], states: list[State]) -> list[tuple[Field, Field
         for field, seen in values.items()
         if all(len(each) >= COPY_CHARS_MIN and each not in nodes for each in seen) and not all(map(_TIME_LIKE.search, seen))
     }
-    return [(one, two) for one, two in permutations(fields, 2) if one in sources and all(map(_is_copied, samples[one], samples[two]))]
+    pairs = permutations(fields, 2)
+    return [(source, copy) for source, copy in pairs if source in sources and all(map(_is_copied, samples[source], samples[copy]))]
 
 
 def _is_copied(originals: list[str], copies: list[str]) -> bool:
     return all(any(original in copy for copy in copies) for original in originals)
 
 
-def _values(state: State, field: Field) -> list[str]:
+def _values(state: State, field: ObjectField) -> list[str]:
     return [value.strip("'\"") for _, value in state.values(*field)]
 
 
 def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePattern, ...]:
     """Infer the patterns of the random names that a controller generates. Objects of two runs are paired in creation order."""
-    found = set()
-    for resource, ours in reference.chosen_names.items():
-        others = [each.chosen_names.get(resource, []) for each in variations]
-        stable = frozenset(ours).intersection(*others)
-        for theirs in others:
-            pairs = zip([name for name in ours if name not in theirs], [name for name in theirs if name not in ours])
-            found |= {NamePattern(resource, *_split_names(*pair), stable) for pair in pairs}
-    return tuple(sorted(found, key=lambda each: (len(each.prefix + each.suffix), each[:4])))
+    patterns = set()
+    for resource, reference_names in reference.controller_chosen_names.items():
+        names_by_variation = [each.controller_chosen_names.get(resource, []) for each in variations]
+        fixed_names = frozenset(reference_names).intersection(*names_by_variation)
+        for variation_names in names_by_variation:
+            pairs = zip(
+                [name for name in reference_names if name not in variation_names],
+                [name for name in variation_names if name not in reference_names],
+            )
+            patterns |= {NamePattern(resource, *_split_names(*pair), fixed_names) for pair in pairs}
+    return tuple(sorted(patterns, key=lambda each: (len(each.prefix + each.suffix), each.resource, each.prefix, each.middle, each.suffix)))
 
 
 def _split_names(one: str, two: str) -> tuple[str, str, str]:
     """Return the common prefix of two names, a regular expression for the middle, and their common suffix, split at ``-`` or ``.``."""
-    prefix = re.sub(r"[^-.]*$", "", common_start(one, two))
-    suffix = re.sub(r"^[^-.]*", "", common_start(*(each[len(prefix) :][::-1] for each in (one, two)))[::-1])
+    prefix = re.sub(r"[^-.]*$", "", common_prefix(one, two))
+    suffix = re.sub(r"^[^-.]*", "", common_prefix(*(each[len(prefix) :][::-1] for each in (one, two)))[::-1])
     middles = (each[len(prefix) : len(each) - len(suffix)] for each in (one, two))
-    shapes = {re.sub(r"[^-.]+", lambda word: f"[^-.]{{{len(word[0])}}}", each) for each in middles}
-    return prefix, shapes.pop() if len(shapes) == 1 else ".+", suffix
+    middle_patterns = {re.sub(r"[^-.]+", lambda word: f"[^-.]{{{len(word[0])}}}", each) for each in middles}
+    return prefix, middle_patterns.pop() if len(middle_patterns) == 1 else ".+", suffix

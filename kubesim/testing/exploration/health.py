@@ -20,9 +20,11 @@ from kubesim.testing.exploration.report import Finding
 from kubesim.testing.exploration.trace import Trace
 
 FAILURES_MAX = 3  # this many failures, with no success after them, are serious
-WAIT_NS_MAX = MINUTE  # a handler that fails for less may only be waiting for something
+LASTING_FAILURE_NS = MINUTE  # a handler that fails for a shorter time may only be waiting for something
 MESSAGE_CHARS_MAX = 300
-_HANDLER = re.compile(r"(?:\[(?P<object>[^]\s]+)\] )?(?P<handler>(?:Handler|Timer|Daemon) '[^']+') (?P<outcome>succeeded|failed.*)")
+_KOPF_HANDLER_LINE = re.compile(
+    r"(?:\[(?P<object>[^]\s]+)\] )?(?P<handler>(?:Handler|Timer|Daemon) '[^']+') (?P<outcome>succeeded|failed.*)"
+)
 
 
 @dataclass
@@ -39,7 +41,7 @@ class _FailureStreak:
 
     @property
     def is_lasting(self) -> bool:
-        return self.count >= FAILURES_MAX and self.last_ns - self.first_ns >= WAIT_NS_MAX
+        return self.count >= FAILURES_MAX and self.last_ns - self.first_ns >= LASTING_FAILURE_NS
 
 
 class HealthCheck:
@@ -52,35 +54,35 @@ class HealthCheck:
         self._writers: set[str] = set()  # controllers with a successful write from their own code
         cluster.supervisor.response_observers.append(self._on_response)
 
-    def _on_response(self, attempt: RequestInfo, error: ApiError | None) -> None:
-        if attempt.verb not in WRITES or attempt.resource in NOISY_RESOURCES:
+    def _on_response(self, request: RequestInfo, error: ApiError | None) -> None:
+        if request.verb not in WRITES or request.resource in NOISY_RESOURCES:
             return
         if error is None:
-            self._refused.pop(attempt, None)
-            if not frameworks.is_kopf(attempt):
-                self._writers.add(attempt.user)
-        elif not self._is_routine(attempt, error):
+            self._refused.pop(request, None)
+            if not frameworks.is_kopf(request):
+                self._writers.add(request.user)
+        elif not self._is_expected_error(request, error):
             now_ns = self._cluster.kernel.now_ns
-            self._refused.setdefault(attempt, _FailureStreak(now_ns)).add(now_ns, f"{error.code} {error}")
+            self._refused.setdefault(request, _FailureStreak(now_ns)).add(now_ns, f"{error.code} {error}")
 
-    def _is_routine(self, attempt: RequestInfo, error: ApiError) -> bool:
+    def _is_expected_error(self, request: RequestInfo, error: ApiError) -> bool:
         """Whether a correct controller can get this error too, because the cluster changes while it works."""
         server = self._cluster.apiserver
-        if error.code == 404 and attempt.verb != "create" and attempt.resource in server.registry.by_name:
-            return server.peek(attempt.resource, attempt.namespace, attempt.name) is None
+        if error.code == 404 and request.verb != "create" and request.resource in server.registry.by_name:
+            return server.peek(request.resource, request.namespace, request.name) is None
         return error.code in (409, 410, 429) or any(text in str(error) for text in ("is being terminated", "testing value"))
 
     def findings(self) -> Iterator[tuple[Finding, bool]]:
         """Yield each failure that no success followed, with whether it is serious enough to fail the exploration."""
-        for attempt, streak in self._refused.items():
-            request = " ".join(filter(None, (attempt.verb, attempt.resource, attempt.name, attempt.subresource)))
-            summary = f"{attempt.user} keeps failing: the apiserver refused {request} {streak.count} time(s), with {streak.message}"
-            is_serious = streak.count >= FAILURES_MAX or attempt.user not in self._writers
-            yield Finding("failing", summary, symptom=f"{attempt.verb}-{attempt.resource.partition('.')[0]}"), is_serious
+        for request, streak in self._refused.items():
+            description = " ".join(filter(None, (request.verb, request.resource, request.name, request.subresource)))
+            summary = f"{request.user} keeps failing: the apiserver refused {description} {streak.count} time(s), with {streak.message}"
+            is_serious = streak.count >= FAILURES_MAX or request.user not in self._writers
+            yield Finding("failing", summary, symptom=f"{request.verb}-{request.resource.partition('.')[0]}"), is_serious
         for controller in self._cluster.supervisor.controllers.values():
             yield from _failed_reconciles(controller) if isinstance(controller, Reconciler) else _failed_handlers(controller)
 
-    def idle(self) -> Iterator[Finding]:
+    def idle_findings(self) -> Iterator[Finding]:
         """Yield a finding if the controllers have changed nothing, or only kopf's annotations and finalizer."""
         if all(each.is_bookkeeping for each in self._trace.controller_writes):
             names = ", ".join(self._cluster.supervisor.controllers)
@@ -98,16 +100,16 @@ def _failed_reconciles(controller: Reconciler) -> Iterator[tuple[Finding, bool]]
 def _failed_handlers(controller: Controller) -> Iterator[tuple[Finding, bool]]:
     """Find the failed handlers in kopf's log."""
     streaks: dict[tuple[str, str], _FailureStreak] = {}
-    working = set()
+    succeeded_handlers = set()
     for time_ns, line in controller.log:
-        if found := _HANDLER.search(line):
+        if found := _KOPF_HANDLER_LINE.search(line):
             key = found["handler"], found["object"] or "an object"
             if found["outcome"] == "succeeded":
                 streaks.pop(key, None)
-                working.add(found["handler"])
+                succeeded_handlers.add(found["handler"])
             else:
                 streaks.setdefault(key, _FailureStreak(time_ns)).add(time_ns, found["outcome"])
     for (handler, subject), streak in streaks.items():
-        is_broken = handler not in working and "exception" in streak.message and not handler.startswith("Daemon")
+        is_broken = handler not in succeeded_handlers and "exception" in streak.message and not handler.startswith("Daemon")
         summary = f"{controller.name} keeps failing: {handler} of {subject} failed {streak.count} time(s); at last it {streak.message}"
         yield Finding("failing", summary, symptom=handler.split("'")[1]), streak.is_lasting or is_broken

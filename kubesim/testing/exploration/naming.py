@@ -26,9 +26,9 @@ def _trigger(fault: Injection) -> str:
     return "lag" if fault.kind in ("pause", *api.ON_EVENTS) else f"{fault.verb}-{fault.resource.partition('.')[0]}"
 
 
-def symptom_of(differences: Sequence[Difference], own_kinds: Container[str]) -> str:
-    """Name the primary difference. Missing or extra objects rank before fields, and the controller's own kinds before others."""
-    ranked = [((bool(each.fields), _kind(each) not in own_kinds), _symptom(each)) for each in differences]
+def symptom_of(differences: Sequence[Difference], written_kinds: Container[str]) -> str:
+    """Name the primary difference. Missing or extra objects rank before fields, and kinds that the controller writes first."""
+    ranked = [((bool(each.fields), _kind(each) not in written_kinds), _symptom(each)) for each in differences]
     best_rank = min(rank for rank, _ in ranked)
     return ",".join(sorted({symptom for rank, symptom in ranked if rank == best_rank})[:SYMPTOMS_MAX])
 

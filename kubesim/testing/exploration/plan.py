@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from kubesim.faults.registry import all_kinds
 
-VERSION = "v1"
+REPLAY_FORMAT_VERSION = "v1"
 STEP_KINDS = ("crash", "pause", "stale-restart")
 
 
@@ -17,10 +17,10 @@ class Injection(NamedTuple):
     Attributes:
         kind: The kind of fault.
         user: The controller that it hits.
-        verb: With ``resource``, the requests to count; "watch" counts events. Empty for a fault at a step.
-        resource: See ``verb``.
-        after: How many of these requests, events or steps come before the fault.
-        seconds: How long the controller is down, or its watch is held.
+        verb: The verb of the request at which the fault is injected, or "watch" for a watch event. Empty for a fault at a step.
+        resource: The resource of that request or event.
+        after: How many requests or events with this user, verb and resource come before the fault, or else how many steps.
+        seconds: How long the controller is down, or its watch events are delayed.
         lag: How many revisions the apiserver is behind when the controller restarts.
         through: If not 0, the fault lasts until this many steps have finished.
     """
@@ -47,21 +47,23 @@ Plan = tuple[Injection, ...]
 
 def encode(seed: int, plan: Plan) -> str:
     """The replay string of a run. It needs no quoting in a shell."""
-    return "+".join([f"{VERSION}:{seed}", *(",".join(str(field or "") for field in each).rstrip(",") for each in plan)])
+    return "+".join([f"{REPLAY_FORMAT_VERSION}:{seed}", *(",".join(str(field or "") for field in each).rstrip(",") for each in plan)])
 
 
 def decode(text: str) -> tuple[int, Plan]:
     """The seed and the plan of a replay string. Raises ValueError."""
     head, *entries = str(text).strip().split("+")
     try:
-        if not re.fullmatch(rf"{VERSION}:\d+", head):
+        if not re.fullmatch(rf"{REPLAY_FORMAT_VERSION}:\d+", head):
             raise ValueError(head)
-        return int(head.partition(":")[2]), tuple(map(_injection, entries))
+        return int(head.partition(":")[2]), tuple(map(_parse_injection, entries))
     except (ValueError, TypeError):
-        raise ValueError(f"replay is {text!r:.200}; expected the replay string of a Violation, which starts with {VERSION}:") from None
+        raise ValueError(
+            f"replay is {text!r:.200}; expected the replay string of a Violation, which starts with {REPLAY_FORMAT_VERSION}:"
+        ) from None
 
 
-def _injection(text: str) -> Injection:
+def _parse_injection(text: str) -> Injection:
     fields = text.split(",")
     injection = Injection(*fields[:4], *(int(each or 0) for each in fields[4:]))  # type: ignore[arg-type]
     if injection.kind not in (all_kinds() if injection.verb else STEP_KINDS):

@@ -1,6 +1,7 @@
 """The parts of ``explore`` that apply only to a program, which is a controller under test that runs as an external process.
 
 A program can hold ports, and its requests can differ between runs. Its timers may also outlast the scenario, which gives a warning.
+The scenario is the user's test function, and a step is one of its ``run_*`` calls.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,18 +16,18 @@ from kubesim.kernel.time import HOUR, MINUTE, format_duration
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.trace import Trace, Write, display_name
 
-PROBE_NS = 25 * HOUR  # more than a daily timer
+EXTRA_RUN_NS = 25 * HOUR  # how long to wait for a late write; long enough for a daily timer to fire
 
 
 def caveats(run: Run) -> dict[str, str]:
     """Return a warning for each thing that could not be checked in a run, keyed by the warning's name."""
-    found = {name: text for program in run.programs for name, text in program.caveats().items()}
+    warnings = {name: text for program in run.programs for name, text in program.caveats().items()}
     for warning in run.cluster.warnings if run.programs else ():
         if "another date" in str(warning):
-            found["date"] = f"{warning.source} runs on the real clock, and start_time gives the cluster another date"
+            warnings["date"] = f"{warning.source} runs on the real clock, and start_time gives the cluster another date"
         if "webhooks are skipped" in str(warning) or "webhook is not called" in str(warning):
-            found[f"webhooks-not-called/{warning.source.rpartition(' ')[2]}"] = f"{warning.source} is not served by the operator"
-    return found
+            warnings[f"webhooks-not-called/{warning.source.rpartition(' ')[2]}"] = f"{warning.source} is not served by the operator"
+    return warnings
 
 
 def ports(run: Run) -> set[int]:
@@ -40,48 +41,49 @@ def has_virtual_clock(controllers: Iterable[Controller]) -> bool:
     return bool(clocks) and not any(clocks)
 
 
-def is_misplaced(run: Run, reference: Trace) -> bool:
+def is_fault_misplaced(run: Run, reference: Trace) -> bool:
     """Whether the first fault hit at another step or time than planned, because the program's request count varied."""
     fault = run.plan[0] if run.plan else None
     if fault is None or not fault.verb:
         return False
     target = fault.user, "event" if fault.verb == "watch" else fault.verb, fault.resource, fault.after
-    planned = next((each for each in reference.points if (each.attempt.user, *each.attempt[:2], each.after) == target), None)
-    if planned is None or run.trace.first_hit is None:
+    points = reference.points  # the requests and watch events of the run without faults
+    planned = next((each for each in points if (each.request.user, each.request.verb, each.request.resource, each.after) == target), None)
+    if planned is None or run.trace.first_request_fault is None:
         return planned is not None
-    step, time_ns = run.trace.first_hit
+    step, time_ns = run.trace.first_request_fault
+    # Tolerate one minute, plus 1 % of the time since the start of the run.
     return step != planned.step or abs(time_ns - planned.time_ns) > MINUTE + planned.time_ns // 100
 
 
-def late_timers(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]:
+def late_timer_warnings(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]:
     """Yield a warning if a program on the virtual clock acts on a timer that the scenario does not wait for.
 
-    A step is one ``run_*`` call of the scenario. The scenario is cut off before each of its later writes and at its end, and each such run
-    continues for a day without faults.
+    The scenario is cut off before each of its later writes and at its end, and each such run continues for a day without faults.
     """
-    steps = sorted({action.step for action in trace.scenario_writes} - {0} | {trace.step})
-    for count in steps:
-        run = Run(replace(setup, steps=count))
+    steps = sorted({each.step for each in trace.scenario_writes} - {0} | {trace.step})
+    for step_count in steps:
+        run = Run(replace(setup, steps=step_count))
         with run.cluster:
             run.play()
-            found = None if run.finding else _late_write(run)
+            found = None if run.finding else _find_late_write(run)
         if found is not None:
             write, delay_ns = found
             delay = format_duration(round(delay_ns / MINUTE) * MINUTE)
-            moment = f"step {count}" if count < trace.step else "the last step"
+            moment = f"step {step_count}" if step_count < trace.step else "the last step"
             description = f"{write.user} would {write.verb} {display_name(write.obj)} about {delay} after {moment}"
             yield "late-timer", f"{description}, but the scenario does not wait so long, and no fault is tried there; add a step that waits"
             return
 
 
-def _late_write(run: Run) -> tuple[Write, int] | None:
+def _find_late_write(run: Run) -> tuple[Write, int] | None:
     """Find the first write triggered by a timer that is longer than the scenario's wait after its own last write."""
     cluster, trace = run.cluster, run.trace
-    waited_ns = cluster.kernel.now_ns - max((action.time_ns for action in trace.scenario_writes), default=cluster.start_ns)
-    change_ns, count = cluster.supervisor.progress.time_ns, len(trace.writes)
+    waited_ns = cluster.kernel.now_ns - max((write.time_ns for write in trace.scenario_writes), default=cluster.start_ns)
+    change_ns, write_count = cluster.supervisor.progress.time_ns, len(trace.writes)
     with suppress(NotConverged):
-        Cluster.run_until(cluster, lambda _: len(trace.writes) > count, Nanoseconds(PROBE_NS))
-    if len(trace.writes) == count:
+        Cluster.run_until(cluster, lambda _: len(trace.writes) > write_count, Nanoseconds(EXTRA_RUN_NS))
+    if len(trace.writes) == write_count:
         return None
-    delay_ns = trace.writes[count].time_ns - change_ns
-    return (trace.writes[count], delay_ns) if delay_ns > max(waited_ns - TIMER_NS_MAX, TIMER_NS_MAX) else None
+    delay_ns = trace.writes[write_count].time_ns - change_ns
+    return (trace.writes[write_count], delay_ns) if delay_ns > max(waited_ns - TIMER_NS_MAX, TIMER_NS_MAX) else None

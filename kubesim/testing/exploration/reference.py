@@ -16,8 +16,8 @@ from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace
 
-VARIATIONS = 4
-ORDERS = 24
+SEED_VARIATION_COUNT = 4
+RECONCILE_ORDER_COUNT = 24
 
 
 class Reference:
@@ -35,14 +35,16 @@ class Reference:
         For an external program it makes the additional reference runs now, so that two copies of the program never run at once.
         """
         if any(isinstance(each, ExternalProgram) for each in self.controllers.values()):
-            self._generated_values  # noqa: B018
+            self._generated_values  # noqa: B018 (evaluates the cached property)
 
     def is_comparable(self, run: Run) -> bool:
         """False if the scenario made different writes because it ran ahead of a controller that was still recovering."""
-        ours, theirs = ([(each.verb, each.resource) for each in trace.scenario_writes] for trace in (self.state.trace, run.trace))
-        return not run.scenario_ran_ahead or ours == theirs
+        reference_writes, run_writes = (
+            [(each.verb, each.resource) for each in trace.scenario_writes] for trace in (self.state.trace, run.trace)
+        )
+        return not run.scenario_ran_ahead or reference_writes == run_writes
 
-    def resembles(self, state: State) -> bool:
+    def matches_except_generated(self, state: State) -> bool:
         """Return whether ``state`` equals the reference's state, apart from generated names and values."""
         return not self.state.differences(state) or not self._generated_values.differences(self.state, state)
 
@@ -56,56 +58,60 @@ class Reference:
         Example: a controller scales down at night and up in the morning. A run that skips the night agrees with the reference in the
         morning, although it never had the ``expected`` state. ``trace`` shows how the run with ``state`` went on.
         """
-        values = self._generated_values
-        history = values.renamed(state.written_after(step, trace))
-        unreached = [(each, paths) for each in values.differences(expected, state) if (paths := _unreached_paths(each, history))]
+        generated = self._generated_values
+        history = generated.with_name_patterns(state.written_after(step, trace))
+        unreached = [(each, paths) for each in generated.differences(expected, state) if (paths := _unreached_paths(each, history))]
         if not unreached:
             return []
         later = self._state_an_hour_later
-        rewritten = values.renamed(later.written_after(step, later.trace))
-        changed = {each.name: _paths(each) for each in values.differences(expected, later) if rewritten.fields_of(each.name)}
+        rewritten = generated.with_name_patterns(later.written_after(step, later.trace))
+        changed = {each.name: _paths(each) for each in generated.differences(expected, later) if rewritten.fields_of(each.name)}
         return [each for each, paths in unreached if paths & changed.get(each.name, set())]
 
     def differences(self, run: Run) -> list[Difference]:
         """Return the differences that no fault-free run shows too, and that remain after another hour."""
         state = run.state()
-        if not self.state.differences(state) or not self._unexplained(run, self.state, state):
+        if not self.state.differences(state) or not self._unexplained_differences(run, self.state, state):
             return []
-        if any(not self._unexplained(run, other, state) for other in self._reordered_states):
+        if any(not self._unexplained_differences(run, other, state) for other in self._reordered_states):
             return []
-        run.linger()
+        run.run_extra_hour()
         state = run.state()
         for program in run.programs:  # only one copy at a time
             program.kill()
-        return self._unexplained(run, self.state, state) and self._unexplained(run, self._state_an_hour_later, state)
+        return self._unexplained_differences(run, self.state, state) and self._unexplained_differences(
+            run, self._state_an_hour_later, state
+        )
 
-    def _unexplained(self, run: Run, reference: State, state: State) -> list[Difference]:
+    def _unexplained_differences(self, run: Run, reference: State, state: State) -> list[Difference]:
         differences = self._generated_values.differences(reference, state)
-        return [each for each in differences if not (run.scenario_ran_ahead and _was_never_due(run, reference, each))]
+        return [each for each in differences if not (run.scenario_ran_ahead and _is_missing_due_to_skipped_step(run, reference, each))]
 
     @cached_property
     def _generated_values(self) -> GeneratedValues:
-        numbers = range(1, 1 + (VARIATIONS if self.is_deterministic else 1))
+        numbers = range(1, 1 + (SEED_VARIATION_COUNT if self.is_deterministic else 1))
         return GeneratedValues(self.state, [*filter(None, (end_state(replace(self.setup, variation=number)) for number in numbers))])
 
     @cached_property
     def _reordered_states(self) -> list[State]:
         """The end states when objects that are queued together are reconciled in other orders."""
-        numbers = range(ORDERS if any(isinstance(each, Reconciler) and each.had_choice for each in self.controllers.values()) else 0)
+        numbers = range(
+            RECONCILE_ORDER_COUNT if any(isinstance(each, Reconciler) and each.had_choice for each in self.controllers.values()) else 0
+        )
         return [*filter(None, (end_state(replace(self.setup, variation=number, shuffles_work=True)) for number in numbers))]
 
     @cached_property
     def _state_an_hour_later(self) -> State:
-        return end_state(self.setup, lingers=True) or self.state
+        return end_state(self.setup, runs_extra_hour=True) or self.state
 
 
-def end_state(setup: Setup, lingers: bool = False) -> State | None:
+def end_state(setup: Setup, runs_extra_hour: bool = False) -> State | None:
     """The end state of a run without faults; None if it fails."""
     run = Run(setup)
     with run.cluster:
         run.play()
-        if lingers and run.finding is None:
-            run.linger()
+        if runs_extra_hour and run.finding is None:
+            run.run_extra_hour()
         return run.state() if run.finding is None else None
 
 
@@ -125,28 +131,29 @@ def _unreached_paths(difference: Difference, history: State) -> set[str]:
     return set() if is_deleted else {""}
 
 
-def _was_never_due(run: Run, reference: State, difference: Difference) -> bool:
+def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Difference) -> bool:
     """Return whether objects are missing only because the scenario moved on before any controller could have created them."""
-    missing = len(difference.expected) - len(difference.found)
+    missing_count = len(difference.expected) - len(difference.found)
     births = filter(None, (reference.trace.births.get(meta.uid_of(obj)) for obj in difference.expected))
-    actions = zip(reference.trace.scenario_writes, run.trace.scenario_writes)
+    write_pairs = zip(reference.trace.scenario_writes, run.trace.scenario_writes)
     steps_without_finalizer = [
         reference_write.step
-        for reference_write, run_write in actions
+        for reference_write, run_write in write_pairs
         if meta.is_terminating(reference_write.obj) and not meta.is_terminating(run_write.obj)
     ]
     missed = [
         step for step in run.missed_steps if not _is_created_once_per_parent(reference.trace, step, run.missed_steps.stop, difference)
     ]
-    return 0 < missing <= sum(birth.step in missed or birth.step <= max(steps_without_finalizer, default=-1) for birth in births)
+    last_step_without_finalizer = max(steps_without_finalizer, default=-1)
+    return 0 < missing_count <= sum(creation.step in missed or creation.step <= last_step_without_finalizer for creation in births)
 
 
-def _is_created_once_per_parent(trace: Trace, step: int, following: int, difference: Difference) -> bool:
+def _is_created_once_per_parent(trace: Trace, step: int, later_step: int, difference: Difference) -> bool:
     """Whether the objects are created once per parent, rather than once per version of it.
 
-    The parent is an object that the scenario creates in ``step`` and only edits in ``following``.
+    The parent is an object that the scenario creates in ``step`` and only edits in ``later_step``.
     """
     created = {each.uid for each in trace.scenario_writes if (each.step, each.verb) == (step, "create")}
-    is_edited = any(each.uid in created and each.step == following and each.verb != "delete" for each in trace.scenario_writes)
-    kinds = {each.obj["kind"] for each in trace.births.values() if each.step == following}
+    is_edited = any(each.uid in created and each.step == later_step and each.verb != "delete" for each in trace.scenario_writes)
+    kinds = {each.obj["kind"] for each in trace.births.values() if each.step == later_step}
     return is_edited and not any(obj["kind"] in kinds for obj in difference.expected)

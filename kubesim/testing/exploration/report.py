@@ -17,14 +17,8 @@ from kubesim.types import Object
 
 DIFFERENCES_SHOWN_MAX = 8
 WIDTH = 100
-TIMING_SENSITIVE_ORACLES = (
-    "end-state",
-    "terminating",
-    "leak",
-    "scenario",
-    "convergence",
-    "idle",
-)  # oracles that a merely slow program can fail
+# The oracles that a correct operator can fail if it runs as an external process (a program) and is merely slow.
+TIMING_SENSITIVE_ORACLES = ("end-state", "terminating", "leak", "scenario", "convergence", "idle")
 
 
 class Finding(NamedTuple):
@@ -37,14 +31,14 @@ class Finding(NamedTuple):
     symptom: str = ""
 
 
-class Evidence(NamedTuple):
+class ReportData(NamedTuple):
     """The data from a run that its report needs."""
 
     timeline: list[str]
     last_error: str
     logs: Mapping[str, list[str]]  # by operator
     patience: float  # how many real seconds kubesim waits for an external program after each change; 0 on the virtual clock
-    framework_fault: str  # the name of a known failure of kopf that the run has triggered, or ""
+    known_kopf_failure: str  # the name of a known failure of kopf that the run has triggered, or ""
 
 
 class Violation(PicklableError, AssertionError):
@@ -65,31 +59,33 @@ class Violation(PicklableError, AssertionError):
         coverage: With ``keep_going``, what was covered; otherwise None.
     """
 
-    def __init__(self, finding: Finding, seed: int, faults: Plan, evidence: Evidence) -> None:
+    def __init__(self, finding: Finding, seed: int, faults: Plan, report_data: ReportData) -> None:
         self.oracle, self.summary, self.differences = finding.oracle, finding.summary, list(finding.differences)
-        self.name = evidence.framework_fault or name_of(finding.oracle, finding.symptom, faults)
+        self.name = report_data.known_kopf_failure or name_of(finding.oracle, finding.symptom, faults)
         self.faults = faults
-        self.timeline = evidence.timeline
-        self.last_error = evidence.last_error.strip()
-        self.log = [line for lines in evidence.logs.values() for line in lines]
+        self.timeline = report_data.timeline
+        self.last_error = report_data.last_error.strip()
+        self.log = [line for lines in report_data.logs.values() for line in lines]
         self.replay = encode(seed, faults)
         self.coverage: Coverage | None = None
         self._findings: list[Violation] = []
         self.__cause__ = finding.cause
-        super().__init__(self._text(evidence))
+        super().__init__(self._text(report_data))
 
-    def _text(self, evidence: Evidence) -> str:
+    def _text(self, report_data: ReportData) -> str:
         lines = [self.summary if self.faults or self.oracle == "determinism" else f"the scenario fails without faults: {self.summary}"]
         hidden = len(self.differences) - DIFFERENCES_SHOWN_MAX
         differences = [*self.differences[:DIFFERENCES_SHOWN_MAX], *([f"... {hidden} more"] if hidden > 0 else [])]
-        logs = {f"log of {name}": each for name, each in evidence.logs.items()}
+        logs = {f"log of {name}": each for name, each in report_data.logs.items()}
         for heading, items in {"faults": self.faults, "differences": differences, "timeline": self.timeline, **logs}.items():
             lines += [f"{heading}:", *(indent(str(item), "  ") for item in items)] if items else []
         if not self.log and self.last_error not in self.summary:
             lines.append(self.last_error)
         is_surplus = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
-        if evidence.patience and self.oracle in TIMING_SENSITIVE_ORACLES and not is_surplus:
-            lines.append(f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s.")
+        if report_data.patience and self.oracle in TIMING_SENSITIVE_ORACLES and not is_surplus:
+            lines.append(
+                f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {report_data.patience:g} s."
+            )
         return "\n".join([*lines, f"name: {self.name}", f"replay: {self.replay}"])
 
     @property
@@ -98,13 +94,13 @@ class Violation(PicklableError, AssertionError):
         return self._findings or [self]
 
     @staticmethod
-    def of_all(findings: list["Violation"], coverage: "Coverage") -> "Violation":
+    def combine(findings: list["Violation"], coverage: "Coverage") -> "Violation":
         """Return a copy of the first violation, with a message that reports all of them."""
-        whole = copy(findings[0])
-        whole._findings, whole.coverage, whole.__cause__ = findings, coverage, findings[0].__cause__
+        combined = copy(findings[0])
+        combined._findings, combined.coverage, combined.__cause__ = findings, coverage, findings[0].__cause__
         reports = (f"finding {number} of {len(findings)}: {each}" for number, each in enumerate(findings, 1))
-        whole.args = ("\n\n".join([str(coverage), *reports]),)
-        return whole
+        combined.args = ("\n\n".join([str(coverage), *reports]),)
+        return combined
 
     def as_dict(self) -> Object:
         """The attributes as JSON."""
@@ -119,8 +115,8 @@ class Coverage:
     Attributes:
         writes: The controllers' write requests in the run without faults.
         events: Their watch events in that run.
-        runs: The runs with faults.
-        combinations: How many of these were seeded combinations.
+        runs: The runs with faults. The systematic runs, which try each request and event in order, come first.
+        combinations: How many of the runs were seeded random combinations of faults.
         faults: How many faults of each kind were placed.
         inconclusive: Runs without a verdict, because a fault made the scenario itself take another course, or a finding did not recur.
         unreached: Runs that never came to the request at which a fault was placed.
@@ -129,8 +125,8 @@ class Coverage:
         excluded: Systematic runs left out because of ``faults`` and ``skip_faults``.
         failed: With ``keep_going``, how many runs had each finding.
         accepted: How many runs had each accepted finding.
-        warnings: What is no failure but worth knowing, by name: faults of the framework, single errors without faults, and what
-            could not be checked in a program.
+        warnings: Messages by name, about known bugs of kopf, isolated errors in the run without faults, and what could not be checked
+            in an external operator.
         uncompared: Runs whose state after a step differed in a way that could not be checked; see the warnings ``not-compared/...``.
     """
 

@@ -1,7 +1,8 @@
 """Runs a test scenario once on a new cluster, injects the planned faults, and records the first failure.
 
 A scenario is the user's test function, and a step is one of its ``run_*`` calls. A plan lists the faults to inject (``plan.py``).
-A program is a controller under test that runs as an external process.
+A program is a controller under test that runs as an external process. A variation is a repeated run with another seed, start time and
+revision numbers, which reveals the values that a controller generates.
 """
 
 import traceback
@@ -27,7 +28,7 @@ from kubesim.process import in_process
 from kubesim.testing.exploration import timeline
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.plan import Injection, Plan
-from kubesim.testing.exploration.report import Evidence, Finding, Violation
+from kubesim.testing.exploration.report import Finding, ReportData, Violation
 from kubesim.testing.exploration.selection import Selection
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, display_name
@@ -64,7 +65,7 @@ class NeedsWallClock(BaseException):
     """
 
 
-class _Stop(BaseException):
+class _StopScenario(BaseException):
     """Ends the scenario. The scenario's ``except Exception`` does not catch it."""
 
 
@@ -113,10 +114,10 @@ class Run:
 
     Attributes:
         finding: The first failure, or None.
-        is_overtaken: Whether the scenario went on while the controller was still recovering from a fault.
+        scenario_ran_ahead: Whether the scenario went on while the controller was still recovering from a fault.
         is_interrupted: Whether the scenario raised after ``scenario_ran_ahead`` was set. The controller is not blamed for this.
-        is_held: Whether a fault has stalled one of the controller's watches until a later step.
-        unseen_steps: The steps during which the controller was crashed or paused.
+        is_watch_stalled: Whether a fault has stalled one of the controller's watches until a later step.
+        missed_steps: The steps during which the controller was crashed or paused.
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
         step_ends_ns: The time at which each step ended.
         steady_steps: In a run without faults, the steps at whose end the cluster had converged, or was unchanged for ``STEADY_NS``.
@@ -133,28 +134,30 @@ class Run:
         self.step_ends_ns: list[int] = []
         self.steady_steps: set[int] = set()
         self.uncompared: list[Finding] = []
-        self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # invariants that only ever raised 404
+        # By index, the invariants that have never found their object, with the last 404 that each has raised.
+        self.unevaluated_invariants: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))
         cluster = self.cluster = ExploredCluster(config=_config_of(setup))
         cluster._exploration_run = self
         self._supervisor = cluster.supervisor
         self._supervisor.shuffles_work = setup.shuffles_work
         self._supervisor.restarts_functions = True
-        self._supervisor.progress.relevant = setup.ignore.fields
+        self._supervisor.progress.relevant = setup.ignore.fields  # changes of ignored fields do not delay convergence
         self._end_suspension: Undo | None = None
         self._prepare()
         self.trace = Trace(cluster, {each.kind for each in plan})
         cluster.apiserver.audit.append(self._on_write)
-        self._supervisor.faults.observers += [self.trace.on_attempt, self._on_attempt]
+        self._supervisor.faults.observers += [self.trace.on_request, self._on_request]
 
     def _prepare(self) -> None:
+        """Shift the revisions and the time of a variation, and register the faults that are planned at requests and events."""
         for _ in range(self.setup.variation):
-            self._supervisor.touch(RequestInfo("patch", "namespaces", "", "kube-public", ""))
+            self._supervisor.touch(RequestInfo("patch", "namespaces", namespace="", name="kube-public", user=""))
             Cluster.run_for(self.cluster, Nanoseconds(VARIATION_NS))
         self._reseed_uids(self.setup.config.seed, "start")
         self._supervisor.faults.add(  # add the later fault first, so that it also counts the request that the earlier one fails
             Fault(
-                each.kind, (each.verb,), (each.resource,), users=(each.user,), after=each.after, times=1, delay_ns=each.seconds * SECOND,
-                lag=each.lag,
+                each.kind, verbs=(each.verb,), resources=(each.resource,), users=(each.user,), after=each.after, times=1,
+                delay_ns=each.seconds * SECOND, lag=each.lag,
             )
             for each in reversed(self.plan)
             if each.verb
@@ -176,15 +179,15 @@ class Run:
         if self.finding is None:
             self._resume_controller()
             with self._recording_failure(), self.step():
-                self._settle()
+                self._run_until_converged()
 
-    def linger(self) -> None:
+    def run_extra_hour(self) -> None:
         """Run for an extra virtual hour, so that controllers that rely on a periodic resync can repair the state."""
         with self._recording_failure():
             for controller in self._supervisor.controllers.values():
                 controller.linger()
             Cluster.run_for(self.cluster, "1h")
-            self._settle()
+            self._run_until_converged()
 
     def state(self) -> State:
         """The objects as they are now."""
@@ -195,16 +198,18 @@ class Run:
     def violation(self, finding: Finding) -> Violation:
         """Build the report of a finding. It lists no faults if none was triggered."""
         plan = self.plan
-        if plan and self.programs and not self.trace.hit_count:
+        if plan and self.programs and not self.trace.fault_count:
             summary = f"the scenario is not deterministic without faults: in a run that no fault reached, {finding.summary}"
             plan, finding = (), Finding("determinism", summary, finding.differences)
         trace, start_ns, controllers = self.trace, self.cluster.start_ns, self._supervisor.controllers
         logs = {name: timeline.log(list(each.log), trace.log_lengths.get(name), start_ns) for name, each in controllers.items()}
         patience = max((each.patience for each in controllers.values()), default=0)
-        evidence = Evidence(timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience, trace.framework_fault)
-        return Violation(finding, self.setup.config.seed, plan, evidence)
+        report_data = ReportData(
+            timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience, trace.known_kopf_failure
+        )
+        return Violation(finding, self.setup.config.seed, plan, report_data)
 
-    def _settle(self) -> None:
+    def _run_until_converged(self) -> None:
         try:
             Cluster.run_until_converged(self.cluster)
         except NotConverged as error:
@@ -216,10 +221,10 @@ class Run:
         """Catch the failures of the enclosed code and record them in ``finding`` or ``is_interrupted``."""
         try:
             yield
-        except _Stop:
+        except _StopScenario:
             pass
         except OperatorError as error:
-            if not self.trace.hit_count:
+            if not self.trace.fault_count:
                 raise
             self._fail(Finding("operator", str(error).partition("; its output:")[0]))
         except BaseException as error:
@@ -258,18 +263,18 @@ class Run:
             for each in step_faults:
                 if each.lag:
                     self._inject(each)
-            if self.setup.converges_after_each_step and (trace.hit_count or not self.plan):
-                self._settle()
+            if self.setup.converges_after_each_step and (trace.fault_count or not self.plan):
+                self._run_until_converged()
         finally:
-            self.scenario_ran_ahead |= bool(trace.hit_count) and not self.cluster.converged
+            self.scenario_ran_ahead |= bool(trace.fault_count) and not self.cluster.converged
             self._reseed_uids(self.setup.config.seed, f"after/{trace.step}")
             self._record_end_of_step()
         if trace.step == self.setup.steps:
-            raise _Stop
+            raise _StopScenario
 
     def _record_end_of_step(self) -> None:
         trace, now_ns = self.trace, self.cluster.kernel.now_ns
-        if trace.hit_count or not self.plan:
+        if trace.fault_count or not self.plan:
             self.step_states[trace.step] = self.state()
         if not self.plan and (now_ns - self._supervisor.progress.time_ns >= STEADY_NS or self.cluster.converged):
             self.steady_steps.add(trace.step)
@@ -285,7 +290,7 @@ class Run:
             self.cluster.inject(fault.kind, component=fault.user, lag=self._lag_of(fault))
             Cluster.run_for(self.cluster, Nanoseconds(2 * CATCH_UP_NS))
             if was_converged:
-                self._settle()
+                self._run_until_converged()
         else:
             self.cluster.faults.start({"fault": fault.kind, "component": fault.user, "duration": fault.seconds})
 
@@ -296,7 +301,7 @@ class Run:
         first_unseen = self.trace.revisions[-fault.lag :][0]
         return self.cluster.parts.store.revision - first_unseen + 1
 
-    def _on_attempt(self, attempt: RequestInfo, kind: str) -> None:
+    def _on_request(self, request: RequestInfo, kind: str) -> None:
         for each in self.plan:
             if each.through and each.kind == kind:
                 if each.verb == "watch":
@@ -326,23 +331,23 @@ class Run:
             self._fail(Finding("hot-loop", f"hot loop: {summary}, the last to {display_name(obj)}"))
         if self._supervisor.controllers:
             for index, invariant in enumerate(self.setup.invariants):
-                self._check(index, invariant, f"{request.verb} {display_name(obj)} by {request.user}")
+                self._check_invariant(index, invariant, f"{request.verb} {display_name(obj)} by {request.user}")
 
-    def _check(self, index: int, invariant: Invariant, write: str) -> None:
+    def _check_invariant(self, index: int, invariant: Invariant, write: str) -> None:
         name = getattr(invariant, "__name__", type(invariant).__name__)
         summary = f"the invariant {name} does not hold after {write}"
         try:
             result = invariant(self.cluster)
             if result is not None and result in (False,):  # numpy's False too
                 self._fail(Finding("invariant", summary, symptom=name))
-            self.unchecked.pop(index, None)
+            self.unevaluated_invariants.pop(index, None)
         except BaseException as error:
             if not _is_failure(error):
                 raise
             if not (isinstance(error, ApiError) and error.code == 404):
                 self._fail(Finding("invariant", f"{summary}: {_describe_error(error)}", cause=error, symptom=name))
-            elif index in self.unchecked:
-                self.unchecked[index] = error
+            elif index in self.unevaluated_invariants:
+                self.unevaluated_invariants[index] = error
 
     def _fail(self, finding: Finding) -> None:
         """End the run after the current event. Raising here would interrupt a write halfway."""
@@ -359,7 +364,7 @@ def _config_of(setup: Setup) -> ClusterConfig:
 
 
 def _stop() -> None:
-    raise _Stop
+    raise _StopScenario
 
 
 def _is_hot_loop(error: NotConverged) -> bool:

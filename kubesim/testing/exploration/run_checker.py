@@ -24,15 +24,15 @@ from kubesim.testing.exploration.run import NeedsWallClock, Run, Setup
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import display_name
 
-NEVER_CONVERGES = (
+NEVER_CONVERGES_REASON = (
     "It cannot be checked, because the scenario fails or does not converge when it is cut off there, even without faults. If the "
     "controller works periodically, follow that step with one that suspends the work and keeps its objects."
 )
-CHANGES_AGAIN = (
+TIMER_CHANGES_OBJECT_REASON = (
     "It cannot be checked, because a timer of the controller changes that object again before a late controller would be ruled out. "
     "Check it with an invariant, or let the state last for more than an hour after the step."
 )
-OTHER_COURSE = "It cannot be checked, because the fault made the scenario itself take another course."
+SCENARIO_DIVERGED_REASON = "It cannot be checked, because the fault made the scenario itself take another course."
 PERIODIC_HINT = "hint: If the controller works periodically, end the scenario with a step that suspends the work and keeps its objects."
 
 
@@ -48,7 +48,7 @@ class RunChecker:
     def __init__(self, setup: Setup) -> None:
         self.violations: list[Violation] = []
         self.warnings: dict[str, str] = {}
-        self._prefixes: dict[int, Reference | None] = {}
+        self._references_by_step_count: dict[int, Reference | None] = {}
         run = None
         while run is None:
             try:
@@ -74,16 +74,16 @@ class RunChecker:
         return run
 
     def _check_fault_free(self, run: Run, health: HealthCheck) -> None:
-        if run.finding is None and (oracles.stuck(run.state()) or oracles.leaked(run.state())):
-            run.linger()
+        if run.finding is None and (oracles.find_stuck(run.state()) or oracles.find_leaked(run.state())):
+            run.run_extra_hour()
         failures = list(health.findings())
         serious = [finding for finding, is_serious in failures if is_serious]
         if run.finding is not None:
-            is_explained = run.finding.oracle == "convergence"
-            raise run.violation(serious[0] if serious and is_explained else _with_periodic_hint(run, run.finding))
-        for error in filter(None, run.unchecked.values()):
+            may_be_caused_by_failures = run.finding.oracle == "convergence"
+            raise run.violation(serious[0] if serious and may_be_caused_by_failures else _with_periodic_hint(run, run.finding))
+        for error in filter(None, run.unevaluated_invariants.values()):
             raise run.violation(Finding("invariant", f"an invariant never found its object: {error}", cause=error))
-        findings = [*(serious or self._check_idleness(run, health)), oracles.stuck(run.state()), oracles.leaked(run.state())]
+        findings = [*(serious or self._check_idleness(run, health)), oracles.find_stuck(run.state()), oracles.find_leaked(run.state())]
         self.violations = [run.violation(each) for each in findings if each is not None]
         self.warnings |= {f"{each.oracle}/{each.symptom}": each.summary for each, is_serious in failures if not is_serious}
 
@@ -99,7 +99,7 @@ class RunChecker:
         if not run.trace.writes:
             self.warnings["idle"] = "neither the scenario nor the controller writes anything, so next to nothing is tested"
             return []
-        return list(health.idle())
+        return list(health.idle_findings())
 
     def check_determinism(self) -> None:
         """Repeat the fault-free run. Raises Violation if the result differs."""
@@ -123,11 +123,11 @@ class RunChecker:
 
     def _strict_differences(self, run: Run) -> list[Difference]:
         """Only random names may differ: faults are placed by counting, so a replay does not depend on names."""
-        ours, theirs = self.reference.state, run.state()
-        patterns = name_patterns(ours, [theirs])
-        return ours.renamed(patterns).differences(theirs.renamed(patterns))
+        reference_state, state = self.reference.state, run.state()
+        patterns = name_patterns(reference_state, [state])
+        return reference_state.with_name_patterns(patterns).differences(state.with_name_patterns(patterns))
 
-    def attempt(self, plan: Plan) -> tuple[Run, Violation | None]:
+    def run_plan(self, plan: Plan) -> tuple[Run, Violation | None]:
         """Run the scenario with the faults of ``plan``. Return the run, and its violation or None."""
         run = Run(self.setup, plan)
         with run.cluster:
@@ -135,7 +135,7 @@ class RunChecker:
             finding = run.finding or self._check_end_state(self.reference, run)
             violation = finding and run.violation(finding)
         if violation is None and run.is_interrupted and not run.missed_steps and self._passes_with_convergence:
-            violation = self._attempt_with_convergence(plan)
+            violation = self._run_with_convergence(plan)
         return run, violation or self._check_step_states(run)
 
     def _check_end_state(self, reference: Reference, run: Run) -> Finding | None:
@@ -143,12 +143,12 @@ class RunChecker:
             return None
         differences = reference.differences(run)
         if run.finding is not None or not differences:
-            return run.finding or oracles.lost(reference.state, run.state())
+            return run.finding or oracles.find_lost(reference.state, run.state())
         steps = reference.setup.steps
         state = f"the state after step {steps}" if steps else "the end state"
         symptom = symptom_of(differences, self._written_kinds(run))
         finding = Finding("end-state", f"{state} differs from that of the run without faults", symptom=symptom)
-        stuck = None if oracles.stuck(reference.state) else oracles.stuck(run.state())
+        stuck = None if oracles.find_stuck(reference.state) else oracles.find_stuck(run.state())
         return (stuck or finding)._replace(differences=differences)
 
     def _check_step_states(self, run: Run) -> Violation | None:
@@ -166,19 +166,21 @@ class RunChecker:
 
         The controller may only be late, so a difference is confirmed by a run that stops at that step and converges.
         """
-        reference = self.reference if step >= self._last_step else self._prefix_reference(step + 1)
+        reference = self.reference if step >= self._last_step else self._truncated_reference(step + 1)
         if reference is None:
-            self._note_uncompared(run, step, self.reference.differences_between(expected, state), NEVER_CONVERGES)
+            self._note_uncompared(run, step, self.reference.differences_between(expected, state), NEVER_CONVERGES_REASON)
             return None
         continued = run
-        if reference is not self.reference and not reference.resembles(state):
-            continued, violation = self._attempt_prefix(reference, run.plan)
+        if reference is not self.reference and not reference.matches_except_generated(state):
+            continued, violation = self._run_truncated(reference, run.plan)
             if violation is not None:
                 return violation
         if not reference.is_comparable(continued):
-            self._note_uncompared(run, step, reference.differences_between(expected, state), OTHER_COURSE)
+            self._note_uncompared(run, step, reference.differences_between(expected, state), SCENARIO_DIVERGED_REASON)
         elif step in self._steady_steps:
-            self._note_uncompared(run, step, reference.hidden_by_timers(step, expected, state, continued.trace), CHANGES_AGAIN)
+            self._note_uncompared(
+                run, step, reference.hidden_by_timers(step, expected, state, continued.trace), TIMER_CHANGES_OBJECT_REASON
+            )
         return None
 
     def _note_uncompared(self, run: Run, step: int, differences: list[Difference], reason: str) -> None:
@@ -195,18 +197,18 @@ class RunChecker:
         """Return the kinds that the controllers write, in ``run`` or without faults."""
         return {display_name(each.obj).partition(" ")[0] for each in (*self.trace.controller_writes, *run.trace.controller_writes)}
 
-    def _prefix_reference(self, steps: int) -> Reference | None:
+    def _truncated_reference(self, steps: int) -> Reference | None:
         """Return the reference for a scenario that is cut off after ``steps`` steps, or None if that run fails."""
-        if steps not in self._prefixes:
+        if steps not in self._references_by_step_count:
             run = Run(replace(self.setup, steps=steps))
             with run.cluster:
                 run.play()
-                reference = self._prefixes[steps] = Reference(run) if run.finding is None else None
+                reference = self._references_by_step_count[steps] = Reference(run) if run.finding is None else None
             if reference is not None:
                 reference.prepare()
-        return self._prefixes[steps]
+        return self._references_by_step_count[steps]
 
-    def _attempt_prefix(self, reference: Reference, plan: Plan) -> tuple[Run, Violation | None]:
+    def _run_truncated(self, reference: Reference, plan: Plan) -> tuple[Run, Violation | None]:
         """Run the cut-off scenario of ``reference`` with the faults of ``plan``. Return the run, and its violation or None."""
         run = Run(reference.setup, plan)
         with run.cluster:
@@ -214,7 +216,7 @@ class RunChecker:
             finding = run.finding or self._check_end_state(reference, run)
             return run, finding and run.violation(finding)
 
-    def _attempt_with_convergence(self, plan: Plan) -> Violation | None:
+    def _run_with_convergence(self, plan: Plan) -> Violation | None:
         """Find out whether an assertion of the scenario fails even if the controller has time to recover."""
         run = Run(replace(self.setup, converges_after_each_step=True), plan)
         with run.cluster:

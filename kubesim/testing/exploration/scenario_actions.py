@@ -17,7 +17,7 @@ from kubesim.workload.sources import load, missing_namespaces
 Action = Callable[[Cluster], object]
 
 
-def located(location: str, action: Action, cluster: Cluster) -> None:
+def run_with_location(location: str, action: Action, cluster: Cluster) -> None:
     """Run an action. If it fails, add its ``location`` in the file to the error, as a note."""
     try:
         action(cluster)
@@ -32,12 +32,12 @@ def set_up(sources: list[Source], cluster: Cluster) -> None:
     cluster.apply(*missing_namespaces(manifest, cluster.objects("namespaces")), manifest)
 
 
-def change(verb: str, target: Object, cluster: Cluster) -> None:
-    """Patch or delete an object. ``target`` is the mapping that the file gives for the step."""
+def patch_or_delete(verb: str, target: Object, cluster: Cluster) -> None:
+    """Apply ``verb`` to an object. ``target`` is the mapping that the file gives for the step."""
     name, namespace = target["name"], target.get("namespace", "default")
-    kind = _with_group(cluster, target["kind"], target["apiVersion"]) if "apiVersion" in target else target["kind"]
-    with _listing_homonyms(cluster, kind):
-        kind = _resolve(cluster, kind, namespace, name)
+    kind = _resource_in_group(cluster, target["kind"], target["apiVersion"]) if "apiVersion" in target else target["kind"]
+    with _hint_if_ambiguous(cluster, kind):
+        kind = _resolve_kind(cluster, kind, namespace, name)
         if verb == "delete":
             cluster.delete(kind, name, namespace)
         else:
@@ -47,48 +47,52 @@ def change(verb: str, target: Object, cluster: Cluster) -> None:
 def wait_for(text: str, cluster: Cluster) -> None:
     """Run until a condition such as ``Site blog Ready`` holds."""
     condition = parse_condition(text)
-    with _listing_homonyms(cluster, condition.kind):
-        kind = _resolve(cluster, condition.kind, condition.namespace, condition.name)
+    with _hint_if_ambiguous(cluster, condition.kind):
+        kind = _resolve_kind(cluster, condition.kind, condition.namespace, condition.name)
         cluster.run_until(text.replace(condition.kind, kind, 1))
 
 
-def _resources_called(cluster: Cluster, word: str) -> list[Resource]:
-    """Return the resources that have ``word`` as their kind, plural, singular or short name."""
+def _resources_called(cluster: Cluster, kind_name: str) -> list[Resource]:
+    """Return the resources that have ``kind_name`` as their kind, plural, singular or short name."""
     resources = cluster.apiserver.registry.by_name.values()
     return [
-        each for each in resources if word.lower() in (each.kind.kind.lower(), each.kind.plural, each.kind.singular, *each.kind.short_names)
+        each
+        for each in resources
+        if kind_name.lower() in (each.kind.kind.lower(), each.kind.plural, each.kind.singular, *each.kind.short_names)
     ]
 
 
-def _with_group(cluster: Cluster, word: str, api_version: str) -> str:
-    """Return the name of the resource called ``word`` in the group of ``api_version``. Raises ValueError if there is none."""
+def _resource_in_group(cluster: Cluster, kind_name: str, api_version: str) -> str:
+    """Return the name of the resource called ``kind_name`` in the group of ``api_version``. Raises ValueError if there is none."""
     group = api_version.rpartition("/")[0]
-    for resource in _resources_called(cluster, word):
+    for resource in _resources_called(cluster, kind_name):
         if resource.kind.group == group:
             return _qualified_name(resource)
-    raise ValueError(f"{api_version} has no kind called {word!r}; check the apiVersion, and put its CRD into setup")
+    raise ValueError(f"{api_version} has no kind called {kind_name!r}; check the apiVersion, and put its CRD into setup")
 
 
-def _resolve(cluster: Cluster, word: str, namespace: str, name: str) -> str:
-    """If several resources are called ``word``, return the one that has the object; otherwise ``word``. Raises ValueError for a tie."""
-    resources = _resources_called(cluster, word)
+def _resolve_kind(cluster: Cluster, kind_name: str, namespace: str, name: str) -> str:
+    """If ``kind_name`` is ambiguous, return the resource that has the object; otherwise ``kind_name``. Raises ValueError for a tie."""
+    resources = _resources_called(cluster, kind_name)
     if len(resources) < 2:
-        return word
-    owners = [each for each in resources if cluster.apiserver.peek(each.name, namespace if each.namespaced else "", name) is not None]
-    if len(owners) > 1 and not all(each.name in cluster.apiserver.registry.built_in for each in owners):
-        raise ValueError(f"several objects are called {word} {name}")
-    return owners[0].name if len(owners) == 1 else word
+        return kind_name
+    resources_with_object = [
+        each for each in resources if cluster.apiserver.peek(each.name, namespace if each.namespaced else "", name) is not None
+    ]
+    if len(resources_with_object) > 1 and not all(each.name in cluster.apiserver.registry.built_in for each in resources_with_object):
+        raise ValueError(f"several objects are called {kind_name} {name}")
+    return resources_with_object[0].name if len(resources_with_object) == 1 else kind_name
 
 
 @contextmanager
-def _listing_homonyms(cluster: Cluster, word: str) -> Iterator[None]:
-    """If the enclosed code fails and several resources are called ``word``, add a note that says how to name each."""
+def _hint_if_ambiguous(cluster: Cluster, kind_name: str) -> Iterator[None]:
+    """If the enclosed code fails and several resources are called ``kind_name``, add a note that says how to name each."""
     try:
         yield
     except (ApiError, ValueError, NotConverged) as error:
-        names = [_qualified_name(each) for each in _resources_called(cluster, word)]
+        names = [_qualified_name(each) for each in _resources_called(cluster, kind_name)]
         if len(names) > 1:
-            error.add_note(f"hint: several kinds are called {word}; to choose one, write {' or '.join(names)}")
+            error.add_note(f"hint: several kinds are called {kind_name}; to choose one, write {' or '.join(names)}")
         raise
 
 

@@ -20,10 +20,11 @@ from kubesim.testing.exploration.scenario_actions import Action
 from kubesim.workload import manifests
 
 KIND = "Exploration"
-DELETE = Record({"apiVersion": str, "kind": str, "name": str, "namespace": str}, ("kind", "name"))
-PATCH = Record({**DELETE.fields, "body": satisfying(bool, "a merge patch or a JSON patch")}, ("kind", "name", "body"))
-LISTS = {"ignore": "ignore", "accept": "accept", "faults": "faults", "skipFaults": "skip_faults"}  # field -> argument of explore
-WAITS = ("runFor", "waitFor")
+# A ``Record`` is the schema of a mapping: the type or check of each field, followed by the names of the required fields.
+DELETE_SCHEMA = Record({"apiVersion": str, "kind": str, "name": str, "namespace": str}, ("kind", "name"))
+PATCH_SCHEMA = Record({**DELETE_SCHEMA.fields, "body": satisfying(bool, "a merge patch or a JSON patch")}, ("kind", "name", "body"))
+LIST_ARGUMENTS = {"ignore": "ignore", "accept": "accept", "faults": "faults", "skipFaults": "skip_faults"}  # field -> argument of explore
+WAIT_STEPS = ("runFor", "waitFor")
 SETUP_KINDS = ("CustomResourceDefinition", "Namespace")
 CONVERGE = methodcaller("run_until_converged")
 
@@ -71,25 +72,27 @@ def _from_manifests(path: str) -> ScenarioFile:
 
 
 def _from_exploration(path: str, document: Document) -> ScenarioFile:
-    sources = partial(_sources, Path(path).parent)
-    step = {"apply": sources, "patch": PATCH, "delete": DELETE, "runFor": read_duration, "waitFor": _condition}
+    sources = partial(_resolve_sources, Path(path).parent)
+    step_fields = {"apply": sources, "patch": PATCH_SCHEMA, "delete": DELETE_SCHEMA, "runFor": read_duration, "waitFor": _check_condition}
     fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "setup": sources}
-    fields |= dict.fromkeys(LISTS, _listed)
+    fields |= dict.fromkeys(LIST_ARGUMENTS, _as_list)
     fields |= {"nodes": lambda nodes: sources(nodes)[0] if isinstance(nodes, str) else nodes, "steps": satisfying(bool, "a list of steps")}
     value = check(document.value, Record(fields, ("apiVersion", "kind", "steps")), path, document)
     checker = Checker(path, document)
-    steps = checker.value("steps", _listed(value["steps"]), list_of(Record(step)))
+    steps = checker.value("steps", _as_list(value["steps"]), list_of(Record(step_fields)))
     for index, each in enumerate(steps):
         if each is not None and (len(each) != 1 or each.get("apply") == []):
             checker.complain(f"steps[{index}]", "expected exactly one of apply, patch, delete, runFor and waitFor")
     checker.finish()
-    scenario = ScenarioFile(nodes=value.get("nodes", ScenarioFile.nodes), **{name: value.get(key, []) for key, name in LISTS.items()})
+    scenario = ScenarioFile(
+        nodes=value.get("nodes", ScenarioFile.nodes), **{name: value.get(key, []) for key, name in LIST_ARGUMENTS.items()}
+    )
     scenario.setup = [partial(scenario_actions.set_up, value["setup"])] if value.get("setup") else []
     for index, each in enumerate(steps):
-        if index and not any(wait in each or wait in steps[index - 1] for wait in WAITS):
+        if index and not any(wait in each or wait in steps[index - 1] for wait in WAIT_STEPS):
             scenario.steps.append(CONVERGE)  # between two changes that have no explicit wait between them
         [(verb, argument)] = each.items()
-        scenario.steps.append(partial(scenario_actions.located, f"steps[{index}].{verb}", _action(verb, argument)))
+        scenario.steps.append(partial(scenario_actions.run_with_location, f"steps[{index}].{verb}", _action(verb, argument)))
     return scenario
 
 
@@ -97,25 +100,25 @@ def _action(verb: str, argument: Any) -> Action:
     if verb == "apply":
         return methodcaller("apply", *argument)
     if verb in ("patch", "delete"):
-        return partial(scenario_actions.change, verb, argument)
+        return partial(scenario_actions.patch_or_delete, verb, argument)
     if verb == "runFor":
         return methodcaller("run_for", Nanoseconds(argument))
     return partial(scenario_actions.wait_for, str(argument))
 
 
-def _condition(value: Any) -> Any:
+def _check_condition(value: Any) -> Any:
     parse_condition(str(value))
     return value
 
 
-def _sources(folder: Path, value: Any) -> list[Any]:
+def _resolve_sources(folder: Path, value: Any) -> list[Any]:
     """Objects, YAML strings and the paths of manifests, which are relative to ``folder``."""
-    found = [each if isinstance(each, dict) or "\n" in str(each) else folder / str(each) for each in _listed(value)]
+    found = [each if isinstance(each, dict) or "\n" in str(each) else folder / str(each) for each in _as_list(value)]
     for each in found:
         if isinstance(each, Path) and not each.exists():
             raise ValueError(f"{each} does not exist; expected an object, or a path relative to this file")
     return found
 
 
-def _listed(value: Any) -> list[Any]:
+def _as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]

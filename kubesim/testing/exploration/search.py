@@ -16,7 +16,7 @@ from kubesim.testing.exploration.candidates import candidates
 from kubesim.testing.exploration.plan import Plan, encode
 from kubesim.testing.exploration.report import Coverage, Violation
 from kubesim.testing.exploration.run_checker import RunChecker
-from kubesim.testing.exploration.selection import accepts
+from kubesim.testing.exploration.selection import matches_finding
 from kubesim.testing.exploration.trial import Outcome
 from kubesim.testing.exploration.workers import Runner
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 EXTENSIONS_MAX = 2_000
 BATCH_SIZE = 25  # combinations that are drawn together, so that workers can try them at once
-REPEATS = 3  # of the fault-free run, before a violation is blamed on its faults
+DETERMINISM_CHECKS = 3  # how often the fault-free run is repeated before a violation is blamed on its faults
 
 
 class Search:
@@ -40,20 +40,20 @@ class Search:
         self._progress = progress
         self._random = Stream(checker.setup.config.seed, "explore")
         self._extensions: list[Plan] = []  # untried combinations: a plan that has passed, with one more fault
-        self._repeats: list[Plan] = []  # like ``_extensions``, but the added fault hits the retry of a failed request
+        self._retry_extensions: list[Plan] = []  # like ``_extensions``, but the added fault hits the retry of a failed request
         self._findings: dict[str, Violation] = {}
-        self._total = 1
+        self._planned_run_count = 1
         self._confirm_determinism = cache(self._repeat_fault_free)
-        verbs = Counter(point.attempt.verb for point in checker.trace.points)
+        verbs = Counter(point.request.verb for point in checker.trace.points)
         writes, reads = (sum(verbs[verb] for verb in group) for group in (WRITES, READS))
-        self._coverage = Coverage(writes, verbs["event"], reads=reads, warnings=dict(checker.warnings))
+        self._coverage = Coverage(writes=writes, events=verbs["event"], reads=reads, warnings=dict(checker.warnings))
         for violation in checker.violations:
             self._report(violation)
         checker.check_determinism()
         if not checker.reference.controllers:
             raise ValueError("the scenario has no controller to test; expected a call of cluster.add_controller or cluster.add_operator")
 
-    def usable(self, workers: "ExecutorSpec") -> "ExecutorSpec":
+    def usable_workers(self, workers: "ExecutorSpec") -> "ExecutorSpec":
         """Return ``workers``, or 1 if the controller is an external program and two copies of it would listen on the same port."""
         if self._checker.fixed_ports and workers not in (1, "serial"):
             ports = ", ".join(map(str, sorted(self._checker.fixed_ports)))
@@ -61,35 +61,35 @@ class Search:
             return 1
         return workers
 
-    def only(self, runner: Runner, plan: Plan) -> None:
+    def try_one_plan(self, runner: Runner, plan: Plan) -> None:
         """Try one plan."""
-        self._try(runner, [plan])
+        self._try_plans(runner, [plan])
 
-    def everything(self, runner: Runner, max_runs: int, budget: int | None) -> None:
+    def try_all_plans(self, runner: Runner, max_runs: int, budget: int | None) -> None:
         """Try the systematic plans, then ``budget`` combinations."""
-        plans, coverage = self._systematic(max_runs), self._coverage
+        plans, coverage = self._systematic_plans(max_runs), self._coverage
         if budget is None:
             budget = min(each.combinations for each in self._checker.reference.controllers.values())
-        self._total = len(plans) + budget
-        self._try(runner, plans)
-        while plans := self._combinations(min(budget - coverage.combinations, BATCH_SIZE)):
+        self._planned_run_count = len(plans) + budget
+        self._try_plans(runner, plans)
+        while plans := self._draw_combinations(min(budget - coverage.combinations, BATCH_SIZE)):
             coverage.combinations += len(plans)
-            self._try(runner, plans)
+            self._try_plans(runner, plans)
         if programs.has_virtual_clock(self._checker.reference.controllers.values()):
-            coverage.warnings.update(programs.late_timers(self._checker.setup, self._checker.trace))
+            coverage.warnings.update(programs.late_timer_warnings(self._checker.setup, self._checker.trace))
         if self._checker.trace.split_patches.spans:
             coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]
         for pattern in self._accepted if not coverage.skipped and not coverage.excluded else ():
-            if not any(accepts(pattern, name) for name in coverage.accepted):
+            if not any(matches_finding(pattern, name) for name in coverage.accepted):
                 coverage.warnings[f"not-found/{pattern}"] = "no run has this accepted finding; if it is fixed, stop accepting it"
 
     def result(self) -> Coverage:
         """Return the coverage. Raises Violation if there are findings."""
         if self._findings:
-            raise Violation.of_all(list(self._findings.values()), self._coverage)
+            raise Violation.combine(list(self._findings.values()), self._coverage)
         return self._coverage
 
-    def _systematic(self, max_runs: int) -> list[Plan]:
+    def _systematic_plans(self, max_runs: int) -> list[Plan]:
         possible = candidates(self._checker.trace, self._checker.reference.controllers)
         plans = [*filter(self._checker.setup.selection.allows, possible)]
         if possible and not plans:
@@ -101,48 +101,48 @@ class Search:
             self._random.shuffle(plans)
         return plans[:max_runs]
 
-    def _combinations(self, count: int) -> list[Plan]:
+    def _draw_combinations(self, count: int) -> list[Plan]:
         """Draw combinations. Up to a third also fail the retry of a failed request, since retry code is rarely tested."""
-        plans = [self._draw(self._repeats) for _ in range(min(count // 3, len(self._repeats)))]
+        plans = [self._draw(self._retry_extensions) for _ in range(min(count // 3, len(self._retry_extensions)))]
         return plans + [self._draw(self._extensions) for _ in range(min(count - len(plans), len(self._extensions)))]
 
     def _draw(self, plans: list[Plan]) -> Plan:
         return plans.pop(self._random.below(len(plans)))
 
-    def _try(self, runner: Runner, plans: Sequence[Plan]) -> None:
+    def _try_plans(self, runner: Runner, plans: Sequence[Plan]) -> None:
         for outcome in runner(plans):
-            self._count(outcome)
-            if outcome.violation is not None or outcome.gap == "unrepeated":
+            self._add_to_coverage(outcome)
+            if outcome.violation is not None or outcome.no_verdict_reason == "unrepeated":
                 self._confirm_determinism()
             if outcome.violation is not None:
                 self._report(outcome.violation)
             self._extensions += outcome.extensions
-            self._repeats += outcome.repeats
+            self._retry_extensions += outcome.retry_extensions
             while len(self._extensions) > EXTENSIONS_MAX:
                 self._draw(self._extensions)
             if self._progress is not None:
-                self._progress(self._coverage.runs, self._total)
+                self._progress(self._coverage.runs, self._planned_run_count)
 
-    def _count(self, outcome: Outcome) -> None:
+    def _add_to_coverage(self, outcome: Outcome) -> None:
         coverage = self._coverage
         coverage.runs += 1
         coverage.faults.update(each.kind for each in outcome.plan)
-        coverage.unreached += outcome.gap == "unreached"
-        coverage.uncompared += outcome.gap == "uncompared"
-        coverage.inconclusive += outcome.gap in ("inconclusive", "unrepeated")
+        coverage.unreached += outcome.no_verdict_reason == "unreached"
+        coverage.uncompared += outcome.no_verdict_reason == "uncompared"
+        coverage.inconclusive += outcome.no_verdict_reason in ("inconclusive", "unrepeated")
         for warning in outcome.warning_findings:
             replay = encode(self._checker.setup.config.seed, outcome.plan)
             coverage.warnings.setdefault(f"{warning.oracle}/{warning.symptom}", f"{warning.summary} (replay: {replay})")
 
     def _repeat_fault_free(self) -> None:
-        for _ in range(REPEATS):
+        for _ in range(DETERMINISM_CHECKS):
             self._checker.check_determinism()
 
     def _report(self, violation: Violation) -> None:
         name = violation.name
         if name in frameworks.EXPLANATIONS:
             self._coverage.warnings.setdefault(name, f"{frameworks.EXPLANATIONS[name]} (replay: {violation.replay})")
-        elif any(accepts(pattern, name) for pattern in self._accepted):
+        elif any(matches_finding(pattern, name) for pattern in self._accepted):
             self._coverage.accepted[name] += 1
         elif not self._keep_going:
             raise violation

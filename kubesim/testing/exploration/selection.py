@@ -8,11 +8,11 @@ from fnmatch import fnmatchcase
 from kubesim.faults import api
 from kubesim.testing.exploration.plan import STEP_KINDS, Injection, Plan
 
-KINDS = (api.INTERNAL, api.LOST_ANSWER, api.CRASH_BEFORE, api.CRASH_AFTER, api.CONCURRENT, api.DELAY_EVENT, api.COALESCE, *STEP_KINDS)
+FAULT_KINDS = (api.INTERNAL, api.LOST_ANSWER, api.CRASH_BEFORE, api.CRASH_AFTER, api.CONCURRENT, api.DELAY_EVENT, api.COALESCE, *STEP_KINDS)
 
 
-def strings(argument: str, value: Iterable[str]) -> tuple[str, ...]:
-    """One string or several as a tuple. Raises ValueError."""
+def as_string_tuple(argument: str, value: Iterable[str]) -> tuple[str, ...]:
+    """Return a string or an iterable of strings as a tuple. Raises ValueError, which names ``argument``, for any other value."""
     found = tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
     for each in found:
         if not isinstance(each, str) or not each:
@@ -24,8 +24,8 @@ class Selection:
     """The faults to try, by patterns of the form ``kind``, ``kind:verb`` or ``kind:verb:resource``, with ``*`` as a wildcard."""
 
     def __init__(self, wanted: Iterable[str] = (), skipped: Iterable[str] = ()) -> None:
-        self._wanted = [_parse_pattern("faults", each) for each in strings("faults", wanted)]
-        self._skipped = [_parse_pattern("skip_faults", each) for each in strings("skip_faults", skipped)]
+        self._wanted = [_parse_pattern("faults", each) for each in as_string_tuple("faults", wanted)]
+        self._skipped = [_parse_pattern("skip_faults", each) for each in as_string_tuple("skip_faults", skipped)]
 
     def allows(self, plan: Plan) -> bool:
         """Whether every fault of a plan is wanted, and none is skipped."""
@@ -36,7 +36,7 @@ def _parse_pattern(argument: str, pattern: str) -> list[str]:
     parts = [each or "*" for each in pattern.split(":")]
     if len(parts) > 3:
         raise ValueError(f'{argument} has {pattern!r}; expected kind, kind:verb or kind:verb:resource, such as "lost-answer:create:jobs"')
-    for part, what, known in zip(parts, ("kind", "verb"), (KINDS, api.REQUESTS)):
+    for part, what, known in zip(parts, ("kind", "verb"), (FAULT_KINDS, api.REQUESTS)):
         if not any(fnmatchcase(each, part) for each in known):
             raise ValueError(f"{argument} has the {what} {part!r}; expected one of {', '.join(known)}")
     return [*parts, "*", "*"][:3]
@@ -50,6 +50,6 @@ def _matches(patterns: list[list[str]], fault: Injection) -> bool:
     )
 
 
-def accepts(pattern: str, name: str) -> bool:
+def matches_finding(pattern: str, name: str) -> bool:
     """Return whether a pattern matches the name of a finding, or its leading parts: ``leak`` matches ``leak/Secret``."""
     return fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}/*")

@@ -1,7 +1,8 @@
 """A snapshot of a cluster's objects that ``explore`` can compare with the snapshot of another run.
 
 Values that a cluster generates differ between correct runs: random names, uids, times, addresses and the node of a Pod. They are replaced
-with placeholders before a comparison.
+with placeholders (normalized) before a comparison. The run's ``Trace`` lists the writes of the controllers and of the scenario, which is
+the user's test function.
 """
 
 import re
@@ -31,12 +32,12 @@ VOLATILE = (
 )  # fmt: skip
 TEMPLATE_HASHING_CONTROLLERS = ("deployment-controller", "statefulset-controller", "daemonset-controller")
 RANDOM_CHARS_MIN = 5  # a shorter random part of a name would be found in other text too
-DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 _GENERATED = re.compile(
     rf"(?P<time>{TIMESTAMP.pattern})|[0-9a-f]{{8}}(?:-[0-9a-f]{{4}}){{3}}-[0-9a-f]{{12}}|\b\d+\.\d+\.\d+\.\d+\b"
     r"|(?<=kube-api-access-)(?P<volume>\w{5})"
 )
-Fields = tuple[tuple[str, str], ...]
+Fields = tuple[tuple[str, str], ...]  # the path and the normalized value of each field of an object
 Mask = Mapping[tuple[str, str], bool]  # the object name and path of each field that may have any value -> whether it must be set
 
 
@@ -66,13 +67,13 @@ class State:
         self.ignore = ignore
         self._patterns = patterns
         self._groups: dict[str, dict[str, list[tuple[Fields, Object]]]] = {}
-        self._renamed: dict[tuple[NamePattern, ...], State] = {}
+        self._states_by_patterns: dict[tuple[NamePattern, ...], State] = {}
 
-    def renamed(self, patterns: tuple[NamePattern, ...]) -> "State":
+    def with_name_patterns(self, patterns: tuple[NamePattern, ...]) -> "State":
         """Return a State of the same objects, in which the names that match ``patterns`` count as generated."""
-        if patterns and patterns not in self._renamed:
-            self._renamed[patterns] = State(self.objects, self.trace, self.ignore, patterns)
-        return self._renamed.get(patterns, self)
+        if patterns and patterns not in self._states_by_patterns:
+            self._states_by_patterns[patterns] = State(self.objects, self.trace, self.ignore, patterns)
+        return self._states_by_patterns.get(patterns, self)
 
     def written_after(self, step: int, trace: Trace) -> "State":
         """Return a State of every version of an object that the controllers wrote in ``trace`` after ``step``."""
@@ -84,15 +85,15 @@ class State:
 
     def fields_of(self, name: str) -> list[dict[str, str]]:
         """Return the normalized fields of each object whose normalized name is ``name``."""
-        return [dict(fields) for resource in sorted(self._written) for fields, _ in self._objects_by_name(resource).get(name, ())]
+        return [dict(fields) for resource in sorted(self._written_resources) for fields, _ in self._objects_by_name(resource).get(name, ())]
 
     @cached_property
-    def live(self) -> dict[str, Object]:
+    def objects_by_uid(self) -> dict[str, Object]:
         """The objects by uid."""
         return {meta.uid_of(obj): obj for objects in self.objects.values() for obj in objects}
 
     @cached_property
-    def chosen_names(self) -> dict[str, list[str]]:
+    def controller_chosen_names(self) -> dict[str, list[str]]:
         """By resource, the names that the controllers gave to new objects, unless the cluster generated a part of them."""
         names = defaultdict(list)
         for write in self.trace.controller_writes:
@@ -102,9 +103,9 @@ class State:
         return names
 
     @cached_property
-    def _written(self) -> set[str]:
+    def _written_resources(self) -> set[str]:
         """The resources that the scenario or a controller has written, except for the scenario's CRDs."""
-        return {write.resource for write in self.trace.scenario_writes} - {DEFINITIONS} | {
+        return {write.resource for write in self.trace.scenario_writes} - {CRD_RESOURCE} | {
             write.resource for write in self.trace.controller_writes
         }
 
@@ -114,27 +115,27 @@ class State:
         return addresses | {obj["spec"].get("clusterIP") for obj in self.objects["services"]}
 
     @cached_property
-    def _names(self) -> list[tuple[str, str]]:
+    def _name_placeholders(self) -> list[tuple[str, str]]:
         return sorted(dict(self._generated_names()).items(), key=lambda pair: -len(pair[0]))
 
     def _generated_names(self) -> Iterator[tuple[str, str]]:
         """Yield each generated name, or random part of a name, with the placeholder that replaces it."""
-        for uid, birth in self.trace.births.items():
-            name, prefix = meta.name_of(birth.obj), birth.obj["metadata"].get("generateName")
-            star = "*" if uid in self.live else "*(deleted)"
+        for uid, creation in self.trace.births.items():
+            name, prefix = meta.name_of(creation.obj), creation.obj["metadata"].get("generateName")
+            star = "*" if uid in self.objects_by_uid else "*(deleted)"
             if prefix and name[:-5] == prefix[:58]:  # the apiserver cuts generateName to 58 characters and appends 5 random ones
                 yield name, name[:-5] + star
-            elif pattern := next((each for each in self._patterns if each.random_part(birth.resource, name)), None):
+            elif pattern := next((each for each in self._patterns if each.random_part(creation.resource, name)), None):
                 yield name, pattern.prefix + star + pattern.suffix
-                if len(part := pattern.random_part(birth.resource, name)) >= RANDOM_CHARS_MIN and part != name:
+                if len(part := pattern.random_part(creation.resource, name)) >= RANDOM_CHARS_MIN and part != name:
                     yield part, "*"
-            if birth.resource in ("replicasets.apps", "controllerrevisions.apps") and birth.user in TEMPLATE_HASHING_CONTROLLERS:
+            if creation.resource in ("replicasets.apps", "controllerrevisions.apps") and creation.user in TEMPLATE_HASHING_CONTROLLERS:
                 yield name.rpartition("-")[2], "*"  # the hash of a template, which may hold generated values
 
     def _normalize(self, text: str) -> str:
         if _has_generated(text):
             text = _GENERATED.sub(self._placeholder, text)
-        for name, placeholder in self._names:
+        for name, placeholder in self._name_placeholders:
             text = text.replace(name, placeholder)
         return text
 
@@ -142,8 +143,8 @@ class State:
         value = match[0]
         if match.lastgroup:
             return f"<{match.lastgroup}>"
-        if value in self.live:
-            return f"<uid of {_GENERATED.sub('*', display_name(self.live[value]))}>"
+        if value in self.objects_by_uid:
+            return f"<uid of {_GENERATED.sub('*', display_name(self.objects_by_uid[value]))}>"
         if value in self.trace.births:
             return "<uid of a deleted object>"
         return "<address>" if value in self._addresses else value
@@ -169,20 +170,20 @@ class State:
 
     def values(self, name: str, path: str) -> list[tuple[Object, str]]:
         """Return each object whose normalized name is ``name``, with its value of the field ``path``."""
-        rows = (row for resource in sorted(self._written) for row in self._objects_by_name(resource).get(name, ()))
+        rows = (row for resource in sorted(self._written_resources) for row in self._objects_by_name(resource).get(name, ()))
         return [(obj, value) for fields, obj in rows for own_path, value in fields if own_path == path]
 
     def differences(self, other: "State", mask: Mask | None = None) -> list[Difference]:
         """How ``other`` differs, in the kinds that the scenario or a controller wrote."""
         result = []
-        for resource in sorted(self._written | other._written):
-            ours, theirs = self._objects_by_name(resource), other._objects_by_name(resource)
-            for name in sorted({*ours, *theirs}):
-                sides = ours.get(name, []), theirs.get(name, [])
-                old, new = (Counter(_masked(name, row, mask) if mask else row for row, _ in side) for side in sides)
+        for resource in sorted(self._written_resources | other._written_resources):
+            expected_by_name, found_by_name = self._objects_by_name(resource), other._objects_by_name(resource)
+            for name in sorted({*expected_by_name, *found_by_name}):
+                expected, found = expected_by_name.get(name, []), found_by_name.get(name, [])
+                old, new = (Counter(_masked(name, fields, mask) if mask else fields for fields, _ in side) for side in (expected, found))
                 if old != new:
                     changed = _changed_fields(old - new, new - old) if old.total() == new.total() else []
-                    result.append(Difference(name, [obj for _, obj in sides[0]], [obj for _, obj in sides[1]], changed))
+                    result.append(Difference(name, [obj for _, obj in expected], [obj for _, obj in found], changed))
         return result
 
 
@@ -211,4 +212,8 @@ def _changed_fields(old: Counter[Fields], new: Counter[Fields]) -> list[tuple[st
         for fields in sorted(objects.elements()):
             for path, value in fields:
                 values[path][side].append(value)
-    return [(path, ", ".join(one) or None, ", ".join(two) or None) for path, (one, two) in sorted(values.items()) if one != two]
+    return [
+        (path, ", ".join(old_values) or None, ", ".join(new_values) or None)
+        for path, (old_values, new_values) in sorted(values.items())
+        if old_values != new_values
+    ]

@@ -14,25 +14,27 @@ FRAMES_MAX = 2
 Entry = tuple[int, str]  # the cluster's time in ns, and a message
 _FRAME = re.compile(r'\s*File "[^"]*", line \d+')
 _HEADINGS = ("Traceback (most recent call last)", "During handling of the above exception", "The above exception was the direct cause")
-_LIBRARY = re.compile(r"-packages[/\\]|[/\\]lib[/\\]python3|[/\\](?:kubesim[/\\]server|kopf[/\\]_\w+|kubernetes\w*[/\\]client)[/\\]|^<")
+_LIBRARY_PATH = re.compile(
+    r"-packages[/\\]|[/\\]lib[/\\]python3|[/\\](?:kubesim[/\\]server|kopf[/\\]_\w+|kubernetes\w*[/\\]client)[/\\]|^<"
+)
 
 
 def writes(entries: Sequence[Entry], start_ns: int) -> list[str]:
-    """The writes and faults in order; of a long run, those around the first fault and the last ones."""
+    """Format the writes and faults in order. For a long run, keep only the lines around the first fault and the last lines."""
     first = next((index for index, (_, text) in enumerate(entries) if text.startswith("FAULT")), 0)
     return _shortened(_with_timestamps(entries, start_ns), first - LINES_MAX // 4)
 
 
 def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> list[str]:
-    """An operator's log from shortly before the entry ``first_fault``, or its end. Tracebacks are shortened."""
+    """Format an operator's log from shortly before the index ``first_fault``, or its end if that is None. Tracebacks are shortened."""
     if first_fault is None:
-        return _with_timestamps(list(_lines(entries))[-LINES_MAX:], start_ns)
-    before = list(_lines(entries[:first_fault]))[-LOG_LINES_BEFORE:]
-    lines = _with_timestamps([*before, *_lines(entries[first_fault:])], start_ns)
+        return _with_timestamps(list(_format_log(entries))[-LINES_MAX:], start_ns)
+    before = list(_format_log(entries[:first_fault]))[-LOG_LINES_BEFORE:]
+    lines = _with_timestamps([*before, *_format_log(entries[first_fault:])], start_ns)
     return lines[:LINES_MAX] + ([f"     ... {len(lines) - LINES_MAX} more"] if len(lines) > LINES_MAX else [])
 
 
-def _lines(entries: Iterable[Entry]) -> Iterator[Entry]:
+def _format_log(entries: Iterable[Entry]) -> Iterator[Entry]:
     """Format log entries. Tracebacks are reduced to each exception and the innermost frames in the operator's own code."""
     frames: list[list[Entry]] = []
     for time_ns, line in _distinct_lines(entries):
@@ -41,10 +43,10 @@ def _lines(entries: Iterable[Entry]) -> Iterator[Entry]:
         elif frames and line.startswith("    "):
             frames[-1].append((time_ns, line))
         elif not line.startswith(_HEADINGS):
-            yield from _innermost(frames)
+            yield from _innermost_user_frames(frames)
             frames = []
             yield time_ns, line
-    yield from _innermost(frames)
+    yield from _innermost_user_frames(frames)
 
 
 def _distinct_lines(entries: Iterable[Entry]) -> Iterator[Entry]:
@@ -53,8 +55,8 @@ def _distinct_lines(entries: Iterable[Entry]) -> Iterator[Entry]:
         yield from ((time_ns, line[:LOG_CHARS_MAX]) for line in text.splitlines() if line.strip(" \t^~"))
 
 
-def _innermost(frames: list[list[Entry]]) -> Iterator[Entry]:
-    for frame in [each for each in frames if not _LIBRARY.search(each[0][1].split('"')[1])][-FRAMES_MAX:]:
+def _innermost_user_frames(frames: list[list[Entry]]) -> Iterator[Entry]:
+    for frame in [each for each in frames if not _LIBRARY_PATH.search(each[0][1].split('"')[1])][-FRAMES_MAX:]:
         yield from frame
 
 

@@ -12,25 +12,25 @@ from kubesim.faults.api import INTERNAL, LOST_ANSWER
 from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import oracles, programs
 from kubesim.testing.exploration.candidates import candidates
-from kubesim.testing.exploration.plan import Plan, encode
+from kubesim.testing.exploration.plan import Injection, Plan, encode
 from kubesim.testing.exploration.report import Finding, Violation
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.run_checker import RunChecker
 
 FAULTS_MAX = 4  # a plan of this size is not extended
-REPEATS = 3  # attempts to reproduce a finding in a program, or to hit the right request
-EXTENSIONS = 8  # drawn from each run
-CLEAR_RUNS = 50  # after this many runs, the objects of finished runs are dropped from the process-wide caches
+ATTEMPTS_MAX = 3  # to reproduce a finding in an external program, or to inject its fault at the planned request
+EXTENSIONS_PER_RUN = 8  # an extension is a plan that has passed, plus one more fault
+CACHE_CLEAR_INTERVAL = 50  # after this many runs, the objects of finished runs are dropped from the process-wide caches
 
 
 class Outcome(NamedTuple):
-    """The result of a plan. It depends on no other plan, so any worker gives the same."""
+    """The result of a plan. It depends on no other plan, so it is the same on any worker."""
 
     plan: Plan
     violation: Violation | None = None
-    gap: Literal["", "unreached", "inconclusive", "unrepeated", "uncompared"] = ""  # why the run neither passed nor failed
+    no_verdict_reason: Literal["", "unreached", "inconclusive", "unrepeated", "uncompared"] = ""  # why the run neither passed nor failed
     extensions: tuple[Plan, ...] = ()  # each adds a fault from the run's own trace, so it also reaches the requests of recovery
-    repeats: tuple[Plan, ...] = ()  # the extension whose fault hits the retry of the last one
+    retry_extensions: tuple[Plan, ...] = ()  # the extension whose fault hits the retry of the last one
     warning_findings: tuple[Finding, ...] = ()  # warnings about a run that passed
 
 
@@ -44,56 +44,74 @@ class Trials:
     def __call__(self, plan: Plan) -> Outcome:
         """Try a plan."""
         self._count += 1
-        if self._count % CLEAR_RUNS == 0:
+        if self._count % CACHE_CLEAR_INTERVAL == 0:
             clear_memos()
-        with POSTPONEMENT.during_creation():  # a Run that outlives a collection keeps its cluster until a pass over the whole heap
+        # Postpone Python's garbage collection. A Run that survived a collection would keep its cluster in memory until the next full one.
+        with POSTPONEMENT.during_creation():
             return self._try(plan)
 
     def _try(self, plan: Plan) -> Outcome:
-        run, violation = self._checker.attempt(plan)
-        for _ in range(REPEATS - 1):
+        run, violation = self._checker.run_plan(plan)
+        for _ in range(ATTEMPTS_MAX - 1):
             if violation is None and self._is_misplaced(run):
-                run, violation = self._checker.attempt(plan)
+                run, violation = self._checker.run_plan(plan)
         if violation is not None:
             if not self._checker.reference.is_deterministic and violation.faults and not self._recurs(violation):
-                summary = f"one run of {REPEATS + 1} with the same faults failed, so a race may be the cause: {violation.summary}"
-                return Outcome(plan, gap="unrepeated", warning_findings=(Finding("unrepeated", summary, symptom=violation.name),))
-            return Outcome(plan, self._shrunk(violation))
-        if run.trace.hit_count < len(plan) or self._is_misplaced(run):
-            return Outcome(plan, gap="unreached")
+                summary = f"one run of {ATTEMPTS_MAX + 1} with the same faults failed, so a race may be the cause: {violation.summary}"
+                return Outcome(
+                    plan, no_verdict_reason="unrepeated", warning_findings=(Finding("unrepeated", summary, symptom=violation.name),)
+                )
+            return Outcome(plan, self._shrink(violation))
+        if run.trace.fault_count < len(plan) or self._is_misplaced(run):
+            return Outcome(plan, no_verdict_reason="unreached")
         if not self._checker.reference.is_comparable(run):
-            return Outcome(plan, gap="inconclusive")
+            return Outcome(plan, no_verdict_reason="inconclusive")
         outcome = self._with_extensions(run) if 0 < len(plan) < FAULTS_MAX and not any(each.through for each in plan) else Outcome(plan)
-        warnings = (*run.uncompared, *oracles.surplus(self._checker.trace, run.trace, run.setup.ignore))
-        return outcome._replace(gap="uncompared" if run.uncompared else "", warning_findings=warnings)
+        warnings = (*run.uncompared, *oracles.find_surplus(self._checker.trace, run.trace, run.setup.ignore))
+        return outcome._replace(no_verdict_reason="uncompared" if run.uncompared else "", warning_findings=warnings)
 
     def _is_misplaced(self, run: Run) -> bool:
-        return not self._checker.reference.is_deterministic and programs.is_misplaced(run, self._checker.trace)
+        return not self._checker.reference.is_deterministic and programs.is_fault_misplaced(run, self._checker.trace)
 
     def _recurs(self, violation: Violation) -> bool:
-        again = (self._checker.attempt(violation.faults)[1] for _ in range(REPEATS))
+        again = (self._checker.run_plan(violation.faults)[1] for _ in range(ATTEMPTS_MAX))
         return any(each is not None and each.oracle == violation.oracle for each in again)
 
     def _with_extensions(self, run: Run) -> Outcome:
         plan, seed = run.plan, run.setup.config.seed
-        more = [*filter(run.setup.selection.allows, candidates(run.trace, self._checker.reference.controllers))]
+        next_plans = [*filter(run.setup.selection.allows, candidates(run.trace, self._checker.reference.controllers))]
         retry = (plan[-1]._replace(after=plan[-1].after + 1),)
-        repeats = (plan + retry,) if retry in more and plan[-1].kind in (INTERNAL, LOST_ANSWER) else ()
-        Stream(seed, encode(seed, plan)).shuffle(more)
-        return Outcome(plan, extensions=tuple(plan + each for each in more[:EXTENSIONS] if each != retry), repeats=repeats)
+        retry_extensions = (plan + retry,) if retry in next_plans and plan[-1].kind in (INTERNAL, LOST_ANSWER) else ()
+        Stream(seed, encode(seed, plan)).shuffle(next_plans)
+        return Outcome(
+            plan,
+            extensions=tuple(plan + each for each in next_plans[:EXTENSIONS_PER_RUN] if each != retry),
+            retry_extensions=retry_extensions,
+        )
 
-    def _shrunk(self, violation: Violation) -> Violation:
+    def _shrink(self, violation: Violation) -> Violation:
         """Leave out faults for as long as the run still fails."""
         plan = violation.faults
         for index in range(len(plan) if len(plan) > 1 else 0):
-            rest = plan[index + 1 :]
-            earlier = tuple(each._replace(after=max(each.after - 1, 0)) if each[1:4] == plan[index][1:4] else each for each in rest)
-            # [1:4] is a fault's user, verb and resource.
-            for tail in dict.fromkeys((rest, earlier)):  # without the fault its retry is gone too, and later requests move up
-                if (smaller := self._checker.attempt(plan[:index] + tail)[1]) is not None:
-                    return self._shrunk(smaller)
-            first = tuple(each._replace(after=0) if each.verb else each for each in rest)  # a restart repeats the requests of the start
-            smaller = None if first in (rest, earlier) else self._checker.attempt(plan[:index] + first)[1]
-            if smaller is not None and smaller.name.rpartition("/")[0] == violation.name.rpartition("/")[0]:  # not another bug
-                return self._shrunk(smaller)
+            later_faults = plan[index + 1 :]
+            # Without the removed fault, its request is not retried, so later requests of the same kind come one position earlier.
+            shifted_faults = tuple(
+                each._replace(after=max(each.after - 1, 0)) if _target(each) == _target(plan[index]) else each for each in later_faults
+            )
+            for tail in dict.fromkeys((later_faults, shifted_faults)):
+                if (smaller := self._checker.run_plan(plan[:index] + tail)[1]) is not None:
+                    return self._shrink(smaller)
+            # A restarted controller repeats its first requests. If the removed fault was a crash, the later faults may work on those.
+            faults_at_first_request = tuple(each._replace(after=0) if each.verb else each for each in later_faults)
+            smaller = (
+                None
+                if faults_at_first_request in (later_faults, shifted_faults)
+                else self._checker.run_plan(plan[:index] + faults_at_first_request)[1]
+            )
+            if smaller is not None and smaller.name.rpartition("/")[0] == violation.name.rpartition("/")[0]:  # same oracle and symptom
+                return self._shrink(smaller)
         return violation
+
+
+def _target(fault: Injection) -> tuple[str, str, str]:
+    return fault.user, fault.verb, fault.resource

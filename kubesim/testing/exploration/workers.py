@@ -34,11 +34,11 @@ def open_runner(checker: RunChecker, workers: "ExecutorSpec") -> Iterator[Runner
     from kubesim.studies.sweep.executors import open_executor
     from kubesim.studies.sweep.packing import pack
 
-    packed = pack(checker.setup)
+    packed_setup = pack(checker.setup)
     running: deque[Future[list[Outcome]]] = deque()
     with open_executor(workers) as executor:
         try:
-            yield partial(_outcomes, executor, packed, running)
+            yield partial(_outcomes, executor, packed_setup, running)
         except BrokenExecutor as error:
             raise OperatorError(f"{error}, or the controller has ended it; try workers=1") from None
         except Exception:
@@ -46,25 +46,25 @@ def open_runner(checker: RunChecker, workers: "ExecutorSpec") -> Iterator[Runner
             raise
 
 
-def _outcomes(executor: Executor, packed: bytes, running: deque[Future[list[Outcome]]], plans: Sequence[Plan]) -> Iterator[Outcome]:
+def _outcomes(executor: Executor, packed_setup: bytes, running: deque[Future[list[Outcome]]], plans: Sequence[Plan]) -> Iterator[Outcome]:
     size = min(max(len(plans) // CHUNKS_MIN, 1), CHUNK_PLANS_MAX)
     for start in range(0, len(plans), size):
-        running.append(executor.submit(_try_plans, VERSION, packed, plans[start : start + size]))
+        running.append(executor.submit(_try_plans, VERSION, packed_setup, plans[start : start + size]))
         while len(running) > IN_FLIGHT_MAX or (running and running[0].done()):
             yield from running.popleft().result()
     while running:
         yield from running.popleft().result()
 
 
-def _try_plans(version: str, packed: bytes, plans: Sequence[Plan]) -> list[Outcome]:
+def _try_plans(version: str, packed_setup: bytes, plans: Sequence[Plan]) -> list[Outcome]:
     if version != VERSION:
         raise ValueError(f"a worker has kubesim {VERSION}; expected {version}, since results differ between versions")
-    return [*map(_trials(packed), plans)]
+    return [*map(_trials(packed_setup), plans)]
 
 
 @lru_cache(maxsize=1)
-def _trials(packed: bytes) -> Trials:
+def _trials(packed_setup: bytes) -> Trials:
     """Build a worker's ``Trials``. It is cached, so that each worker makes the runs without faults only once."""
     from kubesim.studies.sweep.packing import unpack
 
-    return Trials(RunChecker(unpack(packed)))
+    return Trials(RunChecker(unpack(packed_setup)))

@@ -1,4 +1,7 @@
-"""``go build`` with the virtual clock: an overlay adds its files to each main package, so the source tree stays unchanged."""
+"""Runs ``go build`` for ``kubesim go build``, and links in the virtual clock: Go files that let kubesim control the program's time.
+
+The files are added to each main package through Go's ``-overlay`` flag, so the user's source tree stays unchanged.
+"""
 
 import json
 import re
@@ -11,9 +14,9 @@ from pathlib import Path
 
 from kubesim.types import Object
 
-SOURCES = ("kubesim_calls.go", "kubesim_clock.go", "kubesim_clock_amd64.s", "kubesim_timers.go")
+CLOCK_SOURCES = ("kubesim_calls.go", "kubesim_clock.go", "kubesim_clock_amd64.s", "kubesim_timers.go")
 PLATFORM = "linux/amd64"
-CHECKED_LINKNAMES = (1, 23)  # from this version on, the linker needs a flag to let a package name the runtime's symbols
+LINKNAME_CHECK_VERSION = (1, 23)  # from this version on, the linker needs a flag to let a package name the runtime's symbols
 
 
 class Unsupported(Exception):
@@ -24,7 +27,7 @@ def build(arguments: Sequence[str], warn: Callable[[str], object]) -> int:
     """Run ``go build`` and return its exit status. If the clock cannot be added, build without it and warn. Raises OSError."""
     with tempfile.TemporaryDirectory(prefix="kubesim-") as folder:
         try:
-            command = ["go", "build", *_with_clock([*arguments], Path(folder))]
+            command = ["go", "build", *_arguments_with_clock([*arguments], Path(folder))]
             result = subprocess.run(command, stderr=subprocess.PIPE, text=True, check=False)
             if result.returncode:
                 raise Unsupported(f"it does not compile with this Go version or package: {result.stderr.strip()}")
@@ -37,30 +40,30 @@ def build(arguments: Sequence[str], warn: Callable[[str], object]) -> int:
     return 0
 
 
-def _with_clock(arguments: list[str], folder: Path) -> list[str]:
+def _arguments_with_clock(arguments: list[str], folder: Path) -> list[str]:
     directory = _pop_flag(arguments, "C")
-    first = ["-C", directory] if directory else []  # go wants this flag before all others
-    settings = json.loads(_go("env", *first, "-json", "GOOS", "GOARCH", "GOVERSION", "GOFLAGS"))
+    chdir_flag = ["-C", directory] if directory else []  # go wants this flag before all others
+    settings = json.loads(_run_go("env", *chdir_flag, "-json", "GOOS", "GOARCH", "GOVERSION", "GOFLAGS"))
     if (platform := f"{settings['GOOS']}/{settings['GOARCH']}") != PLATFORM:
         raise Unsupported(f"it exists for {PLATFORM} only, and the target is {platform}")
-    defaults = shlex.split(settings["GOFLAGS"])
+    default_flags = shlex.split(settings["GOFLAGS"])
     output = _pop_flag(arguments, "o")
-    packages = _main_packages([*first, *arguments])
-    overlay = _user_overlay(_pop_flag(arguments, "overlay") or _pop_flag(defaults, "overlay"), directory)
-    overlay |= {str(Path(each["Dir"], name)): str(Path(__file__).with_name(name)) for each in packages for name in SOURCES}
-    if packages[0]["ImportPath"] == "command-line-arguments":
+    packages = _main_packages([*chdir_flag, *arguments])
+    overlay = _user_overlay(_pop_flag(arguments, "overlay") or _pop_flag(default_flags, "overlay"), directory)
+    overlay |= {str(Path(each["Dir"], name)): str(Path(__file__).with_name(name)) for each in packages for name in CLOCK_SOURCES}
+    if packages[0]["ImportPath"] == "command-line-arguments":  # the user named .go files instead of a package
         output = output or Path(next(each for each in arguments if each.endswith(".go"))).stem
-        arguments = _as_package(arguments, packages[0], overlay)
+        arguments = _replace_files_with_package(arguments, packages[0], overlay)
     (folder / "overlay.json").write_text(json.dumps({"Replace": overlay}))
-    linker_flags = _pop_flag(arguments, "ldflags") or _pop_flag(defaults, "ldflags")
-    if _version(settings["GOVERSION"]) >= CHECKED_LINKNAMES:
+    linker_flags = _pop_flag(arguments, "ldflags") or _pop_flag(default_flags, "ldflags")
+    if _version(settings["GOVERSION"]) >= LINKNAME_CHECK_VERSION:
         linker_flags = f"{linker_flags} -checklinkname=0".strip()
-    return [*first, *(["-o", output] if output else []), f"-overlay={folder / 'overlay.json'}", f"-ldflags={linker_flags}", *arguments]
+    return [*chdir_flag, *(["-o", output] if output else []), f"-overlay={folder / 'overlay.json'}", f"-ldflags={linker_flags}", *arguments]
 
 
 def _main_packages(arguments: Sequence[str]) -> list[Object]:
-    split = 2 if arguments[:1] == ["-C"] else 0
-    text = _go("list", *arguments[:split], "-json=Name,Dir,ImportPath,GoFiles,CgoFiles", *arguments[split:])
+    chdir_length = 2 if arguments[:1] == ["-C"] else 0
+    text = _run_go("list", *arguments[:chdir_length], "-json=Name,Dir,ImportPath,GoFiles,CgoFiles", *arguments[chdir_length:])
     listed: list[Object] = json.loads("[" + text.replace("}\n{", "},{") + "]")
     packages = [each for each in listed if each["Name"] == "main"]
     if not packages:
@@ -70,7 +73,7 @@ def _main_packages(arguments: Sequence[str]) -> list[Object]:
     return packages
 
 
-def _as_package(arguments: list[str], package: Object, overlay: dict[str, str]) -> list[str]:
+def _replace_files_with_package(arguments: list[str], package: Object, overlay: dict[str, str]) -> list[str]:
     """A list of files cannot include assembly. Name their directory instead, and hide its other files in ``overlay``."""
     for path in Path(package["Dir"]).glob("*.go"):
         if path.name not in package["GoFiles"]:
@@ -97,10 +100,10 @@ def _pop_flag(arguments: list[str], name: str) -> str:
 
 def _version(text: str) -> tuple[int, ...]:
     found = re.search(r"go(\d+)\.(\d+)", text)
-    return (int(found[1]), int(found[2])) if found else CHECKED_LINKNAMES
+    return (int(found[1]), int(found[2])) if found else LINKNAME_CHECK_VERSION
 
 
-def _go(*arguments: str) -> str:
+def _run_go(*arguments: str) -> str:
     result = subprocess.run(["go", *arguments], capture_output=True, text=True, check=False)
     if result.returncode:
         raise Unsupported(f"go {arguments[0]} failed: {result.stderr.strip()}")
