@@ -8,7 +8,7 @@ number of ``unit`` things that one round does, and the table shows count divided
 
 import pytest
 
-from kubesim._core.support.arenas import use_large_pages
+from kubesim._core.support.arenas import use_huge_pages
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -18,7 +18,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--large-pages"):
-        use_large_pages()
+        use_huge_pages()
 
 
 @pytest.fixture

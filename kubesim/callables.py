@@ -11,7 +11,7 @@ Result = TypeVar("Result")
 ADVICE = "expected a plain function. To wait in virtual time, use spawn()"
 
 
-def check_plain(what: str, function: object) -> None:
+def check_sync_function(what: str, function: object) -> None:
     """Raise ValueError unless ``function`` is callable, and is neither an async nor a generator function."""
     if not callable(function):
         raise ValueError(f"{what} is {function!r}; expected a function of one argument")
@@ -21,10 +21,10 @@ def check_plain(what: str, function: object) -> None:
         raise ValueError(f"{what} is a generator function; {ADVICE}")
 
 
-def plain_result(what: str, result: Result) -> Result:
+def check_sync_result(what: str, result: Result) -> Result:
     """Return ``result``, the return value of a callback. Raises ValueError if it is a coroutine or a generator.
 
-    This catches wrappers that ``check_plain`` cannot detect, such as ``lambda cluster: async_handler(cluster)``.
+    This catches wrappers that ``check_sync_function`` cannot detect, such as ``lambda cluster: async_handler(cluster)``.
     """
     if inspect.iscoroutine(result):
         result.close()

@@ -74,4 +74,4 @@ def _raised_thresholds(thresholds: tuple[int, int, int]) -> tuple[int, int, int]
     return thresholds[0], POSTPONED_OBJECTS_MAX // thresholds[0], thresholds[2]
 
 
-POSTPONEMENT = GcPostponement()
+GC_POSTPONEMENT = GcPostponement()

@@ -81,7 +81,7 @@ class FileSystem:
             self.close(handle)
             self.delete(part)
 
-    def write_whole(self, path: Path, data: bytes) -> None:
+    def write_atomically(self, path: Path, data: bytes) -> None:
         """Atomically and durably replace ``path`` by a file of mode 600. A crash leaves either the old or the new content."""
         # The name includes the process ID, because a child process of a killed etcd member may still be writing the same file.
         temporary_path = Path(f"{path}.{os.getpid()}.part")

@@ -11,7 +11,7 @@ is a named type in that schema. Each field has a one-letter type code from ``sch
 from functools import cache
 from typing import Any, NamedTuple
 
-from kubesim.api.pointers import omitted_zeros, string_pointers, written_pointers
+from kubesim.api.pointers import nullable_pointers, omitted_zeros, string_pointers
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
@@ -164,7 +164,7 @@ def is_pointer(name: str, field: str) -> bool:
     if struct.fields[field].code == "s":
         return field in string_pointers(name)
     if field in struct.required or field in always_written_fields(name):
-        return field in written_pointers(name)
+        return field in nullable_pointers(name)
     return field not in omitted_zeros(name)
 
 
@@ -208,7 +208,7 @@ def _field_rules(name: str) -> tuple[FieldRule, ...]:
         if field_type.code == "y" and not adds_zero:
             code = "y"
         if adds_zero or code:
-            zero = _zero_value(field_type) if adds_zero and field_name not in written_pointers(name) else None
+            zero = _zero_value(field_type) if adds_zero and field_name not in nullable_pointers(name) else None
             rules.append(FieldRule(field_name, adds_zero, zero, code, ref))
     return tuple(rules)
 

@@ -36,7 +36,7 @@ class Curve(NamedTuple):
         """Whether the amount can still change after ``offset_ns``."""
         return bool(self.slope) or offset_ns < self.points[-1][0]
 
-    def breaks_after(self, offset_ns: int) -> list[int]:
+    def breakpoints_after(self, offset_ns: int) -> list[int]:
         """The times after ``offset_ns`` at which a segment ends."""
         return [time_ns for time_ns, _ in self.points if time_ns > offset_ns]
 

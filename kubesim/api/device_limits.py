@@ -23,7 +23,7 @@ DEVICE_WARNINGS: dict[str, Callable[[Object], object]] = {
 }
 
 
-def unmodelled(resource: str, obj: Object) -> Iterator[str]:
+def unsimulated_feature_warnings(resource: str, obj: Object) -> Iterator[str]:
     """Yield a warning for each feature that a ResourceSlice, DeviceClass or PodGroup uses and that is not simulated."""
     spec = obj.get("spec") or {}
     if resource == CLASSES and (name := spec.get("extendedResourceName")):
@@ -34,7 +34,7 @@ def unmodelled(resource: str, obj: Object) -> Iterator[str]:
         yield from (text for text, applies in DEVICE_WARNINGS.items() if any(map(applies, spec.get("devices") or ())))
 
 
-def unmodelled_in_pod(spec: Object) -> Iterator[str]:
+def unsimulated_pod_warnings(spec: Object) -> Iterator[str]:
     """Yield a warning for each DRA feature that the spec of a new Pod uses and that is not simulated."""
     if spec.get("resourceClaims") and spec.get("nodeName"):
         yield "nodeName bypasses the scheduler, so no device is allocated or reserved; the Pod runs here, but a real kubelet would wait"

@@ -2,9 +2,9 @@
 
 API objects are read-only once sent, and all Pods of a template share one ``containers`` list, so one result serves them all. The cache
 keeps a strong reference to each key, so its id cannot be reused. It is bounded and evicts in insertion order, so results never depend on
-memory addresses. ``make_room`` applies the same eviction to a cache that is an ordinary dict.
+memory addresses. ``evict_if_full`` applies the same eviction to a cache that is an ordinary dict.
 """
 
-from kubesim._core.support.memo import IdentityMemo, clear_memos, make_room, module_cache, retained
+from kubesim._core.support.memo import IdentityMemo, clear_memos, evict_if_full, eviction_suspended, module_cache
 
-__all__ = ["IdentityMemo", "clear_memos", "make_room", "module_cache", "retained"]
+__all__ = ["IdentityMemo", "clear_memos", "evict_if_full", "eviction_suspended", "module_cache"]

@@ -21,7 +21,7 @@ TEMPORARY_TAINT_PREFIXES = (
     "cloud.google.com/impending-node-termination", *(f"{each}-taint.cluster-autoscaler." for each in ("startup", "status", "ignore")),
 )  # fmt: skip
 KWOK_ANNOTATION = "kwok.x-k8s.io/node"  # a Node annotation; the value "fake" marks a node that kwok simulates
-OLD_LABELS = {"kubernetes.io/os": "beta.kubernetes.io/os", "kubernetes.io/arch": "beta.kubernetes.io/arch"}  # current key -> beta key
+BETA_LABELS = {"kubernetes.io/os": "beta.kubernetes.io/os", "kubernetes.io/arch": "beta.kubernetes.io/arch"}  # current key -> beta key
 KARPENTER_FINALIZER = "karpenter.sh/termination"  # Karpenter removes it from a Node when the machine is gone
 _ZONE_OR_REGION_KEY = re.compile(r"(^|[/.-])(zone|zone-?id|region)$", re.IGNORECASE)
 _MACHINE_ID_KEY = re.compile(r"(^|[/._-])(hostname|(node|host|machine|instance|server)[._-]?(id|name|ip)|serial|uuid)$", re.IGNORECASE)
@@ -36,7 +36,7 @@ def zone_of(node: Object) -> str:
 def registered_labels(labels: Mapping[str, str]) -> dict[str, str]:
     """Return ``labels`` plus the OS and architecture labels that a kubelet registers, under both current and beta keys."""
     full = {"kubernetes.io/arch": "amd64", "kubernetes.io/os": "linux", **labels}
-    return full | {old: full[new] for new, old in OLD_LABELS.items()}
+    return full | {old: full[new] for new, old in BETA_LABELS.items()}
 
 
 def is_for_kwok(node: Object) -> bool:
@@ -64,7 +64,7 @@ def permanent_taints(node: Object) -> list[Object]:
     ]
 
 
-def release_patch(node: Object) -> Object | None:
+def finalizer_removal_patch(node: Object) -> Object | None:
     """Return a merge patch that removes Karpenter's finalizer so that the Node can be deleted, or None if the Node does not have it."""
     finalizers = node["metadata"].get("finalizers") or ()
     if KARPENTER_FINALIZER not in finalizers:

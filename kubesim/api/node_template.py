@@ -56,7 +56,7 @@ class NodeTemplate:
         labels = {**labels_of(self.node), **dict.fromkeys((HOSTNAME, *self.machine_labels), name)}
         return {"apiVersion": "v1", "kind": "Node", **self.node, "metadata": {**self.node["metadata"], "name": name, "labels": labels}}
 
-    def companions(self, node: Object) -> list[tuple[str, Object]]:
+    def companion_objects(self, node: Object) -> list[tuple[str, Object]]:
         """Return the CSINode, ResourceSlices and CSIStorageCapacities to create along with a Node, as (resource, object) pairs.
 
         If the Node has a UID, it becomes their owner, so that they are deleted with it.

@@ -202,6 +202,6 @@ def omitted_zeros(definition: str) -> tuple[str, ...]:
     return OMITTED_ZEROS.get(_short_name(definition), ())
 
 
-def written_pointers(definition: str) -> tuple[str, ...]:
+def nullable_pointers(definition: str) -> tuple[str, ...]:
     """Return the fields of a definition that are pointers even if they lack ``omitempty``. Go writes such a field as null when unset."""
     return (*NULLABLE_POINTERS.get(_short_name(definition), ()), *string_pointers(definition))

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from kubesim.api import names, quantity
-from kubesim.api.memo import IdentityMemo, make_room, module_cache
+from kubesim.api.memo import IdentityMemo, evict_if_full, module_cache
 from kubesim.types import Object
 
 Amounts = dict[str, int]
@@ -71,7 +71,7 @@ def _maximize(total: Amounts, other: Mapping[str, int]) -> None:
             total[name] = amount
 
 
-def effective(spec: Object, container_amounts: Callable[[Object], Amounts]) -> Amounts:
+def aggregate_containers(spec: Object, container_amounts: Callable[[Object], Amounts]) -> Amounts:
     """Return ``max(sum, peak)`` per resource, as the module docstring defines it. ``container_amounts`` gives one container's amounts."""
     total: Amounts = {}
     for container in spec.get("containers") or ():
@@ -152,13 +152,13 @@ def _maximize_quantities(total: dict[str, str], other: Mapping[str, str]) -> Non
 
 
 def _compute_requests(spec: Object) -> Amounts:
-    total = _with_pod_level(spec, effective(spec, _container_requests), "requests")
+    total = _with_pod_level(spec, aggregate_containers(spec, _container_requests), "requests")
     _add(total, amounts_of(spec.get("overhead")))
     return total
 
 
 def _compute_limits(spec: Object) -> Amounts:
-    total = _with_pod_level(spec, effective(spec, _container_limits), "limits")
+    total = _with_pod_level(spec, aggregate_containers(spec, _container_limits), "limits")
     for name, amount in amounts_of(spec.get("overhead")).items():
         if name in total:
             total[name] += amount
@@ -166,7 +166,7 @@ def _compute_limits(spec: Object) -> Amounts:
 
 
 def _compute_scored_requests(spec: Object) -> Amounts:
-    total = effective(spec, _container_scored_requests)
+    total = aggregate_containers(spec, _container_scored_requests)
     _add(total, amounts_of(spec.get("overhead")))
     return total
 
@@ -195,7 +195,7 @@ class _SpecMemo:
         ):
             return entry[4]
         amounts = self._function(spec)
-        make_room(self._entries, _MEMO_MAX)
+        evict_if_full(self._entries, _MEMO_MAX)
         self._entries[id(containers)] = (containers, spec.get("initContainers"), spec.get("resources"), spec.get("overhead"), amounts)
         return amounts
 

@@ -86,7 +86,7 @@ class Definition(NamedTuple):
     map_type: str
     is_custom: bool = False  # part of a custom resource: ``check`` reports unknown fields, but not wrong types
     is_open: bool = False  # unknown fields are kept (x-kubernetes-preserve-unknown-fields)
-    is_below_open: bool = False  # an ancestor is open: server-side apply accepts unknown fields, which are then pruned
+    has_open_ancestor: bool = False  # an ancestor is open: server-side apply accepts unknown fields, which are then pruned
 
 
 class Problem(NamedTuple):

@@ -25,7 +25,7 @@ CSI_NODES, CAPACITIES = "csinodes.storage.k8s.io", "csistoragecapacities.storage
 PREFIX = "kubesim.dev/"
 TOPOLOGY_KEY = f"{PREFIX}topology-key"  # on a StorageClass, this overrides the driver's setting
 # Annotations on a user-supplied CSIStorageCapacity: its total size, and the storage classes that share it.
-TOTAL, SHARED_BY = f"{PREFIX}capacity", f"{PREFIX}shared-by"
+TOTAL, SHARED_BY_ANNOTATION = f"{PREFIX}capacity", f"{PREFIX}shared-by"
 TIMES_NS = {
     "provision": 500 * MILLISECOND,
     "attach": 300 * MILLISECOND,
@@ -106,7 +106,7 @@ def storage_driver(driver: Object | None) -> StorageDriver:
     return DEFAULT if driver is None else _read_cached(driver)[0]
 
 
-def finest_key(keys: Iterable[str], value_counts: Mapping[str, int]) -> str:
+def most_specific_topology_key(keys: Iterable[str], value_counts: Mapping[str, int]) -> str:
     """Return the topology key that divides the nodes into the most segments, or "" if there is none.
 
     ``value_counts`` has the number of distinct values of each key. In a tie, zone keys rank below other keys, and region keys rank last.

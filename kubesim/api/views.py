@@ -42,24 +42,24 @@ class View:
 
     kind: Kind  # describes the served version
     resource: str  # the stored resource
-    shown: Callable[[Object], Object]  # converts a stored object to the served version
+    to_served: Callable[[Object], Object]  # converts a stored object to the served version
     stored: Callable[[Object], Object]  # converts a served object to the stored version
     field_names: Mapping[str, str]  # for field selectors: served name -> stored name; others are rejected
-    is_renamed: bool = False  # the two versions differ only in their apiVersion
+    differs_only_in_api_version: bool = False  # the two versions differ only in their apiVersion
 
     @property
     def options(self) -> Object:
         """The request options that tell the apiserver's handlers which API version the client wrote."""
         options = {"requestVersion": self.kind.api_version}
-        return {**options, "apiVersion": self.kind.api_version} if self.is_renamed or not self.kind.is_custom else options
+        return {**options, "apiVersion": self.kind.api_version} if self.differs_only_in_api_version or not self.kind.is_custom else options
 
     def accepts_patch(self, patch_type: str) -> bool:
         """Whether a patch for this version also applies to the stored object once its apiVersion is replaced."""
-        return self.is_renamed or patch_type == "apply"
+        return self.differs_only_in_api_version or patch_type == "apply"
 
     def list_to_served(self, response: Object) -> Object:
         """Convert a list response from the stored version to the served version."""
-        items = [self.shown(item) for item in response["items"]]
+        items = [self.to_served(item) for item in response["items"]]
         return {**response, "apiVersion": self.kind.api_version, "items": items}
 
     def field_selector(self, text: str) -> str:

@@ -190,7 +190,7 @@ class ApiServices:
         backend.is_checking = True
         discovery = backend.build_request(url, CHECK_USER, "GET", timeout_ns=CHECK_TIMEOUT_NS)
 
-        self._server.outside.ask_later(discovery, partial(self._on_checked, key, backend, discovery))
+        self._server.outbound_client.ask_later(discovery, partial(self._on_checked, key, backend, discovery))
 
     def _on_checked(self, key: tuple[str, str], backend: Backend, discovery: OutboundRequest, reply: Reply) -> None:
         backend.is_checking = False

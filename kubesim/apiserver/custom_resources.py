@@ -75,7 +75,7 @@ class CustomResources:
         if conditions.is_true(definition, "Established"):
             kind = kind_of(definition)
             if "deletionTimestamp" in definition["metadata"]:
-                kind = replace(kind, refuses_create=TERMINATING_REFUSAL)
+                kind = replace(kind, create_rejection_reason=TERMINATING_REFUSAL)
             self._server.storage.registry.define(kind)
             self.served[name] = definition
             self._notify()
@@ -94,13 +94,13 @@ class CustomResources:
 
         This is a generator: it yields ``("ask", HTTP request)`` and is resumed with the reply.
         """
-        client = conversion.client_of(definition)
+        client = conversion.webhook_client_config(definition)
         assert client is not None, "versions that differ in their names only need no webhook"
         kind = f"{objects[0]['apiVersion']}, Kind={definition['spec']['names']['kind']}" if objects else ""
         review = conversion.review_of(definition, objects, api_version, self._uids.uuid())
         call = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
         # If only simulated Pods back the webhook's Service, nothing can respond, so only the apiVersion is replaced.
-        if is_skipped(self._server.outside, self._server.storage, call):
+        if is_skipped(self._server.outbound_client, self._server.storage, call):
             return [{**obj, "apiVersion": api_version} for obj in objects]
         reply = yield ("ask", call)
         try:

@@ -31,10 +31,10 @@ class Quorum(Protocol):
     def submit(self, request: tuple[Any, ...], done: Callable[[Any, Exception | None], object]) -> None:
         """Send an etcd request, and call ``done(response, error)`` once."""
 
-    def when_fresh(self, function: Callable[[Exception | None], object]) -> None:
+    def when_caught_up(self, function: Callable[[Exception | None], object]) -> None:
         """Call ``function(error)`` once the replica has every write acknowledged so far."""
 
-    def enter(self, function: Callable[..., object], *arguments: Any) -> None:
+    def call_when_running(self, function: Callable[..., object], *arguments: Any) -> None:
         """Run a callback as soon as the process is not paused."""
 
     def report_hops(self, hops: Hops) -> None:
@@ -42,12 +42,12 @@ class Quorum(Protocol):
 
 
 class Driver:
-    """Runs handlers against ``etcd``, which is a replica when ``quorum`` is set. ``outside`` is the client that calls webhooks."""
+    """Runs handlers against ``etcd``, which is a replica when ``quorum`` is set. ``outbound_client`` is the client that calls webhooks."""
 
-    def __init__(self, etcd: Any, outside: OutboundClient) -> None:
+    def __init__(self, etcd: Any, outbound_client: OutboundClient) -> None:
         self.etcd = etcd
         self.store = etcd.store
-        self.outside = outside
+        self.outbound_client = outbound_client
         self.quorum: Quorum | None = None
 
     def handle(self, request: Request) -> Handler:
@@ -61,7 +61,7 @@ class Driver:
     def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
         """Execute a request with linearizable reads; ``done`` is called now or later."""
         task = Task(self, done, request, hops)
-        task.enter(task.begin)
+        task.call_when_running(task.begin)
 
     def run_handler(self, handler: Handler, reply: Any, task: "Task | None" = None) -> Any:
         """Resume a handler with ``reply`` (None starts it) and return its result. Raises as ``call``."""
@@ -77,7 +77,7 @@ class Driver:
                 elif operation != "ask" and (is_local or operation in READS):
                     reply = self.etcd.execute(effect)
                 else:  # a webhook call, or a write to a remote etcd
-                    reply = send_now(self.outside, effect[1]) if is_local else None
+                    reply = send_now(self.outbound_client, effect[1]) if is_local else None
                     if reply is None:  # the response is not available at once
                         raise Suspended(partial(self._wait, handler, effect, task))
         except StopIteration as stop:
@@ -105,12 +105,12 @@ class Task:
         self.epoch = 0 if self.quorum is None else self.quorum.epoch
         self.may_retry = self.quorum is not None and request is not None
 
-    def enter(self, function: Callable[..., object], *arguments: Any) -> None:
+    def call_when_running(self, function: Callable[..., object], *arguments: Any) -> None:
         """Call ``function`` as soon as the server process is not paused, unless it has restarted since the request began."""
         if self.quorum is None:
             function(*arguments)
         elif self.epoch == self.quorum.epoch:
-            self.quorum.enter(function, *arguments)
+            self.quorum.call_when_running(function, *arguments)
 
     def begin(self) -> None:
         """Start the request."""
@@ -122,14 +122,14 @@ class Task:
     def wait(self, handler: Handler, effect: tuple[Any, ...]) -> None:
         """Send what a handler has yielded, and resume it with the response."""
         if effect[0] == "ask":
-            send_async(self.driver.outside, effect[1], partial(self.enter, self._resume, handler))
+            send_async(self.driver.outbound_client, effect[1], partial(self.call_when_running, self._resume, handler))
         else:
-            self.quorum.submit(effect, partial(self.enter, self._on_etcd_response, handler))
+            self.quorum.submit(effect, partial(self.call_when_running, self._on_etcd_response, handler))
 
     def _start_when_caught_up(self) -> None:
         """Start the handler once the replica has caught up. It will not be retried after that."""
         self.may_retry = False
-        self.quorum.when_fresh(self._start)
+        self.quorum.when_caught_up(self._start)
 
     def _start(self, error: Exception | None) -> None:
         self._resume(self.driver.handle(self.request), None, error)

@@ -1,7 +1,8 @@
 """Maintains ``metadata.managedFields``, the record of which client (field manager) owns which field, and implements server-side apply.
 
-A write decodes ``managedFields`` into a ``Managed``, adjusts the ownership, and encodes it again. ``Managed.claims`` maps each manager to
-the paths of the fields that it owns, such as ``("f:spec", "f:replicas")``, and ``Managed.times`` to the time of its last change.
+A write decodes ``managedFields`` into a ``ManagedFields``, adjusts the ownership, and encodes it again. ``ManagedFields.claims`` maps each
+manager to the paths of the fields that it owns, such as ``("f:spec", "f:replicas")``, and ``ManagedFields.times`` to the time of its last
+change.
 
 - A create or update makes its manager the owner of every field that it changes.
 - An apply makes its manager the owner of every field in its body. It fails with 409 if it would change another manager's field.
@@ -23,11 +24,11 @@ from kubesim.api.always import complete
 from kubesim.api.equality import unchanged_from
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.fields import entries, typed
-from kubesim.api.fields.entries import APPLY, UPDATE, Managed
+from kubesim.api.fields.entries import APPLY, UPDATE, ManagedFields
 from kubesim.api.fields.ownership import Claim, Conflicts, applied, updated
 from kubesim.api.fields.paths import Path, Paths, without
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.memo import make_room, module_cache
+from kubesim.api.memo import evict_if_full, module_cache
 from kubesim.api.patch.restoring import restore_message
 from kubesim.api.schema import Field
 from kubesim.apiserver import metadata as meta
@@ -91,26 +92,26 @@ def clears_managers(managed_fields: Any) -> bool:
     return isinstance(managed_fields, list) and (not managed_fields or managed_fields == [{}])
 
 
-def _decode_managers(managed_fields: Any) -> Managed:
+def _decode_managers(managed_fields: Any) -> ManagedFields:
     try:
         return entries.decode(managed_fields)
     except (ValueError, AttributeError, TypeError):
-        return Managed({}, {})  # as upstream, invalid entries are ignored
+        return ManagedFields({}, {})  # as upstream, invalid entries are ignored
 
 
-def _initial_managers(new: Object, old: Object | None, subresource: str) -> Managed:
+def _initial_managers(new: Object, old: Object | None, subresource: str) -> ManagedFields:
     """Return the managers that a write starts from: those that the client has sent, or else those of the stored object."""
     live = old["metadata"].get(MANAGED_FIELDS_KEY) if old is not None else None
     if subresource:
         return _decode_managers(live)
     sent = new["metadata"].get(MANAGED_FIELDS_KEY)
     if MANAGED_FIELDS_KEY in new["metadata"] and clears_managers(sent):
-        return Managed({}, {})
+        return ManagedFields({}, {})
     managed = _decode_managers(sent)
     return managed if managed.claims else _decode_managers(live)
 
 
-def _with_managers(obj: Object, managed: Managed) -> Object:
+def _with_managers(obj: Object, managed: ManagedFields) -> Object:
     """A copy with ``managedFields`` set, or removed if there are no managers."""
     metadata = {key: value for key, value in obj["metadata"].items() if key != MANAGED_FIELDS_KEY}
     if managed.claims:
@@ -126,7 +127,7 @@ def _normalized(obj: Object, resource: Resource) -> Object:
     return full
 
 
-def _without_unowned(managed: Managed, manager: str) -> Managed:
+def _without_unowned(managed: ManagedFields, manager: str) -> ManagedFields:
     """Remove the fields that no manager can own from the claim of ``manager``, and drop the claim if it becomes empty."""
     claim = managed.claims.get(manager)
     if claim is None:
@@ -135,7 +136,7 @@ def _without_unowned(managed: Managed, manager: str) -> Managed:
     claims = {name: each for name, each in managed.claims.items() if name != manager}
     if paths:
         claims[manager] = claim._replace(paths=paths)
-    return Managed(claims, managed.times)
+    return ManagedFields(claims, managed.times)
 
 
 _SCALAR_PLACEHOLDERS: dict[type, Any] = {str: "", int: 0, bool: False, float: 0.5, type(None): None}
@@ -171,7 +172,7 @@ class FieldTracker:
         if not self.is_on and MANAGED_FIELDS_KEY not in obj["metadata"]:
             return obj
         if clears_managers(obj["metadata"].get(MANAGED_FIELDS_KEY)) or not self.is_on:
-            return _with_managers(obj, Managed({}, {}))
+            return _with_managers(obj, ManagedFields({}, {}))
         from_cache = self._created_from_cache(resource, request, obj)
         if from_cache is not None:
             return from_cache
@@ -201,12 +202,12 @@ class FieldTracker:
         cached_entry = cache.get(key)
         if cached_entry is None:
             try:
-                managed = self._updated(resource, request, obj, None, Managed({}, {}))
+                managed = self._updated(resource, request, obj, None, ManagedFields({}, {}))
             except (ApiError, ValueError):
                 return None
             if len(managed.claims) != 1:
                 return None
-            make_room(cache, CREATE_CACHE_MAX)
+            evict_if_full(cache, CREATE_CACHE_MAX)
             (entry,) = entries.encode(managed)
             cached_entry = cache[key] = entry
         entry = {name: self._now_text() if name == "time" else value for name, value in cached_entry.items()}
@@ -239,21 +240,23 @@ class FieldTracker:
         name = request.options.get("fieldManager") or request.options.get("defaultManager")
         return name or self.managers.get(request.user, request.user) or "unknown"
 
-    def _updated(self, resource: Resource, request: Request, new: Object, old: Object | None, managed: Managed) -> Managed:
+    def _updated(self, resource: Resource, request: Request, new: Object, old: Object | None, managed: ManagedFields) -> ManagedFields:
         """Return ``managed`` after the request's manager has taken ownership of the fields that differ between the objects."""
         name = self._manager(request)
         manager = entries.identity(name, UPDATE, version_of(resource, request), request.subresource)
         before = _normalized(old if old is not None else {}, resource)
         return self._record_update(resource, request, new, before, managed, manager)
 
-    def _record_update(self, resource: Resource, request: Request, new: Object, before: Object, managed: Managed, manager: str) -> Managed:
+    def _record_update(
+        self, resource: Resource, request: Request, new: Object, before: Object, managed: ManagedFields, manager: str
+    ) -> ManagedFields:
         """Give the changed fields to a temporary manager, and then merge that into ``manager``'s entry, as upstream does."""
         type_ = _schema_of(resource)
         temporary_manager = "current-operation"
         ignored = ignored_paths(resource, request.subresource)
         version = version_of(resource, request)
         claims = updated(before, _normalized(new, resource), type_, managed.claims, temporary_manager, version, ignored)
-        result = _without_unowned(Managed(claims, dict(managed.times)), temporary_manager)
+        result = _without_unowned(ManagedFields(claims, dict(managed.times)), temporary_manager)
         new_claim = result.claims.pop(temporary_manager, None)
         if new_claim is not None:
             old_claim = result.claims.get(manager)
@@ -261,7 +264,7 @@ class FieldTracker:
                 new_claim = new_claim._replace(paths=new_claim.paths | old_claim.paths)
             result.claims[manager] = new_claim
             result.times[manager] = self._now_text()
-        return entries.cap_updaters(result)  # merges the oldest Update entries if there are too many
+        return entries.cap_update_managers(result)  # merges the oldest Update entries if there are too many
 
     # -- apply --
 
@@ -285,7 +288,7 @@ class FieldTracker:
 
         # Merge the configuration into the object.
         manager_name = request.options.get("fieldManager", "")
-        manager = entries.identity(manager_name, APPLY, version, request.subresource)  # the key of its entry in ``Managed``
+        manager = entries.identity(manager_name, APPLY, version, request.subresource)  # the key of its entry in ``ManagedFields``
         if old is None:
             config = {**config, "metadata": {key: value for key, value in _metadata_of(config).items() if key != "resourceVersion"}}
         merged, managed = self._merge_config(resource, request, before, config, managed, manager)
@@ -301,8 +304,8 @@ class FieldTracker:
         return _with_last_applied(result, config) if manager_name == KUBECTL else result
 
     def _merge_config(
-        self, resource: Resource, request: Request, before: Object, config: Object, managed: Managed, manager: str
-    ) -> tuple[Object | None, Managed]:
+        self, resource: Resource, request: Request, before: Object, config: Object, managed: ManagedFields, manager: str
+    ) -> tuple[Object | None, ManagedFields]:
         """Merge ``config`` into ``before``. Return the object, or None if it is unchanged, and its managers. Raises 409."""
         type_ = _schema_of(resource)
         version = version_of(resource, request)
@@ -318,7 +321,7 @@ class FieldTracker:
                 raise entries.conflict_error(conflicts) from None
             force = True  # kubectl conflicts only with its own client-side applies
             new, claims = applied(before, config, type_, managed.claims, manager, version, force, ignored)
-        result = _without_unowned(Managed(claims, dict(managed.times)), manager)
+        result = _without_unowned(ManagedFields(claims, dict(managed.times)), manager)
         if new is not None:
             result.times[manager] = self._now_text()
         return new, result
@@ -337,14 +340,14 @@ class FieldTracker:
             for name, claim in object_managers.claims.items()
             if _owns_replicas(claim)
         }
-        old_scale = _with_managers(scale, Managed(scale_claims, object_managers.times))
+        old_scale = _with_managers(scale, ManagedFields(scale_claims, object_managers.times))
         new_scale = change(old_scale)
         if MANAGED_FIELDS_KEY in old["metadata"] and request.options.get("patchType") != "apply":
             managed = _initial_managers(new_scale, old_scale, request.subresource)
             new_scale = _with_managers(new_scale, self._updated(SCALE, request, new_scale, old_scale, managed))
         new_scale_claims = _decode_managers(new_scale["metadata"].get(MANAGED_FIELDS_KEY)).claims
         claims = _with_replica_owners(object_managers.claims, new_scale_claims, old["apiVersion"])
-        return new_scale, entries.encode(Managed(claims, object_managers.times))
+        return new_scale, entries.encode(ManagedFields(claims, object_managers.times))
 
 
 def _with_replica_owners(object_claims: Mapping[str, Claim], scale_claims: Mapping[str, Claim], version: str) -> dict[str, Claim]:

@@ -23,7 +23,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.plain import copy
 from kubesim.apiserver.admission.contract import ClusterReader
 from kubesim.apiserver.dynamic.simulated import SimulatedWebhooks
-from kubesim.callables import check_plain
+from kubesim.callables import check_sync_function
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
@@ -171,7 +171,7 @@ class FunctionWebhooks:
         A function for a Service takes precedence over one for a path. A cluster with one control plane handles requests synchronously, so
         there ``latency_ns`` is only compared with the webhook's timeout. Raises ValueError for a negative latency or too many functions.
         """
-        check_plain("the function", function)  # refuses async and generator functions
+        check_sync_function("the function", function)  # refuses async and generator functions
         if latency_ns < 0:
             raise ValueError(f"latency_ns is {latency_ns}; expected 0 or more")
         if len(self._handlers) >= HANDLERS_MAX:

@@ -211,7 +211,7 @@ class Pipeline:
         else:
             self.admission.policy_revision = max(self.admission.policy_revision, revision)
 
-    def admit_events_like(self, event: Object) -> Mapping[str, int] | None:
+    def event_fast_path_limits(self, event: Object) -> Mapping[str, int] | None:
         """Check whether Events like this one may skip ``write``. ``ServerSink`` stores such Events directly, which is faster.
 
         Return the size limits within which ``write`` would store them unchanged, or None if they must go through ``write``.

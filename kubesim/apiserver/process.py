@@ -69,7 +69,7 @@ class ApiProcess:
         self.is_running = False
         self.request_count = 0
         # Periodic Lease renewals may be skipped to save time. This hook updates the Leases in a response as if they had been written.
-        self.read_leases: Callable[[Any], Any] = lambda outcome: outcome
+        self.with_skipped_lease_renewals: Callable[[Any], Any] = lambda outcome: outcome
         self._network = network
         self._make_server = make_server
         self._on_serve = on_serve  # see ``report_hops``
@@ -124,9 +124,9 @@ class ApiProcess:
         """Handle the queued messages and callbacks."""
         queued, self._paused = self._paused or [], None
         for call in queued:
-            self.enter(call)  # queues it again if an earlier call has paused the process
+            self.call_when_running(call)  # queues it again if an earlier call has paused the process
 
-    def enter(self, function: Callable[..., object], *arguments: Any) -> None:
+    def call_when_running(self, function: Callable[..., object], *arguments: Any) -> None:
         """Run a callback now, or at ``resume`` if the process is paused. It is dropped if the process stops first."""
         if self._paused is not None:
             self._paused.append(partial(function, *arguments))
@@ -139,7 +139,7 @@ class ApiProcess:
 
         def done(response: Any, error: Exception | None) -> None:
             if epoch == self.epoch:
-                self.enter(self._on_replica_loaded, epoch, response, error)
+                self.call_when_running(self._on_replica_loaded, epoch, response, error)
 
         self.etcd.submit(("range", *ALL_KEYS), done)
 
@@ -185,7 +185,7 @@ class ApiProcess:
     def _change_handler(self, epoch: int) -> Callable[[Any, int], object]:
         def on_changes(changes: list[Change], revision: int) -> None:
             if epoch == self.epoch:
-                self.enter(self._apply_changes, epoch, changes)
+                self.call_when_running(self._apply_changes, epoch, changes)
 
         return on_changes
 
@@ -200,7 +200,7 @@ class ApiProcess:
     def _watch_end_handler(self, epoch: int) -> Callable[[Exception], object]:
         def on_end(error: Exception) -> None:
             if epoch == self.epoch:  # the watch's revision was compacted, so the replica must be listed again
-                self.enter(self._restart)
+                self.call_when_running(self._restart)
 
         return on_end
 
@@ -286,7 +286,7 @@ class ApiProcess:
     def _submit(self, request: Request, done: Callable[[Any], object], hops: Hops = ()) -> None:
         assert self.server is not None
         if request.resource in LAZILY_RENEWED and request.verb in ("get", "list"):
-            self.server.submit(request, lambda outcome: done(self.read_leases(outcome)), hops)
+            self.server.submit(request, lambda outcome: done(self.with_skipped_lease_renewals(outcome)), hops)
         else:
             self.server.submit(request, done, hops)
 
@@ -321,7 +321,7 @@ class ApiProcess:
 
     # -- waiting for the replica
 
-    def when_at(self, revision: int, function: Callable[[], object]) -> None:
+    def when_replica_reaches(self, revision: int, function: Callable[[], object]) -> None:
         """Call ``function`` once the replica has reached ``revision``."""
         if self._replica.store.revision >= revision:
             function()
@@ -336,19 +336,19 @@ class ApiProcess:
             for function in ready:
                 function()
 
-    def when_fresh(self, function: Callable[[Exception | None], object]) -> None:
+    def when_caught_up(self, function: Callable[[Exception | None], object]) -> None:
         """Call ``function(None)`` once the replica has every write acknowledged by now, or ``function(error)`` if etcd fails."""
         epoch = self.epoch
 
         def done(response: Any, error: Exception | None) -> None:
             if epoch == self.epoch:
-                self.enter(on_revision, response, error)
+                self.call_when_running(on_revision, response, error)
 
         def on_revision(response: Any, error: Exception | None) -> None:
             if error is not None:
                 function(error)
             else:
-                self.when_at(response.revision, lambda: function(None))
+                self.when_replica_reaches(response.revision, lambda: function(None))
 
         # Read a single key, only to learn etcd's current revision from the response.
         self.etcd.submit(("range", b"\0", None, 0, 1), done)
@@ -376,7 +376,7 @@ class ApiProcess:
             if not has_caught_up:
                 self.respond(key, ("watch_failed", number, ApiError(504, "Timeout", "Too large resource version")))
 
-        self.when_at(revision, start_watch)
+        self.when_replica_reaches(revision, start_watch)
         if not has_caught_up:
             self.kernel.after(CATCH_UP_NS_MAX, on_timeout)
 

@@ -24,7 +24,7 @@ from kubesim.types import Object
 Usage = dict[str, str]  # name of a quota resource -> quantity
 RESOURCE = "resourcequotas"
 # Core resources whose count can also be limited by their plain name, besides "count/...".
-PLAIN_COUNTS = frozenset((
+COUNTED_WITHOUT_PREFIX = frozenset((
     "configmaps", "persistentvolumeclaims", "pods", "replicationcontrollers", "resourcequotas", "secrets", "services"
 ))  # fmt: skip
 COMPUTE_RESOURCES = ("cpu", "memory", "ephemeral-storage")
@@ -48,7 +48,7 @@ def usage_of(resource: str, obj: Object, now_ns: int) -> Usage:
     if resource == "pods":
         if _uses_quota(obj, now_ns):
             usage |= _pod_usage(obj)
-    elif resource in PLAIN_COUNTS:
+    elif resource in COUNTED_WITHOUT_PREFIX:
         usage[resource] = "1"
     if resource == "services":
         usage |= _service_usage(obj)

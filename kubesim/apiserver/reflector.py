@@ -18,7 +18,7 @@ class Loopback(Protocol):
 
     kernel: Kernel
     storage: Storage
-    outside: OutboundClient  # calls webhooks and aggregated APIs
+    outbound_client: OutboundClient  # calls webhooks and aggregated APIs
     audit: list[Any]  # the functions that are called after every write
 
     def submit(self, request: Request, done: Callable[[Any], object]) -> None:

@@ -9,7 +9,7 @@ Upstream: apiserver/pkg/server and pkg/controlplane.
 from collections.abc import Callable, Generator, Iterable, Sequence
 from typing import Any
 
-from kubesim._core.support.commit import CommitLog
+from kubesim._core.support.commit import CommitRecorder
 from kubesim._core.support.events import EventSink, ServerSink
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
@@ -69,7 +69,7 @@ class ApiServer(Driver):
         self._audit = [] if audit is None else audit  # several servers may share it
         self.registry = Registry(kinds)
         self.compactor = Compactor(kernel, etcd, compaction_ns)
-        commit_log = CommitLog(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
+        commit_log = CommitRecorder(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
         storage = self.storage = Storage(kernel, name, self.registry, self.store, commit_log, debug)
         self.peek, self.peek_all = storage.peek, storage.peek_all  # read stored objects directly, without a request
         self.now_text = storage.now_text  # returns the current time as an API timestamp
@@ -85,11 +85,13 @@ class ApiServer(Driver):
         self.fields = pipeline.fields  # the management of ``managedFields``
         self.event_leases = pipeline.event_leases  # the etcd leases with which Events expire
 
-        pipeline.dynamic.skips = lambda webhook_call: is_skipped(self.outside, storage, webhook_call)
+        pipeline.dynamic.skips = lambda webhook_call: is_skipped(self.outbound_client, storage, webhook_call)
         # The Event sink is a fast path that stores Event objects without running the write pipeline.
         prefix = self.registry.resource(EVENTS).prefix
         leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
-        self._sink = ServerSink(prefix, commit_log, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.admit_events_like)
+        self._sink = ServerSink(
+            prefix, commit_log, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.event_fast_path_limits
+        )
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process
         self._handlers = handlers(pipeline, self._sink)
         if bootstrap:  # otherwise ``ApiProcess`` does both, once it can write to etcd

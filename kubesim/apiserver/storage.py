@@ -9,7 +9,7 @@ from collections.abc import Generator
 from typing import Any
 
 from kubesim._core.store.revision_store import RevisionStore
-from kubesim._core.support.commit import CommitLog
+from kubesim._core.support.commit import CommitRecorder
 from kubesim.apiserver.frozen import freeze
 from kubesim.apiserver.metadata import all_as_read, as_read
 from kubesim.apiserver.registry import Registry, Resource
@@ -26,7 +26,7 @@ class Storage:
     ``debug``, stored objects are made immutable, to catch code that modifies them.
     """
 
-    def __init__(self, kernel: Kernel, name: str, registry: Registry, store: RevisionStore, log: CommitLog, debug: bool) -> None:
+    def __init__(self, kernel: Kernel, name: str, registry: Registry, store: RevisionStore, log: CommitRecorder, debug: bool) -> None:
         self.kernel = kernel
         self.name = name
         self.registry = registry

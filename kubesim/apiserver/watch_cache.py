@@ -147,7 +147,7 @@ class WatchCache:
         self._deferred: dict[Resource, list[Callable[[str], object]]] = {}  # the ``on_needed`` callbacks; see ``defer``
 
         # Admission caches the "policy" resources, such as LimitRanges, so ``on_policy_change`` is called when one of them changes.
-        policies = filter(attrgetter("is_policy"), registry.by_name.values())
+        policies = filter(attrgetter("affects_admission"), registry.by_name.values())
         self._policy_hooks: dict[Resource, Callable[[Any], object]] = {
             each: partial(_notify_policy_change, on_policy_change, each) for each in policies
         }

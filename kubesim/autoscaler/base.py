@@ -44,8 +44,8 @@ class Autoscaler(AutoscalerBase, ABC):
         last_event_messages: The message of the last Event about each Pod (by uid) or node (by name), used to suppress repeats.
         changed_ns: The time of the last change of any kind.
         occupancy_ns: When a Pod was last bound or removed, or ``occupancy_changed`` was called. ``occupancy_version`` changes with it.
-        is_awake: True while a run is already scheduled, so that a Pod that is bound or removed need not trigger ``wake``. A subclass clears
-            it when one of its timers has fired.
+        is_run_scheduled: True while a run is already scheduled, so that a Pod that is bound or removed need not trigger ``wake``. A
+            subclass clears it when one of its timers has fired.
         adds_nodes: While False, nothing is launched.
         removes_healthy_nodes: While False, only nodes that are down are removed.
         on_expiry: Callbacks that run before a node expires. They get its name and the longest lifetime that any node may have.
@@ -63,7 +63,7 @@ class Autoscaler(AutoscalerBase, ABC):
         self.cloud, self.environment, self.warnings = cloud, environment, warnings
         self.stream = self.kernel.rng(self.name)  # its random number generator
         self.start_ns = self.kernel.now_ns
-        self._checked_daemons_version = -1  # the version of the DaemonSets that ``check_pools`` last checked the pools against
+        self._checked_daemons_version = -1  # the version of the DaemonSets that ``warn_of_unusable_pools`` last checked the pools against
         self._has_warned_too_large = self._has_warned_flapping = False
         self.on_expiry: list[Callable[[str, int], object]] = []
         cloud.on_change.append(self._cloud_changed)
@@ -103,7 +103,7 @@ class Autoscaler(AutoscalerBase, ABC):
 
     def _reclaim(self, node: Node) -> None:
         if self.view.nodes.get(node.name) is node and node.name not in self.fleet.deleted:
-            self.fleet.terminate(node, INTERRUPTED, is_chosen=False)  # not the autoscaler's own decision
+            self.fleet.terminate(node, INTERRUPTED, is_voluntary=False)  # not the autoscaler's own decision
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
 
@@ -155,7 +155,7 @@ class Autoscaler(AutoscalerBase, ABC):
         if problem not in self.warnings:
             self.warnings.append(problem)
 
-    def check_pools(self, pending_pods: Sequence[Pod]) -> None:
+    def warn_of_unusable_pools(self, pending_pods: Sequence[Pod]) -> None:
         """Warn of pools whose nodes can never run a Pod, and of the first of ``pending_pods`` that is too large for every pool."""
         if self._checked_daemons_version != self.view.daemons.version:
             self._checked_daemons_version = self.view.daemons.version
@@ -179,7 +179,7 @@ class Autoscaler(AutoscalerBase, ABC):
             self.warn(f"{self.history.diagnosis}. It is paused until the workload changes")
         return not self.history.diagnosis
 
-    def why_stays(self, name: str) -> KeepReason:
+    def keep_reason_of(self, name: str) -> KeepReason:
         """Return why a node has not been removed, or when it will be. Raise ValueError for an unknown node."""
         node = self.view.nodes.get(name)
         if node is None:
@@ -225,7 +225,7 @@ class Autoscaler(AutoscalerBase, ABC):
             return f"it waits for a preemption on {nominated_node}, so no node is added"
         return "no node is added for a DaemonSet's Pod"
 
-    def planned_on(self, node: Node) -> str:
+    def describe_planned_node(self, node: Node) -> str:
         """Return the message of ``why_no_node`` for a Pod that fits on this existing or starting node."""
         if self.view.phase(node) == UPCOMING:
             return f"it waits for node {node.name}, which is starting; it was launched {self.why_launched(node.name)}"

@@ -16,7 +16,7 @@ from kubesim.autoscaler.options import REGISTRATION_NS_MAX, CaOptions, Karpenter
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import format_duration
-from kubesim.snapshot.model import some
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.workload.pools import Pool
 
@@ -27,16 +27,16 @@ def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions,
     sizes = Counter(each.pool.name for each in offerings.values() if each)
     if not pools:
         assumed = "any size from 0 and a provision_time of 2m" + ("" if cloud.has_prices else "; no cost is known without prices")
-        yield f"none are given, so those of the nodes are used ({some(list(sizes))}), with {assumed}"
+        yield f"none are given, so those of the nodes are used ({list_briefly(list(sizes))}), with {assumed}"
     unpooled = [name for name, offering in offerings.items() if offering is None]
     if unpooled:
         yield f"{len(unpooled):,} of {len(offerings):,} worker nodes belong to no pool, such as {unpooled[0]}"
     with_spot_price = [pool.name for pool in pools if pool.spot_price is not None]
     if isinstance(options, CaOptions) and with_spot_price:
-        yield f"{some(with_spot_price)}: spot_price has no effect under Cluster Autoscaler; add a pool with capacity_type: spot"
+        yield f"{list_briefly(with_spot_price)}: spot_price has no effect under Cluster Autoscaler; add a pool with capacity_type: spot"
     with_min = [pool.name for pool in pools if pool.min]
     if not isinstance(options, CaOptions) and with_min:
-        yield f"{some(with_min)}: min has no effect under Karpenter"
+        yield f"{list_briefly(with_min)}: min has no effect under Karpenter"
     for pool in pools:
         if sizes[pool.name] > pool.max:
             yield f"{pool.name} has {sizes[pool.name]} nodes, more than its max of {pool.max}; it will not grow"
@@ -62,7 +62,7 @@ def unusable_pool_warnings(view: View, cloud: Cloud) -> Iterator[str]:
 
 def _why_unusable(view: View, template: NodeTemplate) -> str:
     """Return why a new node has no resources left for any Pod, or "" if it has some."""
-    allocatable, free = node_amounts(template.node["status"]["allocatable"]), view.daemons.free_on(template)
+    allocatable, free = node_amounts(template.node["status"]["allocatable"]), view.daemons.free_resources_on(template)
     for name in ("cpu", "memory", "pods"):
         if free.get(name, 0) <= 0:
             return f"its DaemonSets take all of its {name}" if allocatable.get(name) else f"its allocatable {name} is 0"
@@ -71,5 +71,5 @@ def _why_unusable(view: View, template: NodeTemplate) -> str:
 
 def is_too_large(view: View, cloud: Cloud, pod: Pod) -> bool:
     """Return whether a Pod requests more than a new node of any pool has left after its DaemonSet Pods."""
-    free_by_offering = (view.daemons.free_on(offering.template) for offering in cloud.offerings)
+    free_by_offering = (view.daemons.free_resources_on(offering.template) for offering in cloud.offerings)
     return all(any(amount > free.get(name, 0) for name, amount in pod.facts.requests.real.items()) for free in free_by_offering)

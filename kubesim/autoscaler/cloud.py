@@ -37,7 +37,7 @@ class Offering:
     capacity_type: str
     price: float
     template: NodeTemplate
-    stock_outs: int = 0  # the active faults that make it sold out
+    stock_out_count: int = 0  # the active faults that make it sold out
 
     @property
     def provision_time_ns(self) -> int:
@@ -77,10 +77,10 @@ class Cloud:
         of_pool = (each for each in self.offerings if each.pool is pool)
         return max(of_pool, key=lambda each: (each.capacity_type == capacity_type, each.zone == zone), default=None)
 
-    def sell_out(self, offerings: Sequence[Offering], count: int = 1) -> None:
+    def exhaust_capacity(self, offerings: Sequence[Offering], count: int = 1) -> None:
         """Begin a stock-out of these offerings, or end it with ``count=-1``."""
         for offering in offerings:
-            offering.stock_outs += count
+            offering.stock_out_count += count
         for listener in self.on_change:
             listener()
 
@@ -109,7 +109,7 @@ def _find_pool(pools: Sequence[Pool], node: Object, pool_name: Callable[[Object]
         return by_name.get(pool_name(node)) or by_name.get(labels.get(POOL_LABEL, ""))
     named_after_type = by_name.get(labels.get(INSTANCE_TYPE, ""))
     by_type = named_after_type if named_after_type and not named_after_type.selector else None
-    return by_name.get(labels.get(POOL_LABEL, "")) or by_type or next((pool for pool in pools if pool.has(node)), None)
+    return by_name.get(labels.get(POOL_LABEL, "")) or by_type or next((pool for pool in pools if pool.contains_node(node)), None)
 
 
 def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
@@ -128,7 +128,7 @@ def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
             members[pool.name].append(node)
     templates = NodeTemplates(objects)
     for pool in pools:
-        for zone, template in pool.fresh_nodes(members[pool.name], templates).items():
+        for zone, template in pool.new_node_templates(members[pool.name], templates).items():
             cloud.offerings += _offerings(pool, zone, template, cloud.has_prices)
     return cloud
 

@@ -12,7 +12,7 @@ from typing import Any
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_of, name_of, namespace_of, uid_of
-from kubesim.api.node_labels import release_patch
+from kubesim.api.node_labels import finalizer_removal_patch
 from kubesim.api.node_template import NodeTemplate, ObjectsOf
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request, create, delete, get, patch
@@ -27,7 +27,7 @@ from kubesim.autoscaler.settings import AutoscalerSettings
 from kubesim.autoscaler.view import BUDGETS, RESOURCES, state_of
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
-from kubesim.client.informer import Informer, InformerFactory, looks_at
+from kubesim.client.informer import Informer, InformerFactory, reads_fields
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.state import UNSCHEDULABLE_TAINT, is_terminal
@@ -41,7 +41,7 @@ CONTROLLERS = {
     "StatefulSet": "statefulsets.apps",
     "Job": "jobs.batch",
 }
-# The fields that the handlers read. ``looks_at`` makes an informer skip a handler if an update changes none of them. With "=VALUE", the
+# The fields that the handlers read. ``reads_fields`` makes an informer skip a handler if an update changes none of them. With "=VALUE", the
 # handler is called only if the field gets or loses that value.
 WATCHED_POD_FIELDS = (
     "spec", "metadata.labels", "metadata.annotations", "metadata.ownerReferences", "metadata.deletionTimestamp",
@@ -77,7 +77,7 @@ class ApiEnvironment:
         self._kubelets.add_node(node)
         for pod in template.static_pods:
             self._kubelets.add_static_pod(name_of(node), pod)
-        if template.companions(node):
+        if template.companion_objects(node):
             self._link.send(
                 get("nodes", "", name_of(node)),
                 lambda stored: self._create_companions(template, node if isinstance(stored, ApiError) else stored),
@@ -85,7 +85,7 @@ class ApiEnvironment:
 
     def _create_companions(self, template: NodeTemplate, node: Object) -> None:
         """Create the objects that accompany a node, such as its CSINode."""
-        for resource, obj in template.companions(node):
+        for resource, obj in template.companion_objects(node):
             self._link.send(create(resource, namespace_of(obj), obj))
 
     def update_node(self, node: Node, add: Sequence[Object] = (), remove: Sequence[str] = (), cordoned: bool | None = None) -> None:
@@ -111,7 +111,7 @@ class ApiEnvironment:
         """Stop the kubelet, and delete the Node and its Pods."""
         if node.name in self._kubelets.nodes:
             self._kubelets.remove(node.name, delete_object=False)
-        if body := release_patch(node.obj):  # removes Karpenter's finalizer
+        if body := finalizer_removal_patch(node.obj):  # removes Karpenter's finalizer
             self._link.send(patch("nodes", "", node.name, body))
         self._link.send(delete("nodes", "", node.name))
         for pod in [pod for pod in node.pods.values() if pod.obj["spec"].get("nodeName")]:
@@ -119,7 +119,7 @@ class ApiEnvironment:
 
     def _delete(self, pod: Pod, grace_seconds: int | None, done: Callable[[Any], None] | None = None) -> None:
         namespace, name = namespace_of(pod.obj), name_of(pod.obj)
-        if pod.moves:  # the Pod will need another node, unlike a DaemonSet Pod or a static Pod
+        if pod.is_movable:  # the Pod will need another node, unlike a DaemonSet Pod or a static Pod
             condition = {"type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC"}
             self._link.send(
                 patch("pods", namespace, name, {"metadata": {"uid": pod.uid}, "status": {"conditions": [condition]}}, "strategic", "status")
@@ -127,13 +127,13 @@ class ApiEnvironment:
         options = {} if grace_seconds is None else {"gracePeriodSeconds": grace_seconds}
         self._link.send(delete("pods", namespace, name, preconditions={"uid": pod.uid}, **options), done)
 
-    def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], forces: bool = False) -> None:
-        """Evict a Pod through the Eviction API, or delete it with ``forces``. Call ``done`` with whether the request succeeded."""
+    def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], force_delete: bool = False) -> None:
+        """Evict a Pod through the Eviction API, or delete it with ``force_delete``. Call ``done`` with whether the request succeeded."""
 
         def on_response(outcome: Any) -> None:
             done(not isinstance(outcome, ApiError))
 
-        if forces:
+        if force_delete:
             self._delete(pod, None, on_response)
             return
         metadata, options = {"name": name_of(pod.obj), "namespace": namespace_of(pod.obj)}, {"preconditions": {"uid": pod.uid}}
@@ -165,12 +165,12 @@ def start_autoscaler(
     environment = ApiEnvironment(link, kubelets, settings.name)
     autoscaler = settings.make(settings.cloud(objects, warnings), environment, warnings, scheduler, plugins)
     factory = InformerFactory(link)
-    factory.informer("nodes").add_handler(looks_at(*WATCHED_NODE_FIELDS)(partial(_on_node, autoscaler)))
-    factory.informer("pods").add_handler(looks_at(*WATCHED_POD_FIELDS)(partial(_on_pod, autoscaler)))
+    factory.informer("nodes").add_handler(reads_fields(*WATCHED_NODE_FIELDS)(partial(_on_node, autoscaler)))
+    factory.informer("pods").add_handler(reads_fields(*WATCHED_POD_FIELDS)(partial(_on_pod, autoscaler)))
     for resource in RESOURCES:
         handler = partial(_on_budget, autoscaler) if resource == BUDGETS else partial(autoscaler.object_changed, resource)
         is_watched_in_full = resource in RESOURCES_WATCHED_IN_FULL
-        factory.informer(resource).add_handler(handler if is_watched_in_full else looks_at("metadata.labels", "spec")(handler))
+        factory.informer(resource).add_handler(handler if is_watched_in_full else reads_fields("metadata.labels", "spec")(handler))
     if isinstance(autoscaler, Karpenter):
         _watch_node_pools(autoscaler, link, factory)
     elif isinstance(autoscaler, ClusterAutoscaler):
@@ -245,7 +245,7 @@ def _on_priorities(autoscaler: ClusterAutoscaler, old: Object | None, new: Objec
 def _watch_node_pools(karpenter: Karpenter, link: Link, factory: InformerFactory) -> None:
     """Start watching NodePools as soon as their CRD is established."""
     node_pool_factory = InformerFactory(link)
-    node_pool_factory.informer(NODE_POOLS).add_handler(looks_at("spec")(partial(karpenter.node_pool_changed)))
+    node_pool_factory.informer(NODE_POOLS).add_handler(reads_fields("spec")(partial(karpenter.node_pool_changed)))
 
     def on_definition(old: Object | None, new: Object | None) -> None:
         if new is not None and name_of(new) == NODE_POOLS and is_true(new, "Established") and not (old and is_true(old, "Established")):

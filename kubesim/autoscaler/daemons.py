@@ -12,7 +12,7 @@ from kubesim.types import Object
 
 
 @dataclass(frozen=True)
-class WithDaemons(NodeTemplate):
+class TemplateWithDaemons(NodeTemplate):
     """A node template with an explicit list of DaemonSet and static Pods, in place of those that its labels imply."""
 
     daemons: Sequence[Pod] = ()
@@ -68,7 +68,7 @@ class Daemons:
 
     def on(self, template: NodeTemplate) -> list[Pod]:
         """Return the DaemonSet Pods and static Pods that a new node of this template would run."""
-        if isinstance(template, WithDaemons):
+        if isinstance(template, TemplateWithDaemons):
             return list(template.daemons)
         node = template.named("")
         pods = []
@@ -78,7 +78,7 @@ class Daemons:
                 pods.append(self._real_pods.get(key, template_pod))
         return pods + list(map(self._static_pod, template.static_pods))
 
-    def free_on(self, template: NodeTemplate) -> dict[str, int]:
+    def free_resources_on(self, template: NodeTemplate) -> dict[str, int]:
         """Return the resources that a new node has left after its DaemonSet Pods and static Pods."""
         pod_requests = [{**pod.facts.requests.real, "pods": 1} for pod in self.on(template)]
         allocatable = node_amounts(template.node["status"]["allocatable"])

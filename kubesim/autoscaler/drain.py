@@ -26,11 +26,12 @@ class DrainPolicy(NamedTuple):
         event: The reason and the message of the Event that is recorded on each evicted Pod.
         delay_ns: The wait before the first evictions.
         give_up_ns: How long after the end of the delay the drain fails if a Pod is still not evicted.
-        force_ns: How long after the end of the delay the remaining Pods are deleted, bypassing ``protects`` and PodDisruptionBudgets.
+        force_ns: How long after the end of the delay the remaining Pods are deleted, bypassing ``protected_until_ns`` and
+            PodDisruptionBudgets.
         grace_seconds_max: A cap on the Pods' termination grace periods.
     """
 
-    protects: Callable[[Pod], int]
+    protected_until_ns: Callable[[Pod], int]
     event: tuple[str, str]
     delay_ns: int = 0
     give_up_ns: int = NEVER_NS
@@ -87,7 +88,7 @@ class Drain:
         self._last_attempt_ns = now_ns
         is_forced = now_ns >= self._start_ns + self._policy.force_ns
         for pod in sorted(pods, key=_oldest_first):
-            if is_forced or self._policy.protects(pod) <= now_ns:
+            if is_forced or self._policy.protected_until_ns(pod) <= now_ns:
                 self._environment.evict(pod, self._policy.grace_seconds_max, partial(self._on_eviction_response, pod), is_forced)
 
     def _on_eviction_response(self, pod: Pod, is_accepted: bool) -> None:

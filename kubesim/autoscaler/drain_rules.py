@@ -4,8 +4,8 @@ Each ``*_blocker`` function returns a ``KeepReason`` (a *blocker*), or None if n
 the rules of both autoscalers.
 
 ``view`` is the autoscaler's cache of the cluster, and a *budget* is a PodDisruptionBudget. ``Pod`` is the autoscaler's record of a Pod. Its
-flag ``moves`` means that the Pod would need another node after a drain, unlike a DaemonSet Pod. Its flag ``is_unguarded`` is a shortcut: it
-is set if only a budget could block the Pod's eviction.
+flag ``is_movable`` means that the Pod would need another node after a drain, unlike a DaemonSet Pod. Its flag ``is_freely_evictable`` is a
+shortcut: it is set if only a budget could block the Pod's eviction.
 
 Upstream: cluster-autoscaler/simulator/drainability/rules; karpenter/pkg/controllers/state/statenode.go, pkg/utils/pdb.
 """
@@ -37,7 +37,7 @@ Reason = Literal[
     "DoNotDisrupt", "Unconsolidatable", "NotConsolidatableYet", "Nominated", "DisruptionBudget", "Consolidatable",
 ]  # fmt: skip
 NODE_REASONS: dict[str, Reason] = {SCALE_DOWN_DISABLED: "ScaleDownDisabledAnnotation", DO_NOT_DISRUPT: "DoNotDisrupt"}
-DISRUPTED = {"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}
+DISRUPTED_TAINT = {"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}
 
 
 class KeepReason(NamedTuple):
@@ -63,9 +63,9 @@ def node_blocker(node: Object, annotation: str) -> KeepReason | None:
     return KeepReason(NODE_REASONS[annotation], f'it has {annotation}: "true"', setting=annotation)
 
 
-def is_left_behind(pod: Pod, node: Node, now_ns: int) -> bool:
+def is_stuck_terminating(pod: Pod, node: Node, now_ns: int) -> bool:
     """Return whether Cluster Autoscaler ignores a terminating Pod, because it is long past its grace period or its node is down."""
-    if pod.is_unguarded or not pod.info.is_terminating:
+    if pod.is_freely_evictable or not pod.info.is_terminating:
         return False
     grace_ns = pod.obj["spec"].get("terminationGracePeriodSeconds", 30) * SECOND
     return not node.is_ready or now_ns > parse_time(pod.obj["metadata"]["deletionTimestamp"]) + grace_ns + 30 * SECOND
@@ -88,7 +88,7 @@ def drain_blocker(
     view: View, pod: Pod, options: DrainOptions, now_ns: int, used_disruptions: Counter[str] | None = None
 ) -> KeepReason | None:
     """Return why Cluster Autoscaler cannot evict a Pod. The first rule that applies decides."""
-    if not pod.moves or (pod.is_unguarded and not view.budgets):
+    if not pod.is_movable or (pod.is_freely_evictable and not view.budgets):
         return None
     kind, owner = pod.owner
     pod_label = f"Pod {pod.info.key}"
@@ -168,7 +168,7 @@ def disruption_blocker(view: View, pod: Pod, now_ns: int) -> KeepReason | None:
 def budget_blocker(view: View, pod: Pod) -> KeepReason | None:
     """Return why PodDisruptionBudgets would refuse the eviction of a Pod now."""
     budgets, pod_label = view.budgets_of(pod), f"Pod {pod.info.key}"
-    if not budgets or pod.is_mirror or pod.info.is_terminating or (pod.is_daemon and tolerates(pod.obj["spec"], DISRUPTED)):
+    if not budgets or pod.is_mirror or pod.info.is_terminating or (pod.is_daemon and tolerates(pod.obj["spec"], DISRUPTED_TAINT)):
         return None  # no budget covers the Pod, or the drain does not evict it
     if len(budgets) > 1:
         return KeepReason(
@@ -180,7 +180,7 @@ def budget_blocker(view: View, pod: Pod) -> KeepReason | None:
     return _exhausted_budget_blocker(pod_label, budgets)
 
 
-def is_pinned(view: View, pod: Pod, now_ns: int) -> bool:
+def is_unevictable(view: View, pod: Pod, now_ns: int) -> bool:
     """Return whether Karpenter considers a Pod impossible to evict, and therefore reserves no capacity for it on other nodes."""
     specs = [view.budgets[name]["spec"] for name in view.budgets_of(pod)]
     allows_none = any(spec.get("maxUnavailable") in (0, "0%") or spec.get("minAvailable") == "100%" for spec in specs)

@@ -33,8 +33,8 @@ class Environment(Protocol):
     def delete_node(self, node: Node) -> None:
         """Stop a machine, and delete its Node and the Pods that remain on it."""
 
-    def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], forces: bool = False) -> None:
-        """Evict a Pod, and call ``done`` with whether that was accepted. With ``forces``, delete it despite PodDisruptionBudgets."""
+    def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], force_delete: bool = False) -> None:
+        """Evict a Pod, and call ``done`` with whether that was accepted. With ``force_delete``, delete it despite PodDisruptionBudgets."""
 
     def event(self, subject: Pod | Node | None, type_: str, reason: str, message: str) -> None:
         """Record an Event about a Pod or a Node, or about the autoscaler itself."""
@@ -46,7 +46,7 @@ def with_taints(spec: Object, add: Sequence[Object], remove: Sequence[str]) -> l
     return [*(taint for taint in spec.get("taints") or () if taint["key"] not in dropped_keys), *add]
 
 
-def whole_tick(time_ns: int) -> int:
+def round_up_to_tick(time_ns: int) -> int:
     """Round a time up to a multiple of ``TICK_NS``."""
     return -(-time_ns // TICK_NS) * TICK_NS
 
@@ -69,7 +69,7 @@ class Alarm:
     def set(self, time_ns: int, is_background: bool = False) -> None:
         """Request a call at ``time_ns``, rounded up to a tick."""
         priority = PRIORITY_BACKGROUND if is_background else PRIORITY_LATE
-        time_ns = whole_tick(max(time_ns, self._kernel.now_ns))
+        time_ns = round_up_to_tick(max(time_ns, self._kernel.now_ns))
         if priority in self._timers:
             scheduled_ns, handle = self._timers[priority]
             if scheduled_ns <= time_ns:

@@ -16,7 +16,7 @@ from kubesim._core.autoscaler.gpu_fit import GpuFitChecker
 from kubesim.autoscaler.records import Pod
 from kubesim.scheduler import FITS, CycleError, Diagnosis, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.runtime import Framework, NodeVerdicts, SignatureStateCache
-from kubesim.scheduler.state import DEVICES, REQUIRED_ANTI
+from kubesim.scheduler.state import DEVICES, REQUIRED_ANTI_AFFINITY
 
 # If a plugin of a profile has one of these arguments, comparing all resource requests may not give the filters' result.
 NON_DEFAULT_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
@@ -28,7 +28,7 @@ class Filters:
     ``version`` returns a number that changes whenever the objects that the filters read change.
 
     Attributes:
-        amounts_must_fit: Whether every profile checks all resource requests.
+        checks_all_resources: Whether every profile checks all resource requests.
         allows_plain_pods: Whether the scheduler's configuration lets any Pod be plain. A custom filter, for example, does not.
         gpu_checker: Checks whether a Pod's GPU share fits on a node. None unless all profiles share GPUs and have no custom filter.
     """
@@ -39,16 +39,16 @@ class Filters:
         self._states = SignatureStateCache()
         self._feasible_cache: dict[Hashable, Any] = {}
         self._cache_version: object = None
-        self.amounts_must_fit = all(map(_checks_all_resources, engine.frameworks.values()))
+        self.checks_all_resources = all(map(_checks_all_resources, engine.frameworks.values()))
         gpu_sharing_settings = {each.gpu_devices is not None for each in engine.frameworks.values()}
         has_standard_filters = len(gpu_sharing_settings) == 1 and not any(map(_has_custom_filter, engine.frameworks.values()))
-        self.allows_plain_pods = self.amounts_must_fit and has_standard_filters
+        self.allows_plain_pods = self.checks_all_resources and has_standard_filters
         self.gpu_checker = GpuFitChecker(engine.table) if gpu_sharing_settings == {True} and has_standard_filters else None
 
     def _framework(self, pod: Pod) -> Framework:
         return self._engine.frameworks.get(pod.facts.scheduler_name, self._default)
 
-    def plain_mask(self, pod: Pod) -> NodeVerdicts | None:
+    def node_rule_verdicts(self, pod: Pod) -> NodeVerdicts | None:
         """Return the up-to-date mask of a plain Pod. Return None for any other Pod, or if another Pod's anti-affinity selects it."""
         mask = self.rule_mask(pod)
         if mask is None:
@@ -57,21 +57,21 @@ class Filters:
         return None if existing_terms and self._matches_existing_anti_affinity(pod) else mask
 
     def rule_mask(self, pod: Pod) -> NodeVerdicts | None:
-        """Like ``plain_mask``, but ignore the anti-affinity of other Pods."""
+        """Like ``node_rule_verdicts``, but ignore the anti-affinity of other Pods."""
         mask: NodeVerdicts | None = pod.mask or self.assign_mask(pod)
         if mask is not None and mask.position != self._table.node_log.end:  # nodes have changed since the mask was computed
             mask.refresh()
         return mask
 
     def assign_mask(self, pod: Pod) -> NodeVerdicts | None:
-        """Set and return ``pod.mask``, and set ``pod.is_simple``. Return None if the Pod needs all filters."""
+        """Set and return ``pod.mask``, and set ``pod.has_simple_constraints``. Return None if the Pod needs all filters."""
         facts = pod.facts
         if facts.features or facts.node_rules.selects_by_name or not self.allows_plain_pods:
             return None
         rules = facts.node_rules
         mask = self._framework(pod).verdicts.of(pod.info)
         pod.mask = mask
-        pod.is_simple = not rules.preferred and len(rules.required.terms or ()) <= 1
+        pod.has_simple_constraints = not rules.preferred and len(rules.required.terms or ()) <= 1
         return mask
 
     def _matches_existing_anti_affinity(self, pod: Pod) -> bool:
@@ -79,7 +79,7 @@ class Filters:
         namespace_labels = self._engine.objects.namespace_labels(info.namespace)
         term_counts = self._table.index_of_pods.terms_selecting(info.namespace, info.labels, namespace_labels)
         # ``size`` is the number of Pods that have the term.
-        return any(counts.size and counts.term.kind == REQUIRED_ANTI for counts in term_counts)
+        return any(counts.size and counts.term.kind == REQUIRED_ANTI_AFFINITY for counts in term_counts)
 
     def diagnosis(self, pod: Pod) -> Diagnosis:
         """Return the results of all filters on all nodes, for the current state of the node table."""

@@ -14,7 +14,7 @@ from kubesim.api.conditions import is_down
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.drain import Drain, DrainPolicy
-from kubesim.autoscaler.environment import TICK_NS, Environment, whole_tick
+from kubesim.autoscaler.environment import TICK_NS, Environment, round_up_to_tick
 from kubesim.autoscaler.history import FAILED, LAUNCHED, REMOVED, Change, History, Lifetime
 from kubesim.autoscaler.records import DELETING, READY, UNREADY, Node, Pod
 from kubesim.autoscaler.view import View
@@ -48,7 +48,7 @@ class Fleet:
     def __init__(self, view: View, cloud: Cloud, environment: Environment) -> None:
         self.view, self.cloud, self.environment, self.kernel = view, cloud, environment, environment.kernel
         self.history = History()
-        self.types = {pool.name: index for index, pool in enumerate(cloud.pools)}
+        self.pool_indexes = {pool.name: index for index, pool in enumerate(cloud.pools)}
         self.sizes: Counter[str] = Counter()
         self.starting: set[str] = set()
         self.drains: dict[str, Drain] = {}
@@ -74,7 +74,7 @@ class Fleet:
         else:
             self.view.columns.price_N[node.row] = price or 0
         self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
-        self.view.columns.type_N[node.row] = self.types[offering.pool.name] if offering else -1
+        self.view.columns.type_N[node.row] = self.pool_indexes[offering.pool.name] if offering else -1
         # The autoscaler's timers for the node start now, even if the node was loaded from a cluster dump.
         self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns
         self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
@@ -110,11 +110,11 @@ class Fleet:
         columns = self.view.columns
         change = self._make_change(LAUNCHED, node.name, offering, cause.reason, cause.pod_count)._replace(choice=cause.choice)
         total_price = float(columns.price_N[columns.phase_N != DELETING].sum())
-        self.history.launched(change, len(self.view.pending), total_price)
+        self.history.record_launch(change, len(self.view.pending), total_price)
         if offering.provision_time_ns > timeout_ns:
-            self.kernel.at(whole_tick(now_ns + timeout_ns), self._abandon_launch, node, on_timeout)
+            self.kernel.at(round_up_to_tick(now_ns + timeout_ns), self._abandon_launch, node, on_timeout)
         else:
-            self.kernel.at(whole_tick(now_ns + max(offering.provision_time_ns - JOIN_NS, 0)), self._register, node, template)
+            self.kernel.at(round_up_to_tick(now_ns + max(offering.provision_time_ns - JOIN_NS, 0)), self._register, node, template)
         return node
 
     def failed(self, offering: Offering, reason: str) -> None:
@@ -159,29 +159,29 @@ class Fleet:
 
     # ---- removing ------------------------------------------------------------------------------------------------------------
 
-    def close(self, node: Node, taint: Object, cordons: bool | None = None) -> None:
+    def mark_for_removal(self, node: Node, taint: Object, cordons: bool | None = None) -> None:
         """Mark a node for removal by adding ``taint``. Also cordon it if ``cordons`` is true."""
         self.version += 1
         self.view.columns.phase_N[node.row] = DELETING
         self.environment.update_node(node, add=[taint], cordoned=cordons)
 
-    def reopen(self, node: Node, taint_key: str, cordoned: bool | None = None) -> None:
-        """Undo ``close``."""
+    def unmark_for_removal(self, node: Node, taint_key: str, cordoned: bool | None = None) -> None:
+        """Undo ``mark_for_removal``."""
         self.version += 1
         self.view.columns.phase_N[node.row] = READY if node.is_ready else UNREADY
         self.environment.update_node(node, remove=[taint_key], cordoned=cordoned)
 
     def drain(
-        self, node: Node, policy: DrainPolicy, reason: str, on_failure: Callable[[], object] | None = None, is_chosen: bool = True
+        self, node: Node, policy: DrainPolicy, reason: str, on_failure: Callable[[], object] | None = None, is_voluntary: bool = True
     ) -> None:
         """Drain and terminate a node that is marked for removal. Call ``on_failure`` if the drain gives up."""
         if node.name not in self.drains and node.name not in self.deleted:
-            on_done = partial(self._on_drain_done, node, reason, on_failure, is_chosen)
+            on_done = partial(self._on_drain_done, node, reason, on_failure, is_voluntary)
             self.drains[node.name] = Drain(self.environment, node, policy, on_done)
 
-    def _on_drain_done(self, node: Node, reason: str, on_failure: Callable[[], object] | None, is_chosen: bool, is_empty: bool) -> None:
+    def _on_drain_done(self, node: Node, reason: str, on_failure: Callable[[], object] | None, is_voluntary: bool, is_empty: bool) -> None:
         if is_empty:
-            self.terminate(node, reason, is_chosen)
+            self.terminate(node, reason, is_voluntary)
             return
         evicted = self.drains.pop(node.name).evicted
         self.history.eviction_count += len(evicted)
@@ -194,10 +194,10 @@ class Fleet:
         if not self.view.replaces_bare_pods:
             self.history.lost_pods += (pod.info.key for pod in pods.values() if not pod.owner[0])
 
-    def terminate(self, node: Node, reason: str, is_chosen: bool) -> None:
+    def terminate(self, node: Node, reason: str, is_voluntary: bool) -> None:
         """Stop a machine now, even if Pods run on it.
 
-        ``is_chosen`` is True if the autoscaler decided to remove the node, and False for an expiry or a spot interruption.
+        ``is_voluntary`` is True if the autoscaler decided to remove the node, and False for an expiry or a spot interruption.
         """
         drain = self.drains.pop(node.name, None)
         evicted = drain.evicted if drain else {}
@@ -206,7 +206,7 @@ class Fleet:
         self.history.eviction_count += len(evicted)
         displaced = evicted | node.movable  # ``movable`` has the Pods still on the node that would need another one
         self._record_lost_pods(displaced)
-        self.history.removed(self._make_change(REMOVED, node.name, node.offering, reason, len(displaced)), is_chosen)
+        self.history.record_removal(self._make_change(REMOVED, node.name, node.offering, reason, len(displaced)), is_voluntary)
         self._lifetimes[node.name].end_ns = self.kernel.now_ns
         self.view.columns.phase_N[node.row] = DELETING
         self.version += 1

@@ -15,7 +15,7 @@ from kubesim.types import Object
 from kubesim.workload.node_pool import PRICE_ANNOTATION
 
 LAUNCHED, REMOVED, FAILED = "launched", "removed", "failed"
-ROUNDS_MAX = 8  # this many rounds of launches without progress count as flapping; see ``History.launched``
+ROUNDS_MAX = 8  # this many rounds of launches without progress count as flapping; see ``History.record_launch``
 
 
 class Change(NamedTuple):
@@ -74,7 +74,7 @@ class History:
         """Reset the detection of flapping. Call this when the workload or the cloud has changed."""
         self.diagnosis = ""
         self.has_acted = False
-        self._rounds_without_progress = 0  # consecutive ones; ``History.launched`` defines a round
+        self._rounds_without_progress = 0  # consecutive ones; ``History.record_launch`` defines a round
         self._fewest_pending = self._lowest_price = math.inf  # the best values at the start of any round
         self._last_removal_text = ""  # describes the last removal, for the diagnosis
         self._nodes_changed_since_launch = False  # whether a node became ready or was removed since the last launch
@@ -83,7 +83,7 @@ class History:
         """Record that a launched node became ready."""
         self._nodes_changed_since_launch = self.has_acted = True
 
-    def launched(self, change: Change, pending_count: int, total_price: float) -> None:
+    def record_launch(self, change: Change, pending_count: int, total_price: float) -> None:
         """Record a launch, and check for flapping.
 
         The first launch after a node became ready or was removed begins a round. A round makes progress if fewer Pods are pending, or the
@@ -107,10 +107,10 @@ class History:
                 "preferences, or a new node's taints and labels differ from its pool's"
             )
 
-    def removed(self, change: Change, is_chosen: bool) -> None:
-        """Record a removal. ``is_chosen`` is True if the autoscaler chose it, and False for an expiry or a spot interruption."""
+    def record_removal(self, change: Change, is_voluntary: bool) -> None:
+        """Record a removal. ``is_voluntary`` is True if the autoscaler chose it, and False for an expiry or a spot interruption."""
         self.changes.append(change)
-        if is_chosen:
+        if is_voluntary:
             self._last_removal_text = f"{change.node} ({change.reason})"
             self._nodes_changed_since_launch = self.has_acted = True
         else:

@@ -114,10 +114,10 @@ class _Estimate:
         return row >= 0
 
     def _fit_without_hint(self, pod: Pod, search: Search) -> int:
-        """Like ``fit_anywhere``, but neither use nor change ``pod.hint``, the row on which the Pod last fitted."""
-        hint, pod.hint = pod.hint, -1
+        """Like ``fit_anywhere``, but neither use nor change ``pod.last_fit_row``, the row on which the Pod last fitted."""
+        hint, pod.last_fit_row = pod.last_fit_row, -1
         row = fit_anywhere(self._trial, pod, search, self._stream)
-        pod.hint = hint
+        pod.last_fit_row = hint
         return row
 
     def _fit_for_spread(self, pod: Pod) -> bool:

@@ -19,16 +19,16 @@ class CloudProvider:
     def __init__(self, autoscaler: Autoscaler) -> None:
         self._autoscaler, self._cloud, self._node_table = autoscaler, autoscaler.cloud, autoscaler.view
 
-    def places(self) -> list[tuple[str, str, str]]:
+    def offering_keys(self) -> list[tuple[str, str, str]]:
         """Return the (pool, zone, capacity type) of each offering."""
         return [(each.pool.name, each.zone, each.capacity_type) for each in self._cloud.offerings]
 
-    def sell_out(self, pool: str, zone: str, capacity_type: str) -> Callable[[], None]:
+    def exhaust_capacity(self, pool: str, zone: str, capacity_type: str) -> Callable[[], None]:
         """Make launches of the matching offerings fail. Return a function that ends the stock-out."""
         in_pool_and_zone = (each for each in self._cloud.offerings if _matches_pool_and_zone(each, pool, zone))
         offerings = [each for each in in_pool_and_zone if capacity_type in ("", each.capacity_type)]
-        self._cloud.sell_out(offerings)
-        return partial(self._cloud.sell_out, offerings, count=-1)
+        self._cloud.exhaust_capacity(offerings)
+        return partial(self._cloud.exhaust_capacity, offerings, count=-1)
 
     def spot_nodes(self, pool: str, zone: str) -> list[str]:
         """Return the sorted names of the running spot nodes in a pool and zone."""

@@ -47,12 +47,12 @@ class Pod(PodBase):
     Attributes:
         node: The node that the Pod is bound or nominated to.
         owner: The (kind, name) of its controller, or two empty strings.
-        moves: Whether it would need another node if its node were removed.
+        is_movable: Whether it would need another node if its node were removed.
         is_checked: Whether it has been checked for being too large for every machine type.
         is_disrupted: Whether it is being preempted or evicted.
-        is_unguarded: Whether it is known that only a PodDisruptionBudget could block its eviction.
-        is_simple: Whether only resources, tolerations, ``nodeSelector`` and at most one required node affinity term decide where it fits.
-            A Pod with preferred node affinity is not simple.
+        is_freely_evictable: Whether it is known that only a PodDisruptionBudget could block its eviction.
+        has_simple_constraints: Whether only resources, tolerations, ``nodeSelector`` and at most one required node affinity term decide
+            where it fits. A Pod with preferred node affinity is not simple.
         order: A sort key that puts the largest Pods first, and then the oldest.
     """
 
@@ -76,14 +76,14 @@ class Pod(PodBase):
         created = metadata.get("creationTimestamp")
         pod = cls(PodInfo(obj, facts), demand, parse_time(created) if created else now_ns, number)
         pod.annotations = annotations_of(obj)
-        pod.is_unguarded = False
+        pod.is_freely_evictable = False
         pod.owner = (controller["kind"], controller["name"]) if controller else ("", "")
         owner_kind, _ = pod.owner
         pod.is_daemon = owner_kind == "DaemonSet" or pod.annotations.get(f"{CA_PREFIX}daemonset-pod") == "true"
         pod.is_mirror = MIRROR in pod.annotations or owner_kind == "Node"
         # A terminating Pod has been replaced already, except that a StatefulSet waits until the Pod is gone.
         is_replaced = "deletionTimestamp" in metadata and owner_kind != "StatefulSet"
-        pod.moves = not (pod.is_daemon or pod.is_mirror or is_replaced)
+        pod.is_movable = not (pod.is_daemon or pod.is_mirror or is_replaced)
         pod.is_disrupted = is_true(obj, "DisruptionTarget")
         pod.cost = eviction_cost(facts.priority, _deletion_cost(pod.annotations.get(DELETION_COST, "")))
         return pod
@@ -118,7 +118,7 @@ class Node(NodeBase):
         pods: All its Pods, by uid.
         movable: The Pods that would need another node if it were removed, by uid.
         is_protected: Whether it has either autoscaler's annotation against removal, with any value.
-        expected: Placeholders for the DaemonSet Pods and static Pods that a starting node will get.
+        placeholder_pods: Placeholders for the DaemonSet Pods and static Pods that a starting node will get.
     """
 
     __slots__ = ("created_ns", "is_protected", "obj", "offering")
@@ -155,11 +155,11 @@ class Columns(ColumnsBase):
     price_N: Any
     is_spot_N: Any
     movable_count_N: Any
-    non_simple_count_N: Any  # the number of its movable Pods for which ``is_simple`` is False
+    non_simple_count_N: Any  # the number of its movable Pods for which ``has_simple_constraints`` is False
     cost_N: Any  # the sum of its movable Pods' eviction costs
     changed_ns_N: Any  # when a movable Pod was last added or removed
     # Until this time the node is not considered for removal, because Cluster Autoscaler found it necessary or Karpenter nominated it.
-    held_ns_N: Any
+    removal_blocked_until_ns_N: Any
     DEFAULTS = (
         ("phase_N", ABSENT),
         ("group_N", -1),
@@ -170,7 +170,7 @@ class Columns(ColumnsBase):
         ("non_simple_count_N", 0),
         ("cost_N", 0.0),
         ("changed_ns_N", LONG_AGO_NS),
-        ("held_ns_N", LONG_AGO_NS),
+        ("removal_blocked_until_ns_N", LONG_AGO_NS),
     )
 
     def __init__(self, capacity: int) -> None:

@@ -12,8 +12,8 @@ from kubesim.autoscaler.history import FAILED, LAUNCHED, REMOVED, Change, Lifeti
 from kubesim.autoscaler.records import Pod
 from kubesim.kernel.time import SECOND
 from kubesim.report import Report, Section
-from kubesim.report.units import counted, duration, number, percent
-from kubesim.snapshot.model import some
+from kubesim.report.units import duration, format_count, number, percent
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 
 TITLES = {"cluster-autoscaler": "Cluster Autoscaler", "karpenter": "Karpenter"}
@@ -38,7 +38,7 @@ def summarize(autoscaler: Autoscaler) -> Object:
     before = [each for each in history.lifetimes.values() if each.start_ns <= autoscaler.start_ns and each.starting is None]
     after = {name: each for name, each in history.lifetimes.items() if each.end_ns is None}
     cost_before, cost_after = _cost_per_hour(before), _cost_per_hour(after.values())
-    keep_reasons = {name: autoscaler.why_stays(name) for name in sorted(after)}
+    keep_reasons = {name: autoscaler.keep_reason_of(name) for name in sorted(after)}
     return {
         "name": autoscaler.name,
         "nodes_before": len(before),
@@ -115,12 +115,14 @@ def _range_text(over_seeds: Object | None) -> str:
 
 def _headline(summary: Object) -> str:
     launched, removed = summary["nodes_launched"], summary["nodes_removed"]
-    text = f"{TITLES[summary['name']]} launched {counted(launched, 'node')} and removed {removed:,}"
-    text += f", evicting {counted(summary['autoscaler_evictions'], 'Pod')}." if summary["autoscaler_evictions"] else "."
+    text = f"{TITLES[summary['name']]} launched {format_count(launched, 'node')} and removed {removed:,}"
+    text += f", evicting {format_count(summary['autoscaler_evictions'], 'Pod')}." if summary["autoscaler_evictions"] else "."
     if lost := summary["lost_pods"]:
-        text += f" Nothing replaces {counted(len(lost), 'Pod')} without a controller: {some(lost)}."
+        text += f" Nothing replaces {format_count(len(lost), 'Pod')} without a controller: {list_briefly(lost)}."
     if summary["pods_waited_for_node"]:
-        text += f" {counted(summary['pods_waited_for_node'], 'Pod')} waited up to {duration(summary['node_wait_max_seconds'])} for a node."
+        text += (
+            f" {format_count(summary['pods_waited_for_node'], 'Pod')} waited up to {duration(summary['node_wait_max_seconds'])} for a node."
+        )
     before, after, saving = summary["cost_per_hour_before"], summary["cost_per_hour_after"], summary["saving_per_hour"]
     if saving is None:
         return f"{text} The cost is unknown without the prices of a pools file."
@@ -151,7 +153,7 @@ def _choices_section(changes: Iterable[Object]) -> Section:
     for each in changes:
         if each["action"] == LAUNCHED:
             nodes.setdefault(each["choice"], []).append(each["node"])
-    return Section("Why these nodes were chosen", ("nodes", "why"), [(some(names), choice) for choice, names in nodes.items()])
+    return Section("Why these nodes were chosen", ("nodes", "why"), [(list_briefly(names), choice) for choice, names in nodes.items()])
 
 
 def _kept_nodes_section(keep_reasons: Object) -> Section:

@@ -52,7 +52,7 @@ class Trial(Moves):
         node = template.named(name)
         self._engine_trial.add_node(node)
         self.view.columns.grow(self._table.capacity)
-        for resource, obj in template.companions(node):  # its CSINode, ResourceSlices and CSIStorageCapacities
+        for resource, obj in template.companion_objects(node):  # its CSINode, ResourceSlices and CSIStorageCapacities
             self.view.engine.set_object(WATCHED[resource], obj)
         row = self._table.find(name)
         for pod in self.view.daemons.on(template):

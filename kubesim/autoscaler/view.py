@@ -52,7 +52,7 @@ class View(ViewBase):
         columns: Arrays with one value per row, such as ``phase_N``.
         pending: The Pods that the scheduler found unschedulable and has not nominated, by uid.
         budgets: The PodDisruptionBudgets, by ``namespace/name``.
-        undisruptable: The uids of the Pods with Karpenter's do-not-disrupt annotation.
+        do_not_disrupt_uids: The uids of the Pods with Karpenter's do-not-disrupt annotation.
     """
 
     table: NodeTable
@@ -123,11 +123,11 @@ class View(ViewBase):
         assert phase in (UPCOMING, PROBE), phase
         node = self._store_node(template.named(name), now_ns)
         self.columns.phase_N[node.row] = phase
-        self._companion_objects[name] = template.companions(node.obj)
+        self._companion_objects[name] = template.companion_objects(node.obj)
         for resource, obj in self._companion_objects[name]:
             self.engine.set_object(WATCHED[resource], obj)
-        node.expected = [pod.unbound_info() for pod in self.daemons.on(template)]
-        for info in node.expected:
+        node.placeholder_pods = [pod.unbound_info() for pod in self.daemons.on(template)]
+        for info in node.placeholder_pods:
             self.table.add_pod(info, name)
         return node
 
@@ -143,8 +143,8 @@ class View(ViewBase):
         return node
 
     def _drop_placeholders(self, node: Node) -> None:
-        while node.expected:
-            self.table.remove_pod(node.expected.pop())
+        while node.placeholder_pods:
+            self.table.remove_pod(node.placeholder_pods.pop())
 
     def remove_node(self, name: str) -> None:
         """Remove a node. Its Pods remain known, but no longer use resources."""
@@ -175,20 +175,20 @@ class View(ViewBase):
         node_name, is_unschedulable, nominated_node_name = state_of(obj)
         self.put_pod(pod, node_name, is_unschedulable, nominated_node_name, now_ns)
 
-    def _examine(self, pod: Pod) -> None:
+    def _classify_pod(self, pod: Pod) -> None:
         """Classify a Pod that is being added. The base class calls this."""
         if pod.is_daemon:
             self.daemons.observe_pod(pod)
         elif pod.mask is None:
             self.filters.assign_mask(pod)  # caches in ``pod.mask`` which nodes the Pod may use
         if DO_NOT_DISRUPT in pod.annotations:
-            self.undisruptable.add(pod.uid)
+            self.do_not_disrupt_uids.add(pod.uid)
 
     def _drop_placeholder_of(self, pod: Pod, node: Node) -> None:
         """Remove the placeholder of a Pod that has now arrived on its node. The base class calls this."""
-        placeholders = [each for each in node.expected if each.namespace == pod.info.namespace and each.owner() == pod.owner]
+        placeholders = [each for each in node.placeholder_pods if each.namespace == pod.info.namespace and each.owner() == pod.owner]
         for info in placeholders:
-            node.expected.remove(info)
+            node.placeholder_pods.remove(info)
             self.table.remove_pod(info)
 
     # ---- other objects -------------------------------------------------------------------------------------------------------

@@ -88,11 +88,11 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
 
 def _read_cases(path: str | None, workload: str) -> list[Any]:
     """Read the valid test cases. An invalid case is an error if ``workload`` names it, and otherwise a warning."""
-    from kubesim.workload.scheduler_perf.cases import read_cases, shipped
+    from kubesim.workload.scheduler_perf.cases import bundled_files, read_cases
 
     problems_by_case: dict[str, list[Any]] = {}
     with bad_input():
-        files = [Path(path)] if path is not None else shipped()
+        files = [Path(path)] if path is not None else bundled_files()
         cases = [case for file in files for case in read_cases(file, problems_by_case)]
     for name, problems in problems_by_case.items():
         if workload == name or workload.startswith(f"{name}/"):
@@ -103,7 +103,7 @@ def _read_cases(path: str | None, workload: str) -> list[Any]:
 
 def _print_results(rows: list[Row], as_json: bool) -> None:
     from kubesim.report import Section
-    from kubesim.report.units import counted
+    from kubesim.report.units import format_count
 
     gates = sorted({gate for row in rows for gate in row["ignored_feature_gates"]})
     if gates and not as_json:
@@ -111,7 +111,7 @@ def _print_results(rows: list[Row], as_json: bool) -> None:
     if as_json:
         print_json(rows)
     else:
-        summary = f"Scheduled {sum(row['scheduled'] for row in rows):,} Pods in {counted(len(rows), 'workload')}."
+        summary = f"Scheduled {sum(row['scheduled'] for row in rows):,} Pods in {format_count(len(rows), 'workload')}."
         print_report(summary, [Section("", COLUMNS, list(map(_table_cells, rows)))])
     problems = [f"{row['workload']}: {problem}" for row in rows for problem in row["problems"]]
     if problems:

@@ -129,9 +129,9 @@ def _scheduler_choices(configs: Sequence[str], plugins: Sequence[str]) -> Choice
 
 
 def _node_choices(counts: Sequence[int], files: Sequence[str]) -> Choices:
-    from kubesim.report.units import counted
+    from kubesim.report.units import format_count
 
-    names = [*(counted(count, "node") for count in counts), *_short_names(files)]
+    names = [*(format_count(count, "node") for count in counts), *_short_names(files)]
     return [(name, {"nodes": nodes}) for name, nodes in zip(names, [*counts, *files])]
 
 

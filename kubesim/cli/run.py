@@ -60,12 +60,12 @@ def run(
     _check_inputs((*manifests, *simulation.dumps), pods, flow)
     shared.check_output(output, table_format)
     # These imports are deferred, so that --help and usage errors are fast.
-    from kubesim._core.support.arenas import use_large_pages
+    from kubesim._core.support.arenas import use_huge_pages
     from kubesim.drive.session import infrequent_gc
     from kubesim.observe.report import summary_report, with_results
     from kubesim.workload.generators import deployment
 
-    use_large_pages()  # for speed
+    use_huge_pages()  # for speed
     click.get_current_context().with_resource(infrequent_gc())  # collect garbage rarely until the command ends
     with shared.bad_input():
         needs_recording = any(each is not None for each in (output, report, simulation.demand, simulation.faults))

@@ -63,7 +63,7 @@ class Simulation:
         printed_count = len(cluster.warnings)
         diagnosis = self._advance(cluster)
         if self.faults is not None:
-            cluster.warnings += cluster.faults.without_effect()
+            cluster.warnings += cluster.faults.no_effect_warnings()
         cluster.warnings += cluster._demand_warnings()
         if diagnosis:
             print_error(diagnosis)

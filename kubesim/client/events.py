@@ -93,7 +93,7 @@ class SeriesRecorder(SeriesCorrelator):
         super().__init__(link, link.user, f"{component}/{instance}", template, SERIES_FIELDS)
         self.component = component
 
-    def series_began(self, namespace: str, name: str) -> None:
+    def on_series_start(self, namespace: str, name: str) -> None:
         """Patch an Event that has now occurred twice. Later repeats are not sent: upstream reports them only when it refreshes or ends a
         series.
         """

@@ -6,7 +6,7 @@ Two upstream mechanisms are combined:
 - Expected deletions: a deleted object must be absent from the cache, be terminating, or have another uid.
 
 Expected deletions time out after five minutes, as upstream. Before v1.36, written revisions time out too, which
-``waits_forever`` controls.
+``revisions_never_expire`` controls.
 
 Upstream: pkg/controller/controller_utils.go (ControllerExpectations, UIDTrackingControllerExpectations), KEP-5647.
 """
@@ -39,9 +39,9 @@ class Expectations:
 
     __slots__ = ("_expected", "_informer_of", "_next_sweep_size", "_revisions_never_expire")
 
-    def __init__(self, informer_of: Callable[[str], Informer | None], waits_forever: bool = True) -> None:
+    def __init__(self, informer_of: Callable[[str], Informer | None], revisions_never_expire: bool = True) -> None:
         self._informer_of = informer_of
-        self._revisions_never_expire = waits_forever
+        self._revisions_never_expire = revisions_never_expire
         self._expected: dict[str, _KeyExpectations] = {}
         self._next_sweep_size = SWEEP_SIZE_MIN
 

@@ -4,8 +4,8 @@ The cached objects are shared with the store and must not be modified. A handler
 ``(old, None)`` for a delete. ``old`` is always the object that this cache held, and a relist is delivered as the differences between the
 two states. So a handler can keep exact running totals by subtracting ``old`` and adding ``new``.
 
-A handler, an index function or a *mapper* (a function that maps a change to work queue keys) can declare with ``looks_at`` which fields it
-reads. It is then skipped for other changes. That test is cheap, because a new version of an object shares its unchanged fields with the
+A handler, an index function or a *mapper* (a function that maps a change to work queue keys) can declare with ``reads_fields`` which fields
+it reads. It is then skipped for other changes. That test is cheap, because a new version of an object shares its unchanged fields with the
 old version, so they are compared by identity. *Keyed* handlers also get the object's key, and run before the other handlers.
 
 There is no resync period: the upstream controllers that kubesim models set none.
@@ -35,7 +35,7 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 CHANGED = 1  # the object was updated
 ADDED = 2
 DELETED = 4  # the object was deleted
-FIRST_FIELD_BIT = 8  # each field that is declared with ``looks_at`` gets one bit, starting with this one
+FIRST_FIELD_BIT = 8  # each field that is declared with ``reads_fields`` gets one bit, starting with this one
 EVERY_CHANGE = CHANGED | ADDED | DELETED
 # Keyed handlers may set this bit and higher ones to trigger other handlers; see ``triggered_by``.
 FIRST_SIGNAL = FIRST_FIELD_BIT << TRACKED_FIELDS_MAX
@@ -44,7 +44,7 @@ EMPTY: Mapping[str, Object] = {}
 _tracked_fields_by_resource: dict[str, TrackedFields] = defaultdict(TrackedFields)
 
 
-def looks_at(*paths: str) -> Callable[[Function], Function]:
+def reads_fields(*paths: str) -> Callable[[Function], Function]:
     """Declare that a function reads only these fields of an object, such as "spec" or "metadata.labels", besides its name and namespace.
 
     It is then called for each add and delete, but for an update only if one of the fields is no longer the identical Python object.
@@ -54,17 +54,17 @@ def looks_at(*paths: str) -> Callable[[Function], Function]:
     """
 
     def decorate(function: Function) -> Function:
-        function.looks_at = paths  # type: ignore[attr-defined]
+        function.reads_fields = paths  # type: ignore[attr-defined]
         return function
 
     return decorate
 
 
-def only_for(field: str) -> Callable[[Function], Function]:
+def requires_spec_field(field: str) -> Callable[[Function], Function]:
     """Declare that a function ignores objects whose ``spec`` lacks this field. For an index, no update may add or remove the field."""
 
     def decorate(function: Function) -> Function:
-        function.only_for = field  # type: ignore[attr-defined]
+        function.requires_spec_field = field  # type: ignore[attr-defined]
         return function
 
     return decorate
@@ -84,7 +84,7 @@ def triggered_by(signal: int) -> Callable[[Function], Function]:
     """Declare that a handler is called only for changes whose mask, ``Informer.changed``, has a bit of ``signal``.
 
     ``signal`` is a bit such as ``DELETED``, or a custom bit from ``FIRST_SIGNAL`` on that a keyed handler sets.
-    This declaration overrides ``looks_at``.
+    This declaration overrides ``reads_fields``.
     """
 
     def decorate(function: Function) -> Function:
@@ -97,12 +97,12 @@ def triggered_by(signal: int) -> Callable[[Function], Function]:
 class _Index:
     """Maps each index value to the keys of its objects, in insertion order. An update is O(number of values of the object)."""
 
-    __slots__ = ("buckets", "looks_at", "only_for", "values_of")
+    __slots__ = ("buckets", "reads_fields", "requires_spec_field", "values_of")
 
     def __init__(self, values_of: IndexFunction) -> None:
         self.values_of = values_of
-        self.looks_at: Sequence[str] | None = getattr(values_of, "looks_at", None)
-        self.only_for: str | None = getattr(values_of, "only_for", None)
+        self.reads_fields: Sequence[str] | None = getattr(values_of, "reads_fields", None)
+        self.requires_spec_field: str | None = getattr(values_of, "requires_spec_field", None)
         self.buckets: dict[str, dict[str, None]] = {}
 
     def __call__(self, key: str, old: Object | None, new: Object | None) -> None:

@@ -80,7 +80,7 @@ class DirectLink(RequestSender):
         self.kernel = kernel
         self.watch_latency_ns = watch_latency_ns
         self._apiserver = apiserver
-        self.is_cut = False  # permanent, unlike a pause
+        self.is_disconnected = False  # permanent, unlike a pause
         self.event_sink = apiserver.event_sink
         self._paused_calls: list[Callable[[], None]] = []  # the sends and deliveries that wait for ``resume``, in order
 
@@ -108,7 +108,7 @@ class DirectLink(RequestSender):
 
     def cut(self) -> None:
         """Disconnect permanently, as when the component crashes: requests and watch events are dropped."""
-        self.is_cut = self.is_halted = True
+        self.is_disconnected = self.is_halted = True
         self.event_sink = None
         self._paused_calls.clear()
 
@@ -119,7 +119,7 @@ class DirectLink(RequestSender):
 
     def resume(self) -> None:
         """Send the requests and deliver the watch events that were queued during the pause, in order."""
-        if not self.is_cut:
+        if not self.is_disconnected:
             self.is_halted = False
             self.event_sink = self._apiserver.event_sink
             calls, self._paused_calls = self._paused_calls, []
@@ -127,7 +127,7 @@ class DirectLink(RequestSender):
                 function()
 
     def _run_after_resume(self, function: Callable[[], None]) -> None:
-        if not self.is_cut:
+        if not self.is_disconnected:
             self._paused_calls.append(function)
 
     def subscribe(

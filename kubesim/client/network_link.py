@@ -159,7 +159,7 @@ class NetworkLink:
         return not (self.is_waiting or self._outgoing_frames or self._reconnect_handle or awaits_pong) and self._paused is None
 
     @property
-    def pings_soon(self) -> bool:
+    def has_short_ping_delay(self) -> bool:
         """Whether the next ping is scheduled with the short interval, as it is after a request."""
         return self._ping_delay_ns == self.settings.busy_ping_ns
 

@@ -36,7 +36,7 @@ class HAClient:
         store: Returns the store of the most up-to-date etcd member.
         audit: The callbacks that are called for each write.
         registry: Returns the resources that a running apiserver serves, or None if no apiserver runs.
-        outside: The client with which the apiservers call webhooks and aggregated APIs.
+        outbound_client: The client with which the apiservers call webhooks and aggregated APIs.
     """
 
     def __init__(
@@ -46,14 +46,14 @@ class HAClient:
         store: Callable[[], RevisionStore],
         audit: list[Audit],
         registry: Callable[[], Registry | None],
-        outside: OutboundClient,
+        outbound_client: OutboundClient,
     ) -> None:
         self.kernel = kernel
         self.link = link
         self.audit = audit
-        self.outside = outside
+        self.outbound_client = outbound_client
         # To save work, an idle control plane does not write Lease renewals. This function returns a Lease as if they had been written.
-        self.read_leases: Callable[[Object], Object] = lambda lease: lease
+        self.with_skipped_lease_renewals: Callable[[Object], Object] = lambda lease: lease
         self._built_in = Registry(KINDS)
         self._registry = registry
         self._store = store
@@ -96,13 +96,13 @@ class HAClient:
         kv = None if descriptor is None else self._store().get(descriptor.key(namespace, name))
         if descriptor is None or kv is None:
             return None
-        return self.read_leases(as_read(descriptor, kv)) if resource in LAZILY_RENEWED else as_read(descriptor, kv)
+        return self.with_skipped_lease_renewals(as_read(descriptor, kv)) if resource in LAZILY_RENEWED else as_read(descriptor, kv)
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """Return all objects of a resource as they are stored in etcd, in key order."""
         descriptor = self.registry.by_name.get(resource)
         objects = [] if descriptor is None else all_as_read(descriptor, self._store().range(*descriptor.range(namespace)).kvs)
-        return list(map(self.read_leases, objects)) if resource in LAZILY_RENEWED else objects
+        return list(map(self.with_skipped_lease_renewals, objects)) if resource in LAZILY_RENEWED else objects
 
 
 ApiClient = ApiServer | HAClient

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from kubesim.api.device_limits import SLICES, unmodelled, unmodelled_in_pod
+from kubesim.api.device_limits import SLICES, unsimulated_feature_warnings, unsimulated_pod_warnings
 from kubesim.api.documents import value_at
 from kubesim.api.problems import Problem
 from kubesim.cluster.api_client import ApiClient
@@ -25,8 +25,8 @@ def _warning_messages(apiserver: ApiClient, decoded: Decoded) -> Iterator[str]:
     resource, obj = decoded.key[0], decoded.object
     if resource in TEMPLATES:  # a Pod or a workload; ``TEMPLATES`` gives the path of its Pod template
         template = obj if resource == "pods" else value_at(obj, TEMPLATES[resource]) or {}
-        yield from unmodelled_in_pod(template.get("spec") or {})
+        yield from unsimulated_pod_warnings(template.get("spec") or {})
     elif "spec" in obj:
-        yield from unmodelled(resource, obj)
+        yield from unsimulated_feature_warnings(resource, obj)
         if resource == SLICES and obj["spec"].get("nodeName") and apiserver.peek("nodes", "", obj["spec"]["nodeName"]) is None:
             yield "nodeName: there is no such node, so no Pod gets these devices; add the Node, or name one that exists"

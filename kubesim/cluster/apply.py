@@ -1,7 +1,8 @@
 """The implementation of ``Cluster.apply``: check a whole manifest with dry runs, then create or patch its objects in install order.
 
 A ``Decoded`` is one checked object of the manifest. Its ``key`` is (resource, namespace, name), and its ``item`` the manifest entry, which
-knows the file and line for messages. Its ``version`` has the kind as the manifest gives it (``given``) and as it is stored (``stored``).
+knows the file and line for messages. Its ``version`` has the kind as the manifest gives it (``manifest_kind``) and as it is stored
+(``stored``).
 
 Upstream: kubectl/pkg/cmd/apply (client-side apply); the order follows helm and kustomize.
 """
@@ -11,7 +12,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.validation import create_errors
-from kubesim.api.memo import retained
+from kubesim.api.memo import eviction_suspended
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOKS
 from kubesim.apiserver.dynamic.webhooks import webhook_request
@@ -55,7 +56,7 @@ class Applier:
         self._kubelets = kubelets
         self._last_applied = LastApplied()
 
-    @retained()  # the writes reuse the defaulting, admission and validation of their dry runs
+    @eviction_suspended()  # the writes reuse the defaulting, admission and validation of their dry runs
     def apply(self, manifest: Manifest, warnings: list[Problem]) -> list[Object]:
         """Apply a manifest and append to ``warnings``. Return the stored objects (read-only) in the order of the manifest.
 
@@ -75,7 +76,7 @@ class Applier:
         self._dry_run(objects, requests, warnings)
         stored: dict[int, Object] = {}
         written: dict[Key, Decoded] = {}
-        for each in _in_install_order([*definitions, *objects], self._apiserver.outside.functions):
+        for each in _in_install_order([*definitions, *objects], self._apiserver.outbound_client.functions):
             name = each.key[2]  # empty for an object with generateName
             if name and each.key in written and written[each.key].object != each.object:
                 warnings.append(each.item.warning(f"also defined, differently, in {written[each.key].item.source}; the later one counts"))
@@ -98,7 +99,7 @@ class Applier:
     def _request(self, decoded: Decoded) -> Request:
         """Build the request that applies an object: a create if the object is new, otherwise a three-way patch."""
         live = self._apiserver.peek(*decoded.key) if decoded.key[2] else None
-        kind, given = decoded.version.stored, decoded.version.given
+        kind, given = decoded.version.stored, decoded.version.manifest_kind
         options: Object = {} if given is kind else {"requestVersion": given.api_version}
         if kind.is_custom and given is not kind:
             options["apiVersion"] = given.api_version
@@ -211,8 +212,8 @@ def _may_pass_later(error: ApiError, decoded: Decoded, prerequisites: set[Key]) 
 def _validate_offline(decoded: Decoded) -> list[Problem]:
     """Validate a new object without the apiserver. This replaces a dry run that needs objects that do not exist yet."""
     kind, (_, namespace, name) = decoded.version.stored, decoded.key
-    if kind.in_version is not None and decoded.version.given is not kind:
-        kind = kind.in_version(decoded.version.given.api_version) or kind
+    if kind.in_version is not None and decoded.version.manifest_kind is not kind:
+        kind = kind.in_version(decoded.version.manifest_kind.api_version) or kind
     metadata = decoded.object["metadata"]
     # A generated name is at most 58 characters of the prefix, followed by five random ones.
     metadata = {**metadata, "namespace": namespace, "name": name or metadata["generateName"][:58] + "00000", "uid": "dry-run"}

@@ -76,7 +76,7 @@ class LocalControlPlane:
         """Whether the cluster is idle, which means that only background timers are pending."""
         return self.kernel.is_idle
 
-    def via(self) -> str:
+    def request_route(self) -> str:
         """Return the route of a request, for display. It has no network hops here."""
         return "apiserver → etcd"
 
@@ -102,7 +102,7 @@ class LocalControlPlane:
                 link.cut()
         if component == CONTROLLER_MANAGER:
             self.controllers.stop()
-        self.links[:] = [link for link in self.links if not link.is_cut]
+        self.links[:] = [link for link in self.links if not link.is_disconnected]
         if component not in self._awaiting_restart:
             self._awaiting_restart.append(component)
 
@@ -125,7 +125,7 @@ class LocalControlPlane:
 
     def _sync_with_faults(self) -> None:
         """Pause or resume each client to match the active faults, and restart crashed components whose faults have ended."""
-        for link in [link for link in self.links if not link.is_cut]:
+        for link in [link for link in self.links if not link.is_disconnected]:
             if self._is_paused(link.user):
                 link.pause()
             elif link.is_halted:
@@ -175,9 +175,9 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
     apiserver = ApiServer(kernel, etcd, kinds=config.kinds, profile=profile, debug=config.debug, service_cidr=service_cidr)
     apiserver.audit.extend(audit)
     metrics = metrics_api.MetricsApi(apiserver)
-    apiserver.outside.functions.register(metrics_api.PATH, metrics)
+    apiserver.outbound_client.functions.register(metrics_api.PATH, metrics)
     apiserver.api_services.start()
-    if snapshot is None or snapshot.lacks("StorageClass"):
+    if snapshot is None or snapshot.may_omit_kind("StorageClass"):
         add_storage(config, kernel, apiserver)
     links: list[DirectLink] = []
     controllers = start_controllers(config, kernel, apiserver, links=links)

@@ -67,11 +67,11 @@ def autoscaler_summary(autoscaler: "Autoscaler | None") -> Object:
     return {"autoscaler": summarize(autoscaler)}
 
 
-def why_stays(autoscaler: "Autoscaler | None", node: str) -> Object:
+def keep_reason_of(autoscaler: "Autoscaler | None", node: str) -> Object:
     """Explain why the autoscaler keeps a node, or when and why it removed it. Raises ValueError for an unknown node or no autoscaler."""
     if autoscaler is None:
         raise ValueError(f"only an autoscaler removes nodes; give one (--autoscaler, or autoscaler= in Python) to ask why {node} stays")
-    keep_reason = autoscaler.why_stays(node)
+    keep_reason = autoscaler.keep_reason_of(node)
     explanation = {
         "node": node,
         "autoscaler": autoscaler.name,

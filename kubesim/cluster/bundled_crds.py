@@ -33,9 +33,9 @@ class BundledCrd(NamedTuple):
 
 
 def _check_node_pool(obj: Object) -> Iterable[tuple[str, str]]:
-    from kubesim.autoscaler.karpenter.node_pools import wrong_values  # imported late, because few clusters have NodePools
+    from kubesim.autoscaler.karpenter.node_pools import extra_validation_errors  # imported late, because few clusters have NodePools
 
-    return wrong_values(obj)
+    return extra_validation_errors(obj)
 
 
 BUNDLED_CRDS = {
@@ -85,7 +85,7 @@ def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> No
             kernel.run_due(kernel.next_time())
 
 
-def wrong_values(resource: str, obj: Object) -> Iterable[tuple[str, str]]:
+def extra_validation_errors(resource: str, obj: Object) -> Iterable[tuple[str, str]]:
     """Return the errors that a schema cannot detect, such as an unparsable setting in a Behavior, as (field path, message) pairs."""
     check = CHECKS.get(resource)
     return () if check is None else check(obj)

@@ -14,7 +14,7 @@ from typing import Any, Generic, Literal, TypeVar
 from kubesim.api.meta import key_of
 from kubesim.api.plain import copy
 from kubesim.apiserver.requests import Request
-from kubesim.callables import check_plain, plain_result
+from kubesim.callables import check_sync_function, check_sync_result
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
 from kubesim.observe.recorder import is_removal
 from kubesim.types import Object
@@ -61,7 +61,7 @@ class Callbacks:
         self.due: deque[tuple[int, tuple[EventType, Object] | None]] = deque()
 
     def _register(self, function: Callable[[Any], object]) -> int:
-        check_plain("the callback", function)  # rejects async and generator functions
+        check_sync_function("the callback", function)  # rejects async and generator functions
         self._last_number += 1
         self.functions[self._last_number] = function
         return self._last_number
@@ -153,7 +153,7 @@ class Callbacks:
             self._running.add(number)
             try:
                 argument = cluster if event is None else Change(event[0], copy(event[1]), cluster)
-                plain_result("the callback", function(argument))  # raises if it returned a coroutine or a generator
+                check_sync_result("the callback", function(argument))  # raises if it returned a coroutine or a generator
             finally:
                 self._running.discard(number)
                 CALLER.reset(token)

@@ -7,7 +7,7 @@ Time passes only in the ``run_*`` methods, in ``drain``, and in requests to a mu
 ``@recorded`` are logged in a journal, so that ``fork`` can replay them; ``journal.track`` does the same for the methods of a helper object.
 
 A cluster is *idle*, or *converged*, when only background timers remain, such as those of heartbeats. ``Cluster.supervisor`` runs the user's
-own controllers and the functions started with ``spawn``. The ``POSTPONEMENT`` decorators delay Python's garbage collector during a call.
+own controllers and the functions started with ``spawn``. The ``GC_POSTPONEMENT`` decorators delay Python's garbage collector during a call.
 """
 
 import weakref
@@ -26,12 +26,12 @@ from kubesim.api.plain import Interner, copy
 from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
-from kubesim.callables import check_plain, plain_result
+from kubesim.callables import check_sync_function, check_sync_result
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cluster import polling
 from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
-from kubesim.cluster.autoscaling import autoscaler_summary, start_autoscaler, why_no_node, why_stays
+from kubesim.cluster.autoscaling import autoscaler_summary, keep_reason_of, start_autoscaler, why_no_node
 from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.conditions import is_in_state, parse_condition, state_hint
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
@@ -154,7 +154,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         'Running'
     """
 
-    @virtual.POSTPONEMENT.during_creation()
+    @virtual.GC_POSTPONEMENT.during_creation()
     def __init__(
         self,
         nodes: Nodes | None = None,
@@ -204,7 +204,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self.parts = assemble(self.config, audit) if parts is None else parts
         self.kernel = self.parts.kernel
         self.apiserver = self.parts.apiserver
-        self.apiserver.outside.functions.simulated.listeners.append(self.warnings.append)  # warnings about simulated webhooks
+        self.apiserver.outbound_client.functions.simulated.listeners.append(self.warnings.append)  # warnings about simulated webhooks
         self.parts.kubelets.on_warning.append(self.warnings.append)
         self._intern = Interner()  # copies the user's values before they are stored
         self.supervisor = Supervisor(self.parts)
@@ -246,7 +246,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
     # -- objects --
 
-    @virtual.POSTPONEMENT.during_call()
+    @virtual.GC_POSTPONEMENT.during_call()
     def apply(self, *sources: Source, recursive: bool = False) -> list[Object]:
         """Create or update objects as ``kubectl apply`` does, and return copies of them as stored.
 
@@ -329,13 +329,13 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
     @property
     def webhooks(self) -> FunctionWebhooks:
         """Python functions as webhooks and aggregated APIs: ``cluster.webhooks.register("https://hook/", function)``."""
-        return self.journal.track(self.apiserver.outside.functions, attrgetter("webhooks"), "register", "forget")
+        return self.journal.track(self.apiserver.outbound_client.functions, attrgetter("webhooks"), "register", "forget")
 
     # -- nodes --
 
     def follow(self) -> Flow:
         """Return a ``Flow`` that records each step from the creation of the next Deployment to its running Pods."""
-        flow = Flow(self.apiserver.peek, self.parts.via)
+        flow = Flow(self.apiserver.peek, self.parts.request_route)
         self.apiserver.audit.append(flow.on_write)
         self.parts.controllers.observers.append(flow.on_reconcile)
         return flow
@@ -455,7 +455,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         """
         until_ns = self._deadline_ns("timeout", timeout)
         with self.parts.kubelets.rejections.limited(REJECTIONS_MAX):
-            self.supervisor.settle(
+            self.supervisor.run_pending_timers(
                 until_ns, lambda time_ns: self._drive(time_ns, progress), lambda: self._run_until_idle(until_ns, progress)
             )
         if not self.converged:
@@ -524,7 +524,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         """
         kind, slash, bare_name = name.partition("/")
         if slash and kind.lower() in ("node", "nodes", "no"):
-            return why_stays(self.autoscaler, bare_name)
+            return keep_reason_of(self.autoscaler, bare_name)
         name = bare_name if slash and kind.lower() in ("pod", "pods", "po") else name
         return self.explanation(name, namespace).as_dict() | why_no_node(self.autoscaler, self.get("Pod", name, namespace))
 
@@ -602,8 +602,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
 def _checked_predicate(condition: Predicate) -> Predicate:
     """Reject a condition that is not an ordinary function, such as an ``async`` one, and wrap it to check its result too."""
-    check_plain("the condition", condition)
-    return lambda cluster: plain_result("the condition", condition(cluster))
+    check_sync_function("the condition", condition)
+    return lambda cluster: check_sync_result("the condition", condition(cluster))
 
 
 __all__ = ["ApiError", "Cluster", "NotConverged"]

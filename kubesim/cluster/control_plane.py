@@ -62,7 +62,7 @@ class ControlPlane(Protocol):
     def link(self) -> Callable[[str], Link]:
         """A function that creates an API client (a ``Link``) for the named user."""
 
-    def via(self) -> str:
+    def request_route(self) -> str:
         """Return the network hops of the request being handled, for display, such as ``"apiserver → etcd"``."""
 
     def wait(self, is_answered: Callable[[], bool]) -> None:

@@ -50,7 +50,7 @@ class CopyMixin(Branching):
     supervisor: Supervisor  # manages the controllers and functions that the user has added
     warnings: list[Problem]
     _is_served: bool  # whether a server exposes the cluster to external clients
-    _other_copies = ", fork() returns a second cluster, and save() writes a file"  # ends the error from pickling a cluster
+    _copy_alternatives_hint = ", fork() returns a second cluster, and save() writes a file"  # ends the error from pickling a cluster
 
     @classmethod
     def _of(cls, config: ClusterConfig) -> Self:
@@ -161,7 +161,7 @@ class CopyMixin(Branching):
             "added controllers": self.supervisor.controllers,
             "faults": "faults" in vars(self),  # the fault injector is created on first use
             "demand": self.parts.usage.demands,
-            "webhook functions": self.parts.apiserver.outside.functions.paths() - {metrics_api.PATH},
+            "webhook functions": self.parts.apiserver.outbound_client.functions.paths() - {metrics_api.PATH},
         }
         snapshot.warn("a saved cluster has no code, so these do not go on", (name for name, exists in unsaved_code.items() if exists))
         snapshot.warn("these options are not saved, and have their defaults after loading", _unsaved_config_fields(self.config, snapshot))

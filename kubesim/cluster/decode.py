@@ -8,10 +8,10 @@ from kubesim.api.errors import ApiError
 from kubesim.api.plain import Interner
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.cluster.api_client import ApiClient
-from kubesim.cluster.bundled_crds import wrong_values
+from kubesim.cluster.bundled_crds import extra_validation_errors
 from kubesim.cluster.names import unknown_kind
 from kubesim.cluster.versions import Version, Versions
-from kubesim.cluster.workload_checks import annotation_mistakes
+from kubesim.cluster.workload_checks import ineffective_annotation_warnings
 from kubesim.types import Object
 from kubesim.workload.exported import ExportAdapter, without
 from kubesim.workload.fields import field_problems
@@ -25,7 +25,7 @@ class Decoded(NamedTuple):
 
     position: int
     item: Item
-    version: Version  # the kind in the manifest's API version (``given``) and in the stored one (``stored``)
+    version: Version  # the kind in the manifest's API version (``manifest_kind``) and in the stored one (``stored``)
     key: Key
     object: Object
 
@@ -68,7 +68,7 @@ class Decoder:
             raise ManifestError([unknown_kind(self._apiserver, item)])
         resource = version.stored.resource
         # The apiserver ignores the status of such an object. Leave it out of the check: it may come from another Kubernetes version.
-        has_status = "status" in item.object and "status" in version.given.subresources and resource != "nodes"
+        has_status = "status" in item.object and "status" in version.manifest_kind.subresources and resource != "nodes"
         status_field = {"status": item.object["status"]} if has_status else {}
         item_to_check = item.with_object(without(item.object, "", status_field)) if status_field else item
         obj = _validate_and_clean(item_to_check, version)
@@ -80,7 +80,7 @@ class Decoder:
             obj = version.convert(obj)
         if obj is not item.object:
             obj = self._intern(obj)
-        warnings += map(item.warning, annotation_mistakes(resource, obj))
+        warnings += map(item.warning, ineffective_annotation_warnings(resource, obj))
         namespace = (obj["metadata"].get("namespace") or "default") if version.stored.namespaced else ""
         return Decoded(position, item, version, (resource, namespace, obj["metadata"].get("name", "")), obj)
 
@@ -88,7 +88,9 @@ class Decoder:
 def _validate_and_clean(item: Item, version: Version) -> Object:
     """Return the object without nulls and with canonical quantities. Raises ManifestError."""
     resource, obj = version.stored.resource, item.object
-    problems = field_problems(item, version.given.schema) or [item.problem(*error) for error in wrong_values(resource, obj)]
+    problems = field_problems(item, version.manifest_kind.schema) or [
+        item.problem(*error) for error in extra_validation_errors(resource, obj)
+    ]
     if problems:
         raise ManifestError(problems)
-    return schema.clean(obj, version.given.schema)
+    return schema.clean(obj, version.manifest_kind.schema)

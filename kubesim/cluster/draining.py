@@ -56,7 +56,7 @@ class DrainableCluster(Protocol):
         """Let time pass."""
 
 
-def stays_with_node(pod: Object) -> bool:
+def is_daemon_or_mirror(pod: Object) -> bool:
     """Return whether a drain leaves a Pod in place, because it is a DaemonSet's Pod or a mirror Pod."""
     return (controller_of(pod) or {}).get("kind") == "DaemonSet" or is_mirror(pod)
 
@@ -68,7 +68,7 @@ def empty_nodes(cluster: DrainableCluster, names: Sequence[str], timeout_ns: int
     """
     pods: dict[str, list[Object]] = {name: [] for name in names}
     for pod in cluster.parts.apiserver.peek_all("pods"):
-        if pod["spec"].get("nodeName") in pods and not stays_with_node(pod):
+        if pod["spec"].get("nodeName") in pods and not is_daemon_or_mirror(pod):
             pods[pod["spec"]["nodeName"]].append(pod)
     outcome = Drained()
     remaining = []

@@ -131,7 +131,7 @@ class FaultMixin:
             names = named_nodes(fault.parameters) if fault.kind.name in POWER_FAULTS else []
             return name in names and not any(node_states.is_off(kubelets[each]) for each in names if each in kubelets)
 
-        self.faults.repaired(is_repaired)
+        self.faults.end_matching(is_repaired)
 
     def partition(self, *nodes: str) -> int:
         """Disconnect nodes from the apiserver and the other nodes. Returns and raises as ``inject`` does."""

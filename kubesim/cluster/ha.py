@@ -77,7 +77,7 @@ class ElectionCandidate:
 
     def __init__(self, plane: "HAControlPlane", host_name: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
         self.name = name
-        self.master = host_name
+        self.host_name = host_name
         self.component: Any = None  # the Scheduler or ControllerManager while this process is the leader
         self.link: NetworkLink | None = None
         self.elector: LeaderElector | None = None
@@ -103,7 +103,7 @@ class ElectionCandidate:
         self.link = plane.new_link(self._address, self.name)
         if self._is_paused:  # it lost its Lease while it was paused
             self.link.pause()
-        identity = f"{self.master}_{plane.kernel.rng(f'{self._address.name}/{self._start_count}').uuid()}"
+        identity = f"{self.host_name}_{plane.kernel.rng(f'{self._address.name}/{self._start_count}').uuid()}"
         election = plane.config.election
         self.elector = LeaderElector(plane.kernel, self.link, self.name, identity, self._on_elected, self._on_lease_lost, election)
         self.elector.start()
@@ -155,7 +155,7 @@ class HAControlPlane:
         self.audit = audit
         self.observers: list[Any] = []  # called on each reconcile; shared by successive controller managers
         # The Python functions that serve webhooks and aggregated APIs, shared by all apiservers.
-        self.outside = FunctionWebhooks(self.kernel)
+        self.outbound_client = FunctionWebhooks(self.kernel)
         self.hops: Hops = ()  # the network hops of the request being handled
         self.address = VirtualAddress(self.kernel, BALANCERS[0][0])
         self.hosts = Hosts(self.network, self.link_profile)
@@ -179,12 +179,14 @@ class HAControlPlane:
         for host in etcd_hosts if config.etcd_members else ():
             self.hosts.add(host, [etcd_process(self.etcd_cluster, host)])
         self.balancers = [self._add_balancer(host, priority) for host, priority in BALANCERS]
-        self.apiserver = HAClient(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outside)
-        self.apiserver.read_leases = self.idle.with_skipped_renewals  # Leases look renewed although their timers are suspended
+        self.apiserver = HAClient(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outbound_client)
+        self.apiserver.with_skipped_lease_renewals = (
+            self.idle.with_skipped_renewals
+        )  # Leases look renewed although their timers are suspended
         self.wait = self.apiserver.wait
         self.kubelets = make_kubelets(config, self.kernel, self.link("kubelet"))
         self.usage = KubeletUsage(self.kubelets)
-        self.outside.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver, self.usage))
+        self.outbound_client.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver, self.usage))
         for process in self.apiservers.values():
             process.start()
         for balancer in self.balancers:
@@ -203,7 +205,7 @@ class HAControlPlane:
         endpoints = [f"{name}/etcd"] if stacked else self.etcd_cluster.hosts
         client = self.etcd_cluster.client(f"{address}/etcd-client", endpoints)
         process = ApiProcess(self.kernel, self.network, address, client, self._make_server, self._record_hops)
-        process.read_leases = self.idle.with_skipped_renewals
+        process.with_skipped_lease_renewals = self.idle.with_skipped_renewals
         self.apiservers[name] = process
         factories: list[tuple[str, Callable[[NetworkLink], Any]]] = [
             ("kube-controller-manager", self._make_controllers),
@@ -236,7 +238,7 @@ class HAControlPlane:
     def _make_server(self, replica: Replica, name: str) -> ApiServer:
         config = self.config
         server = ApiServer(self.kernel, replica, name=name, kinds=config.kinds, bootstrap=False, debug=config.debug, audit=self.audit)
-        server.outside = self.outside
+        server.outbound_client = self.outbound_client
         return server
 
     def _make_scheduler(self, link: NetworkLink) -> Scheduler:
@@ -375,7 +377,7 @@ class HAControlPlane:
             return False
         return process.revision >= store.revision or all(each.key.startswith(LEASE_KEYS) for each in store.changes(process.revision))
 
-    def via(self) -> str:
+    def request_route(self) -> str:
         """Return the network hops of the request being handled, as ``Cluster.follow`` displays them."""
         leader = self.etcd_cluster.leader
         hops = [hop.removesuffix("/kube-apiserver") for hop in self.hops[1:]]

@@ -105,14 +105,14 @@ def _repair(cluster: Any, name: str, method: str, *arguments: str | None) -> Non
         return bool(parameters["host"] == name and (repairs_all_processes or arguments == (parameters.get("process"),)))
 
     getattr(cluster.parts.hosts.states, method)(name, *arguments)
-    cluster.faults.repaired(is_undone)
+    cluster.faults.end_matching(is_undone)
 
 
 @recorded
 def _partition(cluster: Any, groups: list[list[str]]) -> None:
     for name in chain(*groups):
-        cluster.parts.hosts.known(name)  # fail before the earlier partition is ended
-    cluster.faults.repaired(lambda fault: fault.kind.name == "partition-hosts")
+        cluster.parts.hosts.require_host(name)  # fail before the earlier partition is ended
+    cluster.faults.end_matching(lambda fault: fault.kind.name == "partition-hosts")
     if groups:
         cluster._begin("partition-hosts", groups=groups)
 
@@ -120,4 +120,4 @@ def _partition(cluster: Any, groups: list[list[str]]) -> None:
 @recorded
 def _heal(cluster: Any) -> None:
     cluster.parts.hosts.states.heal()
-    cluster.faults.repaired(lambda fault: fault.kind.name in HOST_FAULT_KINDS)
+    cluster.faults.end_matching(lambda fault: fault.kind.name in HOST_FAULT_KINDS)

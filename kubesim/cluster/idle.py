@@ -156,7 +156,7 @@ class IdlePlane:
         for client in self._api_clients():
             if not client.is_idle or not self._is_connection_intact(client):
                 return False
-            if client not in election_clients and (client.pings_soon or client.watches(LEASES, NAMESPACE)):
+            if client not in election_clients and (client.has_short_ping_delay or client.watches(LEASES, NAMESPACE)):
                 return False
         return True
 

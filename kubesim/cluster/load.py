@@ -27,7 +27,7 @@ class DemandMixin:
         kernel, kubelets, apiserver = self.parts.kernel, self.parts.kubelets, self.parts.apiserver
         replicas = Replicas(kernel.now_ns, apiserver.peek_all, [name for name in kubelets.nodes if not kubelets.is_reachable(name)])
         apiserver.audit.append(replicas)  # call it after each API write
-        kubelets.on_reachability.append(lambda node: replicas.set_reachable(node, kubelets.is_reachable(node), kernel.now_ns))
+        kubelets.reachability_listeners.append(lambda node: replicas.set_reachable(node, kubelets.is_reachable(node), kernel.now_ns))
         return replicas
 
     def set_demand(

@@ -13,7 +13,7 @@ from typing import Any, Self
 
 from kubesim.api.errors import not_found
 from kubesim.api.meta import name_of, with_labels, with_metadata
-from kubesim.api.node_labels import release_patch
+from kubesim.api.node_labels import finalizer_removal_patch
 from kubesim.api.plain import copy
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import patch
@@ -76,7 +76,7 @@ class OperationsMixin:
         if name in self.parts.kubelets.nodes:
             self.parts.kubelets.remove(name, delete_object=False)
         # Remove the autoscaler's termination finalizer, which would otherwise keep the Node from being deleted.
-        if body := release_patch(self.parts.apiserver.peek("nodes", "", name) or {"metadata": {}}):
+        if body := finalizer_removal_patch(self.parts.apiserver.peek("nodes", "", name) or {"metadata": {}}):
             self.parts.apiserver.call(patch("nodes", "", name, body))
         self._call("delete", "nodes", "", name)
 

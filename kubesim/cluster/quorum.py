@@ -74,15 +74,15 @@ class ClusterEnvironment(Environment):
         if _writes_registry(request):
             raise ValueError("keys under /registry/ belong to the apiserver; change them through the cluster, or use other keys")
 
-    def exported(self, response: Any) -> Any:
+    def to_user_form(self, response: Any) -> Any:
         """Return a response as a client gets it: the apiserver's Python objects in it are encoded as JSON."""
         if isinstance(response, KeyValue):
             return _encoded(response)
         if isinstance(response, RangeResult | RangeResponse):
-            return RangeResponse(self.exported(response.kvs), response.count, response.more, response.revision)
+            return RangeResponse(self.to_user_form(response.kvs), response.count, response.more, response.revision)
         if isinstance(response, TxnResponse):
-            return response._replace(responses=self.exported(response.responses))
-        return [self.exported(each) for each in response] if type(response) is list else response
+            return response._replace(responses=self.to_user_form(response.responses))
+        return [self.to_user_form(each) for each in response] if type(response) is list else response
 
 
 def _encoded(record: KeyValue) -> KeyValue:

@@ -31,8 +31,8 @@ class KubeletUsage(Usage):
         super().__init__()
         self.demands: dict[tuple[Key, str], Demand] = {}  # by workload and metric
         self._kubelets = kubelets
-        kubelets.on_usage.append(self.changed)
-        kubelets.on_reachability.append(self._on_reachability)
+        kubelets.behaviour_listeners.append(self.changed)
+        kubelets.reachability_listeners.append(self._on_reachability)
 
     def connect(self, manager: ControllerManager) -> None:
         """Make this the source of a controller manager's HPA controller."""
@@ -102,11 +102,11 @@ class KubeletUsage(Usage):
                 by_container[container["name"]] = _with_share(base_sample, demand, container, worker)
         return by_container
 
-    def changes_later(self, pod: Object, now_ns: int) -> bool:
+    def base_usage_will_change(self, pod: Object, now_ns: int) -> bool:
         """Return whether one of a Pod's usage curves changes after ``now_ns``."""
         worker = self._pod_worker(pod)
         if worker is None:
-            return super().changes_later(pod, now_ns)
+            return super().base_usage_will_change(pod, now_ns)
         containers = self._measurable_containers(worker)
         curves = ((each, curve) for each in containers for curve in worker.behaviour.of(each.parsed.name).usage.values())
         return any(curve.changes_after(now_ns - container.started_ns) for container, curve in curves)
@@ -133,7 +133,7 @@ def _with_share(sample: Sample, demand: Demand, container: Object, worker: PodWo
     The kubelet's memory curve already includes an earlier share, which is subtracted here.
     """
     if demand.metric == MEMORY:
-        earlier_share = 0 if worker is None else 1000 * worker.added_bytes(container["name"])
+        earlier_share = 0 if worker is None else 1000 * worker.traffic_memory_bytes(container["name"])
         return Sample(sample.base - earlier_share, demand.share)
     limit = limit_of(container, demand.metric)
     return Sample(sample.base, demand.share, quantity.milli_value(limit) if limit else UNLIMITED)

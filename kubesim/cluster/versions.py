@@ -27,13 +27,13 @@ class Version(NamedTuple):
     Attributes:
 
 
-        convert: Converts an object from ``given`` to ``stored``; None if they are the same.
+        convert: Converts an object from ``manifest_kind`` to ``stored``; None if they are the same.
         is_pending: Whether its CustomResourceDefinition is in the manifest and has not been applied yet.
         skips_webhook: Whether ``convert`` only replaces the apiVersion, because the user has supplied no implementation (a Python
             function or a real program) of the conversion webhook that it needs.
     """
 
-    given: Kind  # the kind in the version that the manifest uses
+    manifest_kind: Kind  # the kind in the version that the manifest uses
     stored: Kind  # the kind in the version that the apiserver stores
     convert: Callable[[Object], Object] | None = None
     is_pending: bool = False
@@ -83,13 +83,13 @@ class Versions:
         stored = kind_of(definition)
         if stored.version == version_name:
             return Version(stored, stored, None, is_pending)
-        client = conversion.client_of(definition)
+        client = conversion.webhook_client_config(definition)
         skips_webhook = client is not None and not self._has_handler(webhook_request(client, {}, conversion.TIMEOUT_SECONDS))
         return Version(kind_of(definition, version), stored, partial(self._convert, definition, stored), is_pending, skips_webhook)
 
     def _has_handler(self, request: OutboundRequest) -> bool:
         """Whether the user has implemented this webhook, as a registered Python function or as a real program on this machine."""
-        functions = self._apiserver.outside.functions
+        functions = self._apiserver.outbound_client.functions
         return functions.knows(request) or functions.simulated.has_program(request)
 
     def _convert(self, definition: Object, stored: Kind, obj: Object) -> Object:
@@ -99,10 +99,10 @@ class Versions:
         apiVersion is replaced. Fields that the stored version lacks are dropped.
         """
         converted = {**obj, "apiVersion": stored.api_version}
-        if (client := conversion.client_of(definition)) is not None:
+        if (client := conversion.webhook_client_config(definition)) is not None:
             review = conversion.review_of(definition, [obj], stored.api_version, "apply")
             request = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
-            outbound = self._apiserver.outside
+            outbound = self._apiserver.outbound_client
             reply = outbound.ask(request) if self._has_handler(request) else None
             if reply is not None:
                 try:

@@ -21,7 +21,7 @@ TEMPLATES = {
 }
 
 
-def annotation_mistakes(resource: str, obj: Object) -> Iterator[str]:
+def ineffective_annotation_warnings(resource: str, obj: Object) -> Iterator[str]:
     """Yield a message for each behaviour annotation of a valid workload that will have no effect."""
     if resource not in TEMPLATES:
         return

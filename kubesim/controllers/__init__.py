@@ -17,7 +17,7 @@ def _factories(for_clients: bool, for_cloud: bool) -> list[Any]:
     module_names = sorted(module.name for module in pkgutil.iter_modules(__path__))
     modules = [importlib.import_module(f"{__name__}.{name}") for name in module_names]
     factories = [module.CONTROLLER for module in modules if hasattr(module, "CONTROLLER")]
-    return [each for each in factories if (for_clients or not each.is_for_clients) and (for_cloud or not each.is_for_cloud)]
+    return [each for each in factories if (for_clients or not each.runs_only_when_served) and (for_cloud or not each.is_for_cloud)]
 
 
 def all_controllers(for_clients: bool = False, for_cloud: bool = False) -> list[Controller]:

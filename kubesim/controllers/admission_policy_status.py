@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from kubesim.api import conditions, schema
 from kubesim.api.cel.errors import CompileError
-from kubesim.api.cel.types import Declared
+from kubesim.api.cel.types import DeclType
 from kubesim.api.crd.declared import TEXT, declared
 from kubesim.api.crd.published import METADATA, structural
 from kubesim.api.kinds.parts.policy_expressions import Environment
@@ -42,7 +42,7 @@ class AdmissionPolicyStatusController(ControllerBase):
     """Reconciles ValidatingAdmissionPolicies by name."""
 
     name = "validatingadmissionpolicy-status-controller"
-    is_for_clients = True
+    runs_only_when_served = True
     resource = POLICIES
     watches: Mapping[str, Mapper] = {POLICIES: enqueue_own_key, DEFINITIONS: enqueue_nothing}
 
@@ -80,7 +80,7 @@ def warnings(spec: Object, view: View, now_ns: int) -> Iterator[Object]:
                 yield {"fieldRef": f"spec.validations[{index}].{name}", "warning": "\n".join(errors)}
 
 
-def _environment(spec: Object, types: Mapping[str, Declared]) -> Environment:
+def _environment(spec: Object, types: Mapping[str, DeclType]) -> Environment:
     """Build the CEL environment for the given types, with the policy's variables declared."""
     environment = Environment(spec.get("paramKind") is not None, has_variables=True, types=types)
     for variable in spec.get("variables") or ():
@@ -157,7 +157,7 @@ def _param_type(kind: Object) -> GroupVersionKind:
     return GroupVersionKind(group, version, kind["kind"])
 
 
-def _cel_type(type_: GroupVersionKind, view: View, now_ns: int) -> Declared | None:
+def _cel_type(type_: GroupVersionKind, view: View, now_ns: int) -> DeclType | None:
     """Return the CEL type of a kind, or None without a schema. As upstream, the type name ends with the clock's nanoseconds."""
     name = schema.name_of(*type_)
     openapi_schema = structural(name) if name is not None else _custom_resource_schema(type_, view)

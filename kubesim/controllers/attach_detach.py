@@ -4,9 +4,9 @@ A volume that no non-terminal Pod on the node uses is detached once it has left 
 the node is not Ready. A ReadWriteOnce volume is attached to one node at a time. Attached volumes are reported in the node's
 ``status.volumesAttached``.
 
-The ``*_to_*`` functions map a watch event to work queue keys. Their decorators let the informer skip needless calls. ``looks_at`` skips
-updates that change none of the given fields. ``only_for`` skips objects whose spec lacks the given field. ``only_while_any`` skips all
-events while the given resource has no objects.
+The ``*_to_*`` functions map a watch event to work queue keys. Their decorators let the informer skip needless calls. ``reads_fields`` skips
+updates that change none of the given fields. ``requires_spec_field`` skips objects whose spec lacks the given field. ``only_while_any``
+skips all events while the given resource has no objects.
 
 Upstream: pkg/controller/volume/attachdetach (attach_detach_controller.go, reconciler, statusupdater).
 """
@@ -17,9 +17,9 @@ from kubesim.api.conditions import is_true
 from kubesim.api.csi import ATTACHMENTS, CsiVolume, attachment_name, csi_volume, unique_name
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import Request, create, delete, patch
-from kubesim.client.informer import IndexFunction, looks_at, only_for, only_while_any
+from kubesim.client.informer import IndexFunction, only_while_any, reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
-from kubesim.controllers.owned_pods import ENDED
+from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.controllers.volume import CLAIMS, VOLUMES, claims_of_pod
 from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
@@ -39,11 +39,11 @@ def needs_volumes(pod: Object) -> bool:
     spec = pod["spec"]
     if not (spec.get("volumes") and spec.get("nodeName")):
         return False
-    return (pod.get("status") or {}).get("phase") not in ENDED
+    return (pod.get("status") or {}).get("phase") not in TERMINAL_PHASES
 
 
-@only_for("volumes")
-@looks_at("spec.volumes", "spec.nodeName", "status.phase")
+@requires_spec_field("volumes")
+@reads_fields("spec.volumes", "spec.nodeName", "status.phase")
 def node_needing_volumes(pod: Object) -> tuple[str, ...]:
     """Index function: the node of a Pod that uses PVCs or inline CSI volumes."""
     if not needs_volumes(pod) or not (claims_of_pod(pod) or any(csi_volume(volume) for volume in pod["spec"]["volumes"])):
@@ -51,14 +51,14 @@ def node_needing_volumes(pod: Object) -> tuple[str, ...]:
     return (pod["spec"]["nodeName"],)
 
 
-@looks_at("spec")
+@reads_fields("spec")
 def node_of_attachment(attachment: Object) -> tuple[str, ...]:
     """Index function: the node of an attachment."""
     return (attachment["spec"]["nodeName"],)
 
 
-@only_for("volumes")
-@looks_at("spec.nodeName", "status.phase")
+@requires_spec_field("volumes")
+@reads_fields("spec.nodeName", "status.phase")
 def pod_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Pod when it starts to need its volumes, and its node's attachments when it stops."""
     pod = new if new is not None else old or {}
@@ -80,7 +80,7 @@ def claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterabl
     return [f"{POD_PREFIX}{key}" for key in view.indexed("pods", "claim", key_of(new))]
 
 
-@looks_at("status")
+@reads_fields("status")
 def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the attachment's node, and also the attachment (on add or status change) or the Pods that use its volume (on delete)."""
     attachment = new if new is not None else old
@@ -99,7 +99,7 @@ def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> It
 
 
 @only_while_any(ATTACHMENTS)
-@looks_at("status.volumesInUse", "spec.taints")
+@reads_fields("status.volumesInUse", "spec.taints")
 def node_to_attachments(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a node's attachments when its volumes in use or its taints change, or it is deleted."""
     node = new if new is not None else old
@@ -108,7 +108,7 @@ def node_to_attachments(view: View, old: Object | None, new: Object | None) -> I
     return [f"{ATTACHMENT_PREFIX}{name}" for name in view.indexed(ATTACHMENTS, "node", node["metadata"]["name"])]
 
 
-@looks_at("spec")
+@reads_fields("spec")
 def volume_of_attachment(attachment: Object) -> tuple[str, ...]:
     """Index function: the persistent volume of an attachment."""
     name = attachment["spec"]["source"].get("persistentVolumeName")

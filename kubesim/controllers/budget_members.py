@@ -8,7 +8,7 @@ from kubesim._core.support.pod_counts import state_of
 from kubesim.api.meta import labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import from_object
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.controllers.view import BUDGET_MEMBERS, Caches
@@ -51,15 +51,15 @@ class Members:
 class BudgetMembers:
     """The Pods of every PDB, in ``members`` by PDB key.
 
-    ``touched`` lists the PDBs that the latest Pod event affected. If there are any, ``on_pod`` sets the bit BUDGET_MEMBERS on the event,
-    which makes the informer call the disruption controller's event handler next.
+    ``affected_keys`` lists the PDBs that the latest Pod event affected. If there are any, ``on_pod`` sets the bit BUDGET_MEMBERS on the
+    event, which makes the informer call the disruption controller's event handler next.
     """
 
-    __slots__ = ("_budgets_of", "_caches", "_pods", "_selectors", "members", "touched")
+    __slots__ = ("_budgets_of", "_caches", "_pods", "_selectors", "affected_keys", "members")
 
     def __init__(self, caches: Caches) -> None:
         self.members: dict[str, Members] = {}
-        self.touched: tuple[str, ...] = ()
+        self.affected_keys: tuple[str, ...] = ()
         self._caches = caches
         self._selectors: SelectorIndex[str] = SelectorIndex()  # by budget key
         self._budgets_of: dict[str, tuple[str, ...]] = {}  # by Pod key
@@ -89,19 +89,19 @@ class BudgetMembers:
         if new is None:
             del self.members[key]
 
-    @looks_at("metadata.labels", "metadata.ownerReferences", "metadata.deletionTimestamp", "status.phase", "status.conditions")
+    @reads_fields("metadata.labels", "metadata.ownerReferences", "metadata.deletionTimestamp", "status.phase", "status.conditions")
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Pod event. O(1) unless its labels changed."""
         old_budgets = self.budgets_of(key)
         if old is not None and new is not None and labels_of(old) is labels_of(new):
             self._set_memberships(key, new, old_budgets)
             # The PDBs are affected only if the Pod has changed between waiting, ready, terminating and finished.
-            self.touched = old_budgets if old_budgets and state_of(old) != state_of(new) else ()
+            self.affected_keys = old_budgets if old_budgets and state_of(old) != state_of(new) else ()
         else:
             budgets = () if new is None else self._selectors.selecting(key.partition("/")[0], labels_of(new))
             self._set_memberships(key, new or {}, budgets)
-            self.touched = self.budgets_of(key) or old_budgets
-        if self.touched:
+            self.affected_keys = self.budgets_of(key) or old_budgets
+        if self.affected_keys:
             self._pods.changed |= BUDGET_MEMBERS
 
     def _set_memberships(self, key: str, pod: Object, budgets: tuple[str, ...]) -> None:

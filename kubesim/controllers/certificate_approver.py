@@ -7,7 +7,7 @@ Upstream: pkg/controller/certificates/approver/sarapprove.go.
 """
 
 from kubesim.apiserver.requests import update
-from kubesim.controllers.certificate_requests import KUBELET_CLIENT, REQUESTS, CertificateController, has_condition, kubelet_problem
+from kubesim.controllers.certificate_requests import KUBELET_CLIENT, REQUESTS, CertificateController, has_condition, kubelet_csr_error
 from kubesim.controllers.contract import DONE, Result, View
 from kubesim.kernel.time import format_time
 
@@ -30,7 +30,7 @@ class CertificateApprover(CertificateController):
             subject = self.authority.read(spec["request"])
         except ValueError:
             return DONE
-        if kubelet_problem(subject, spec.get("usages") or (), "client auth"):
+        if kubelet_csr_error(subject, spec.get("usages") or (), "client auth"):
             return DONE
         candidates = [("nodeclient", "kubelet client certificate")]
         if spec.get("username") == subject.common_name:

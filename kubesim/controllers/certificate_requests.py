@@ -1,6 +1,7 @@
 """Shared code of the CertificateSigningRequest (CSR) approver, signer and cleaner.
 
-X.509 parsing and signing are delegated to an ``Authority``, injected with ``set_authority``. Without one, no CSR is approved or signed.
+X.509 parsing and signing are delegated to a ``CertificateAuthority``, injected with ``set_authority``. Without one, no CSR is approved or
+signed.
 
 Upstream: pkg/apis/certificates/helpers.go, pkg/controller/certificates/certificate_controller_utils.go.
 """
@@ -28,7 +29,7 @@ class CsrSubject(NamedTuple):
     uris: Sequence[str] = ()
 
 
-class Authority(Protocol):
+class CertificateAuthority(Protocol):
     """A certificate authority that parses and signs CSRs and makes authorization checks."""
 
     def read(self, request: str) -> CsrSubject:
@@ -47,13 +48,13 @@ class Authority(Protocol):
 class CertificateController(ControllerBase):
     """Reconciles CertificateSigningRequests by name."""
 
-    is_for_clients = True  # only external clients use certificates, so these controllers run only when the API is served
+    runs_only_when_served = True  # only external clients use certificates, so these controllers run only when the API is served
     resource = REQUESTS
     watches: Mapping[str, Mapper] = {REQUESTS: enqueue_own_key}
-    authority: Authority | None = None
+    authority: CertificateAuthority | None = None
 
 
-def set_authority(controllers: Iterable[Any], authority: Authority) -> None:
+def set_authority(controllers: Iterable[Any], authority: CertificateAuthority) -> None:
     """Set the certificate authority on the CSR controllers among ``controllers``."""
     for controller in controllers:
         if isinstance(controller, CertificateController):
@@ -66,7 +67,7 @@ def has_condition(request: Object, type_: str) -> bool:
     return any(each["type"] == type_ and each.get("status", "True") != "False" for each in conditions)
 
 
-def kubelet_problem(subject: CsrSubject, usages: Collection[str], purpose: str) -> str:
+def kubelet_csr_error(subject: CsrSubject, usages: Collection[str], purpose: str) -> str:
     """Validate a kubelet CSR for ``client auth`` or ``server auth``. Return the error, or "" if it is valid."""
     is_client = purpose == "client auth"
     if list(subject.organizations) != ["system:nodes"]:

@@ -17,7 +17,7 @@ from kubesim.controllers.certificate_requests import (
     CertificateController,
     CsrSubject,
     has_condition,
-    kubelet_problem,
+    kubelet_csr_error,
 )
 from kubesim.controllers.contract import DONE, Result, View
 from kubesim.kernel.time import DAY, MINUTE, SECOND, format_time
@@ -61,9 +61,9 @@ class CertificateSigner(CertificateController):
 def _validation_error(signer: str, subject: CsrSubject, usages: Collection[str]) -> str:
     """Return why the signer rejects a CSR, or "". The legacy signer accepts everything."""
     if signer == KUBELET_SERVING:
-        return kubelet_problem(subject, usages, "server auth")
+        return kubelet_csr_error(subject, usages, "server auth")
     if signer == KUBELET_CLIENT:
-        return kubelet_problem(subject, usages, "client auth")
+        return kubelet_csr_error(subject, usages, "client auth")
     if signer == CLIENT:
         for usage in usages:
             if usage not in ("digital signature", "key encipherment", "client auth"):

@@ -13,7 +13,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
 from kubesim.api.selectors import Selector
 from kubesim.apiserver.requests import Request
-from kubesim.client.informer import IndexFunction, looks_at
+from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.types import Object
 
 Derived = TypeVar("Derived")
@@ -119,7 +119,7 @@ class Controller(Protocol):
 class ControllerBase:
     """Defaults for a controller: no indexes, derived views or rate-limited writes."""
 
-    is_for_clients = False  # if true, only external API clients read what it writes, so it runs only when the API is served
+    runs_only_when_served = False  # if true, only external API clients read what it writes, so it runs only when the API is served
     is_for_cloud = False  # runs only with a cloud provider, as in cloud-controller-manager
     component = ""  # the source of its Events, where upstream's differs from the controller name
 
@@ -137,7 +137,7 @@ class ControllerBase:
         return None
 
 
-@looks_at()  # declares that the mapper reads no fields, so that updates do not call it
+@reads_fields()  # declares that the mapper reads no fields, so that updates do not call it
 def enqueue_nothing(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """A mapper that enqueues nothing, for a resource that the controller only reads from the cache."""
     return ()

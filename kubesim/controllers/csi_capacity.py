@@ -4,8 +4,9 @@ The scheduler reads these objects. A topology segment is one value of the driver
 capacity objects, for example in a cluster dump, the controller publishes none and instead shrinks those as volumes are provisioned. A
 supplied object records its full size in the ``TOTAL`` annotation.
 
-The functions named ``x_to_y`` map a watch event to the work queue keys to reconcile, which are driver names. ``@looks_at`` skips updates
-that change none of the listed fields. ``view`` reads the informer caches, and ``view.derived(X)`` returns the shared index ``X`` over them.
+The functions named ``x_to_y`` map a watch event to the work queue keys to reconcile, which are driver names. ``@reads_fields`` skips
+updates that change none of the listed fields. ``view`` reads the informer caches, and ``view.derived(X)`` returns the shared index ``X``
+over them.
 
 Upstream: kubernetes-csi/external-provisioner, pkg/capacity (capacity.go), which polls its driver.
 """
@@ -16,7 +17,7 @@ from hashlib import blake2b
 from kubesim.api import quantity
 from kubesim.api.storage_driver import CAPACITIES, DRIVERS, TOTAL, storage_driver
 from kubesim.apiserver.requests import create, delete, update
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.volume import CLASSES, PROVISIONED_BY, VOLUMES, annotations_of
 from kubesim.controllers.volume.drivers import ProvisionedStorage, TopologySegments
@@ -34,7 +35,7 @@ def driver_to_key(view: View, old: Object | None, new: Object | None) -> Iterabl
     return (tracked[0]["metadata"]["name"],) if tracked else ()
 
 
-@looks_at("spec.capacity")
+@reads_fields("spec.capacity")
 def volume_to_driver(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the driver of a PersistentVolume that was created, deleted or resized."""
     volume = new if new is not None else old
@@ -49,7 +50,7 @@ def class_to_driver(view: View, old: Object | None, new: Object | None) -> Itera
     return driver_to_key(view, None, view.get(DRIVERS, storage_class["provisioner"])) if storage_class is not None else ()
 
 
-@looks_at("metadata.labels")
+@reads_fields("metadata.labels")
 def node_to_drivers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the capacity-tracking drivers that have a topology key."""
     tracked = [each for each in view.list(DRIVERS) if (each.get("spec") or {}).get("storageCapacity")]

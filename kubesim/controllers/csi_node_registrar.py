@@ -11,7 +11,7 @@ from typing import Any
 
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import create, update
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
 from kubesim.types import Object
 
@@ -28,7 +28,7 @@ def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Itera
     return [node["metadata"]["name"] for node in view.list("nodes")]
 
 
-@looks_at()  # called when a node is added or deleted, but not for updates
+@reads_fields()  # called when a node is added or deleted, but not for updates
 def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a new node if any driver needs registration."""
     return (new["metadata"]["name"],) if old is None and new is not None and _drivers_to_register(view) else ()

@@ -5,8 +5,8 @@ It serves every provisioner that a StorageClass names, except kubernetes.io/no-p
 CSIDriver configures the simulated driver (api/storage_driver.py). A failure is retried when the driver, the data source or the free
 capacity changes. Capacity is tracked per topology segment, which is one value of the driver's topology label, such as a zone.
 
-The functions named ``x_to_y`` map a watch event to the work queue keys to reconcile. ``@looks_at`` skips updates that change none of the
-listed fields. ``view`` reads the informer caches, and ``view.derived(X)`` returns the shared index ``X`` over them.
+The functions named ``x_to_y`` map a watch event to the work queue keys to reconcile. ``@reads_fields`` skips updates that change none of
+the listed fields. ``view`` reads the informer caches, and ``view.derived(X)`` returns the shared index ``X`` over them.
 
 Upstream: kubernetes-csi/external-provisioner (controller.go, topology.go), sig-storage-lib-external-provisioner.
 """
@@ -17,9 +17,18 @@ from zlib import crc32
 from kubesim.api import quantity
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
-from kubesim.api.storage_driver import CAPACITIES, CSI_NODES, DRIVERS, TOPOLOGY_KEY, TOTAL, StorageDriver, finest_key, storage_driver
+from kubesim.api.storage_driver import (
+    CAPACITIES,
+    CSI_NODES,
+    DRIVERS,
+    TOPOLOGY_KEY,
+    TOTAL,
+    StorageDriver,
+    most_specific_topology_key,
+    storage_driver,
+)
 from kubesim.apiserver.requests import create, delete, update
-from kubesim.client.informer import IndexFunction, looks_at
+from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.volume import (
     CLAIMS,
@@ -49,14 +58,14 @@ class CannotProvision(Exception):
         self.is_full = code == "ResourceExhausted"
 
 
-@looks_at("metadata.annotations", "spec.volumeName")
+@reads_fields("metadata.annotations", "spec.volumeName")
 def provisioner_of(claim: Object) -> tuple[str, ...]:
     """Index function: the provisioner that a claim waits for."""
     name = annotations_of(claim).get(STORAGE_PROVISIONER)
     return (name,) if name and not claim["spec"].get("volumeName") else ()
 
 
-@looks_at("metadata.annotations", "spec.volumeName")
+@reads_fields("metadata.annotations", "spec.volumeName")
 def source_of(claim: Object) -> tuple[str, ...]:
     """Index function: the data source (PVC or VolumeSnapshot) of a PVC that awaits provisioning."""
     kind, name = _data_source(claim)
@@ -195,7 +204,7 @@ def _driver_settings(claim: Object, storage_class: Object, view: View) -> Storag
         csi_node = view.get(CSI_NODES, annotations_of(claim).get(SELECTED_NODE, "")) or {"spec": {}}
         keys = [key for each in csi_node["spec"].get("drivers") or () if each["name"] == name for key in each.get("topologyKeys") or ()]
         # Of several topology keys, use the most fine-grained one.
-        key = finest_key(keys, view.derived(TopologySegments).counts()) if keys else ""
+        key = most_specific_topology_key(keys, view.derived(TopologySegments).counts()) if keys else ""
     return driver._replace(topology_key=key)
 
 

@@ -13,11 +13,11 @@ from kubesim.api.csi import csi_volume
 from kubesim.api.meta import key_of
 from kubesim.api.storage_driver import DRIVERS, StorageDriver, storage_driver
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.persistentvolume_expander import capacity_bytes_of
 from kubesim.controllers.volume import CLAIMS, VOLUMES, is_bound_to, size_of
-from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedStorage, segment_of
+from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedStorage, topology_segment_of
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -26,7 +26,7 @@ RESIZE_PENDING_MESSAGE = "Waiting for user to (re-)start a pod to finish file sy
 NODE_RESIZE_STATUSES = ("NodeResizePending", "NodeResizeInProgress")
 
 
-@looks_at("spec.resources", "status.allocatedResourceStatuses")
+@reads_fields("spec.resources", "status.allocatedResourceStatuses")
 def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
     if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= capacity_bytes_of(new):
@@ -92,7 +92,7 @@ def _resize_error(claim: Object, volume: Object, driver: StorageDriver, name: st
     """Return the gRPC error with which the driver ``name`` rejects the expansion, or "" if it succeeds."""
     if "resize" in driver.errors:
         return f"rpc error: code = Internal desc = {driver.errors['resize']}"
-    free = view.derived(ProvisionedStorage).free_bytes(name, driver, segment_of(volume))
+    free = view.derived(ProvisionedStorage).free_bytes(name, driver, topology_segment_of(volume))
     if free is not None and free < size_of(claim) - size_of(volume):
         return f"rpc error: code = ResourceExhausted desc = not enough free storage for {claim['spec']['resources']['requests']['storage']}"
     return ""

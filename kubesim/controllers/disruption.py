@@ -37,11 +37,11 @@ SCALABLE_RESOURCES = {
 @triggered_by(BUDGET_MEMBERS)  # called only for the Pod events that the index has flagged
 def pod_to_budget(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Pod's PDB. If several match, enqueue the first, and the Pod too so that it gets a warning Event."""
-    touched = view.derived(BudgetMembers).touched  # the keys of the PDBs that this event affects
-    if len(touched) < 2:
-        return touched
+    affected_keys = view.derived(BudgetMembers).affected_keys  # the keys of the PDBs that this event affects
+    if len(affected_keys) < 2:
+        return affected_keys
     pod = new if new is not None else old
-    return (touched[0], f"{MULTI_PDB_POD}{key_of(pod)}") if pod is not None else touched[:1]
+    return (affected_keys[0], f"{MULTI_PDB_POD}{key_of(pod)}") if pod is not None else affected_keys[:1]
 
 
 class DisruptionController(ControllerBase):

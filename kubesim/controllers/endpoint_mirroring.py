@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.meta import controller_reference, key_of
 from kubesim.apiserver.requests import Request, create, delete, update
-from kubesim.client.informer import IndexFunction, looks_at
+from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.endpoint_slice import TRIGGER_TIME
 from kubesim.controllers.endpoints import Port, port_hash
@@ -23,7 +23,7 @@ ADDRESSES_MAX = 1000
 SliceGroup = tuple[str, tuple[Port, ...]]  # (address type, ports): endpoints that agree in both go into the same slice
 
 
-@looks_at("metadata.labels")
+@reads_fields("metadata.labels")
 def mirrored_endpoints_key(slice_: Object) -> tuple[str, ...]:
     """Index function: the key of the Endpoints that a slice managed by this controller mirrors."""
     labels = slice_["metadata"].get("labels") or {}

@@ -10,7 +10,7 @@ A delete and a create are merged into one update. A Service without endpoints ke
 from the published ones, and the slices that contain them, are examined.
 
 The input is a ``FamilyEndpoints``. By Pod key, it has the ``desired`` endpoint and the ``actual`` (slice key, published endpoint), and
-``out_of_sync`` lists the Pods for which they differ. ``groups`` has each set of ports that some desired endpoint uses.
+``out_of_sync`` lists the Pods for which they differ. ``count_by_ports`` has each set of ports that some desired endpoint uses.
 
 Upstream: endpointslice/reconciler.go (reconcileByPortMapping, finalize), endpointslice/utils.go (getSliceToFill, newEndpointSlice).
 """
@@ -95,7 +95,7 @@ def _remaining_endpoints(family: FamilyEndpoints, slice_key: str) -> list[Object
 
 def _is_obsolete(family: FamilyEndpoints, slice_: Object, content: list[Object] | None) -> bool:
     """Whether a slice is emptied by this plan, or has ports that no endpoint has any more."""
-    return content == [] or slice_ports_key(slice_) not in family.groups
+    return content == [] or slice_ports_key(slice_) not in family.count_by_ports
 
 
 def _distribute_endpoints(

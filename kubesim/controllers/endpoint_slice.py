@@ -38,7 +38,7 @@ RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY, HEADLESS_LABEL))
 def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
     # The index handles each event first. The decorator skips this function for events that affect no Service.
-    return view.derived(ServiceEndpoints).touched
+    return view.derived(ServiceEndpoints).affected_keys
 
 
 class EndpointSliceController(ControllerBase):
@@ -64,7 +64,7 @@ class EndpointSliceController(ControllerBase):
         requests: list[Request] = []
         for family in state.families.values():
             requests += _family_requests(service, family, trigger_time)
-        for slice_key in state.unsupported:  # slices whose address type is not one of the Service's IP families
+        for slice_key in state.unsupported_slice_keys:  # slices whose address type is not one of the Service's IP families
             requests.append(delete(SLICES, service["metadata"]["namespace"], slice_key.partition("/")[2]))
         if service["metadata"].get("deletionTimestamp"):
             requests = [request for request in requests if request.verb != "create"]

@@ -37,7 +37,7 @@ READY, NOT_READY = 0, 1  # the indexes in that pair; the bool ``is_not_ready`` i
 @triggered_by(SERVICE_ENDPOINTS)  # called only for the events that the ``ServiceEndpoints`` index has flagged
 def enqueue_affected_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
-    return view.derived(ServiceEndpoints).touched
+    return view.derived(ServiceEndpoints).affected_keys
 
 
 def enqueue_if_deleted(view: View, old: Object | None, new: Object | None) -> Iterable[str]:

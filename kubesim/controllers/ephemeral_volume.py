@@ -7,14 +7,14 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.api.meta import controller_reference, is_controlled_by, key_of
 from kubesim.apiserver.requests import Request, create
-from kubesim.client.informer import IndexFunction, looks_at, only_for
+from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
 
 
-@only_for("volumes")  # called only for Pods that have spec.volumes
-@looks_at()  # no field is listed, so it is called for adds and deletes but not for updates
+@requires_spec_field("volumes")  # called only for Pods that have spec.volumes
+@reads_fields()  # no field is listed, so it is called for adds and deletes but not for updates
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a new Pod that has an ephemeral volume."""
     if new is None or old is not None or not any("ephemeral" in volume for volume in new["spec"].get("volumes") or ()):

@@ -223,7 +223,7 @@ class Execution:
         worker, now_ns = self.worker, self.worker.kernel.now_ns
         wait_ns = worker.rate_limiter.reserve(self.uncharged_updates, now_ns) if self.uncharged_updates else self.token_wait_ns
         if wait_ns and worker.controller.defers_status:
-            worker.keys_with_token.add(self.key)
+            worker.keys_with_reserved_token.add(self.key)
             if not self.has_reserved_token and not self.token_wait_ns:
                 wait_ns = worker.rate_limiter.reserve(1, now_ns)
         if wait_ns > DELAY_ROUNDING_NS:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.apiserver.requests import Request, delete, get, patch
 from kubesim.client.informer import triggered_by
 from kubesim.client.owners import release_request
@@ -35,7 +35,7 @@ ABSENT_CACHE_SIZE = 500
 @triggered_by(OWNER_GRAPH)
 def enqueue_graph_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Return the work queue keys that ``OwnerGraph``, the index of owners and dependents, found this event to affect."""
-    return view.derived(OwnerGraph).touched
+    return view.derived(OwnerGraph).affected_keys
 
 
 class GarbageCollector(ControllerBase):
@@ -114,7 +114,7 @@ class GarbageCollector(ControllerBase):
         return RequestBatch([request], on_found, on_not_found, expected=("NotFound",))
 
     def _mark_absent(self, uid: str) -> None:
-        make_room(self._absent_owner_uids, ABSENT_CACHE_SIZE)  # evicts the oldest entries of a full cache
+        evict_if_full(self._absent_owner_uids, ABSENT_CACHE_SIZE)  # evicts the oldest entries of a full cache
         self._absent_owner_uids[uid] = None
 
 

@@ -16,7 +16,7 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.requests import Request, list_, update
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import Discovery, ServedKind
-from kubesim.controllers.owned_pods import ENDED
+from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
 
@@ -151,7 +151,7 @@ class _DeletionPass:
 
 def _grace_seconds(pods: Sequence[Object]) -> int:
     """Return the longest termination grace period among the Pods that are not terminal."""
-    running = (pod for pod in pods if (pod.get("status") or {}).get("phase") not in ENDED)
+    running = (pod for pod in pods if (pod.get("status") or {}).get("phase") not in TERMINAL_PHASES)
     return max((pod["spec"].get("terminationGracePeriodSeconds") or 0 for pod in running), default=0)
 
 

@@ -10,20 +10,20 @@ from itertools import cycle, islice
 
 from kubesim.api.names import network_of
 from kubesim.apiserver.requests import patch
-from kubesim.client.informer import IndexFunction, looks_at
+from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
 from kubesim.types import Object
 
 CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # disjoint from the CIDRs of simulated kubelets
 
 
-@looks_at("spec.podCIDR")  # the informer skips updates that leave this field unchanged
+@reads_fields("spec.podCIDR")  # the informer skips updates that leave this field unchanged
 def enqueue_without_cidr(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a node that has no Pod CIDR or was deleted."""
     return enqueue_own_key(view, old, new) if new is None or not (new.get("spec") or {}).get("podCIDR") else ()
 
 
-@looks_at("spec.podCIDR")
+@reads_fields("spec.podCIDR")
 def cidr_of(node: Object) -> tuple[str, ...]:
     """Index function: the Pod CIDR of a node."""
     cidr = (node.get("spec") or {}).get("podCIDR")

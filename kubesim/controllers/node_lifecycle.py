@@ -15,9 +15,9 @@ from typing import Any, NamedTuple
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.node_labels import OLD_LABELS
+from kubesim.api.node_labels import BETA_LABELS
 from kubesim.apiserver.requests import Request, patch, update
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.client.link import LAZY_RENEWAL_ANNOTATION
 from kubesim.controllers.contract import (
     DONE,
@@ -132,7 +132,7 @@ class NodeLifecycleController(ControllerBase):
         self._halted: dict[str, None] = {}  # nodes in zones where evictions have stopped; any node event enqueues them again
         self.watches: Mapping[str, Mapper] = {"nodes": self._node_to_keys, LEASES: lease_to_node}
 
-    @looks_at("metadata.labels", "spec", "status.conditions")
+    @reads_fields("metadata.labels", "spec", "status.conditions")
     def _node_to_keys(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         halted, self._halted = self._halted, {}
         return (*enqueue_own_key(view, old, new), *halted)
@@ -220,7 +220,7 @@ class NodeLifecycleController(ControllerBase):
 def beta_label_updates(node: Object) -> dict[str, str]:
     """Return the beta OS and architecture labels that are missing or differ from the stable ones."""
     labels = node["metadata"].get("labels") or {}
-    return {old: labels[new] for new, old in OLD_LABELS.items() if new in labels and labels.get(old) != labels[new]}
+    return {old: labels[new] for new, old in BETA_LABELS.items() if new in labels and labels.get(old) != labels[new]}
 
 
 def _is_managed_taint(taint: Object) -> bool:

@@ -16,13 +16,13 @@ from typing import Any
 
 from kubesim._core.support.pod_counts import READY, TERMINATING, WAITING, PodCounts, state_of
 from kubesim.api.meta import controller_of
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.view import OWNED_PODS, Caches
 from kubesim.kernel.time import parse_time
 from kubesim.types import Object
 
 ACTIVE = (WAITING, READY)
-ENDED = ("Succeeded", "Failed")
+TERMINAL_PHASES = ("Succeeded", "Failed")
 COUNTS_ONLY_KINDS = ("ReplicaSet", "ReplicationController")  # their controllers need only counts, not each Pod change
 # OWNED_PODS has an event flag (one bit) for each kind of owner. Setting it in ``Informer.changed``, the bit mask of the event that is being
 # delivered, makes the informer call the Pod event handler of that kind's controller.
@@ -114,8 +114,8 @@ class PodGroup(PodCounts):
         states = {key: state_of(pods[key]) for key in self.states}
         assert states == self.states, (states, self.states)
         assert [self.count(state) for state in range(4)] == [sum(1 for s in states.values() if s == state) for state in range(4)]
-        assert sum(self.labels_all.values()) == len(states)
-        assert sum(self.labels_active.values()) == self.active
+        assert sum(self.count_by_labels.values()) == len(states)
+        assert sum(self.active_count_by_labels.values()) == self.active
         assert self.ready_times_ns in (None, sorted(ready_since_ns(pods[key]) for key, state in states.items() if state == READY))
 
 
@@ -127,7 +127,7 @@ class OwnedPods:
     relabelled orphan. The event also gets the flag of the owner's kind, or of every kind for an orphan, which selects the handlers that
     run.
 
-    ``@looks_at`` lists the fields that a handler reads. The informer skips the handler for updates that change none of them.
+    ``@reads_fields`` lists the fields that a handler reads. The informer skips the handler for updates that change none of them.
     """
 
     __slots__ = ("_detailed_group_of", "_group_of", "_membership_bits", "_pods", "changed", "groups", "orphan", "orphans")
@@ -157,7 +157,7 @@ class OwnedPods:
                 matching.extend(self._pods.objects[key] for key in pods)
         return matching
 
-    @looks_at(
+    @reads_fields(
         "metadata.labels",
         "metadata.ownerReferences",
         "metadata.deletionTimestamp",
@@ -175,7 +175,7 @@ class OwnedPods:
             self.changed, self.orphan = (group,), None
             self._pods.changed |= group.event_flag
 
-    @looks_at(
+    @reads_fields(
         "metadata.labels",
         "metadata.ownerReferences",
         "metadata.deletionTimestamp",

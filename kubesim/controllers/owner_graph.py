@@ -1,6 +1,6 @@
 """The garbage collector's dependency graph: dependents by owner uid, updated incrementally from all resources' events.
 
-It holds only objects with owner references. While it handles an informer event, the graph collects in ``touched`` the keys that the
+It holds only objects with owner references. While it handles an informer event, the graph collects in ``affected_keys`` the keys that the
 garbage collector must enqueue. If there are any, it sets the OWNER_GRAPH bit in ``informer.changed``, which makes the informer call the
 collector's handler for the same event. There are two forms of key:
 
@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from functools import cache
 
 from kubesim.api.kinds import KINDS
-from kubesim.client.informer import Informer, KeyedHandler, looks_at
+from kubesim.client.informer import Informer, KeyedHandler, reads_fields
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.view import OWNER_GRAPH, Caches
 from kubesim.types import Object
@@ -47,11 +47,11 @@ def is_waiting_for_dependents(obj: Object) -> bool:
 class OwnerGraph:
     """An index over the informer caches. ``dependents[owner uid]`` maps each dependent's (resource, key) to its blockOwnerDeletion."""
 
-    __slots__ = ("_caches", "_discovery", "_live_owners", "dependents", "touched")
+    __slots__ = ("_caches", "_discovery", "_live_owners", "affected_keys", "dependents")
 
     def __init__(self, caches: Caches) -> None:
         self.dependents: dict[str, dict[Location, bool]] = {}
-        self.touched: list[str] = []
+        self.affected_keys: list[str] = []
         # A cache for ``_is_live_owner``: owner uid -> the last (reference, namespace) that resolved to it, until the owner's deletion.
         self._live_owners: dict[str, tuple[Object, str]] = {}
         self._caches = caches
@@ -81,10 +81,10 @@ class OwnerGraph:
         return [dependent for dependent, blocks in self.dependents.get(uid, {}).items() if blocks]
 
     def _make_handler(self, resource: str, informer: Informer) -> KeyedHandler:
-        @looks_at("metadata.ownerReferences", "metadata.deletionTimestamp", "metadata.finalizers")
+        @reads_fields("metadata.ownerReferences", "metadata.deletionTimestamp", "metadata.finalizers")
         def on_change(key: str, old: Object | None, new: Object | None) -> None:
-            if self.touched:
-                self.touched = []
+            if self.affected_keys:
+                self.affected_keys = []
             if old is None or new is None or old["metadata"].get("ownerReferences") is not new["metadata"].get("ownerReferences"):
                 self._update_edges(resource, key, old, new)
             if new is None:
@@ -92,7 +92,7 @@ class OwnerGraph:
             elif "finalizers" in new["metadata"] and new["metadata"].get("deletionTimestamp"):
                 self._live_owners.pop(new["metadata"]["uid"], None)
                 self._on_deletion_started(resource, key, old, new)
-            if self.touched:
+            if self.affected_keys:
                 informer.changed |= OWNER_GRAPH
 
         return on_change
@@ -123,7 +123,7 @@ class OwnerGraph:
             if not needs_check and self._live_owners.get(uid) != (reference, namespace):
                 needs_check = not self._is_live_owner(reference, namespace)
         if new is not None and (needs_check or len(before) > len(after)):
-            self.touched.append(f"delete {resource} {key}")
+            self.affected_keys.append(f"delete {resource} {key}")
 
     def _is_live_owner(self, reference: Object, namespace: str) -> bool:
         """Whether the owner is in the cache and is not being deleted in the foreground ("solid" in upstream's classifyReferences)."""
@@ -149,21 +149,21 @@ class OwnerGraph:
         owner = self._caches.get(*location) if location is not None else None
         if location is not None and owner is not None and owner["metadata"]["uid"] == reference["uid"] and is_waiting_for_dependents(owner):
             owner_resource, owner_key = location
-            self.touched.append(f"delete {owner_resource} {owner_key}")
+            self.affected_keys.append(f"delete {owner_resource} {owner_key}")
 
     def _on_deleted(self, key: str, old: Object | None) -> None:
         """Enqueue the dependents of a deleted object."""
         if old is not None:
             self._live_owners.pop(old["metadata"]["uid"], None)
             for resource, dependent in self.dependents.get(old["metadata"]["uid"], ()):
-                self.touched.append(f"delete {resource} {dependent}")
+                self.affected_keys.append(f"delete {resource} {dependent}")
 
     def _on_deletion_started(self, resource: str, key: str, old: Object | None, new: Object) -> None:
         """Enqueue the work for an object whose foreground or orphan deletion has just begun."""
         before = old if old is not None and old["metadata"].get("deletionTimestamp") else None
         if has_finalizer(new, FOREGROUND) and (before is None or not has_finalizer(before, FOREGROUND)):
-            self.touched.append(f"delete {resource} {key}")
+            self.affected_keys.append(f"delete {resource} {key}")
             for dependent_resource, dependent in self.dependents.get(new["metadata"]["uid"], ()):
-                self.touched.append(f"delete {dependent_resource} {dependent}")
+                self.affected_keys.append(f"delete {dependent_resource} {dependent}")
         if has_finalizer(new, ORPHAN) and (before is None or not has_finalizer(before, ORPHAN)):
-            self.touched.append(f"orphan {resource} {key}")
+            self.affected_keys.append(f"orphan {resource} {key}")

@@ -8,7 +8,7 @@ Upstream: pkg/controller/podgc, pkg/controller/tainteviction, pkg/util/pod (Patc
 from typing import Any
 
 from kubesim.apiserver.requests import Request, delete, patch
-from kubesim.controllers.owned_pods import ENDED
+from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -22,12 +22,12 @@ def disruption_requests(pod: Object, reason: str, message: str, now_ns: int, *, 
     namespace, name = metadata["namespace"], metadata["name"]
     body: Object = {}
     existing = next((each for each in status.get("conditions") or () if each["type"] == "DisruptionTarget"), None)
-    if reason and status.get("phase") not in ENDED and (existing is None or existing["status"] != "True"):
+    if reason and status.get("phase") not in TERMINAL_PHASES and (existing is None or existing["status"] != "True"):
         condition = {"type": "DisruptionTarget", "status": "True", "reason": reason, "message": message}
         if metadata.get("generation"):
             condition["observedGeneration"] = metadata["generation"]
         body["conditions"] = [{**condition, "lastTransitionTime": format_time(now_ns)}]
-    if fail and status.get("phase") not in ENDED:
+    if fail and status.get("phase") not in TERMINAL_PHASES:
         body["phase"] = "Failed"
         if metadata.get("generation"):
             body["observedGeneration"] = metadata["generation"]

@@ -15,10 +15,10 @@ from typing import Any
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import delete, get
-from kubesim.client.informer import looks_at, triggered_by
+from kubesim.client.informer import reads_fields, triggered_by
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
-from kubesim.controllers.pods_by_node import ENDED_MAX, PodsByNode
+from kubesim.controllers.pods_by_node import TERMINAL_PODS_MAX, PodsByNode
 from kubesim.controllers.view import PODS_BY_NODE
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
@@ -36,7 +36,7 @@ def is_out_of_service(node: Object | None) -> bool:
     return any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"]["taints"]) and not is_true(node, "Ready")
 
 
-@looks_at("spec.taints")  # an update calls this only if the taints have changed
+@reads_fields("spec.taints")  # an update calls this only if the taints have changed
 def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Return the work queue key for a node that was added, deleted or marked out of service. ``PodGarbageCollector`` lists the keys."""
     if old is not None and new is not None:
@@ -65,7 +65,7 @@ def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[s
             keys.append(f"service {node_name}")
     elif is_terminating:
         keys.append(f"pod {metadata['namespace']}/{metadata['name']}")
-    if len(view.derived(PodsByNode).ended) > ENDED_MAX:
+    if len(view.derived(PodsByNode).terminal_pod_keys) > TERMINAL_PODS_MAX:
         keys.append(TERMINAL_PODS_KEY)
     return keys
 
@@ -131,8 +131,8 @@ def _deletion_order(pod: Object) -> tuple[bool, str, str]:
 
 def _collect_terminal(view: View) -> list[Action]:
     """Delete the terminal Pods above the threshold: evicted ones first, then the oldest."""
-    pods = [pod for key in view.derived(PodsByNode).ended if (pod := view.get("pods", key)) is not None]
-    chosen = sorted(pods, key=_deletion_order)[: max(len(pods) - ENDED_MAX, 0)]
+    pods = [pod for key in view.derived(PodsByNode).terminal_pod_keys if (pod := view.get("pods", key)) is not None]
+    chosen = sorted(pods, key=_deletion_order)[: max(len(pods) - TERMINAL_PODS_MAX, 0)]
     return [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"], gracePeriodSeconds=0) for pod in chosen]
 
 

@@ -7,28 +7,28 @@ Upstream: the "spec.nodeName" indexes of the node lifecycle, taint eviction and 
 
 from collections.abc import Iterable
 
-from kubesim.client.informer import looks_at
-from kubesim.controllers.owned_pods import ENDED
+from kubesim.client.informer import reads_fields
+from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.controllers.view import PODS_BY_NODE, Caches
 from kubesim.types import Object
 
-ENDED_MAX = 12_500  # terminal Pods beyond this number are garbage collected (--terminated-pod-gc-threshold)
+TERMINAL_PODS_MAX = 12_500  # terminal Pods beyond this number are garbage collected (--terminated-pod-gc-threshold)
 EMPTY: dict[str, None] = {}
 
 
 class PodsByNode:
-    """Pod keys by node, in the order first seen, and the keys of the terminal Pods in ``ended``. O(1) per event.
+    """Pod keys by node, in the order first seen, and the keys of the terminal Pods in ``terminal_pod_keys``. O(1) per event.
 
     The index also filters Pod events for taint eviction and Pod garbage collection, whose handlers run only for events that have the flag
     PODS_BY_NODE. It sets that flag if the Pod's node is missing or tainted, if the Pod is terminating while unscheduled, or if too many
     Pods are terminal.
     """
 
-    __slots__ = ("_by_node", "_nodes", "_pods", "ended")
+    __slots__ = ("_by_node", "_nodes", "_pods", "terminal_pod_keys")
 
     def __init__(self, caches: Caches) -> None:
         self._by_node: dict[str, dict[str, None]] = {}
-        self.ended: dict[str, None] = {}
+        self.terminal_pod_keys: dict[str, None] = {}
         self._pods = caches.informer("pods")
         self._nodes = caches.informer("nodes").objects
         self._pods.add_keyed_handler(self.on_pod)
@@ -38,7 +38,7 @@ class PodsByNode:
         return self._by_node.get(node, EMPTY)
 
     # The informer calls this for an update only if one of these fields changed, or if the phase entered or left the listed values.
-    @looks_at("spec", "status.phase=Succeeded|Failed", "metadata.deletionTimestamp")
+    @reads_fields("spec", "status.phase=Succeeded|Failed", "metadata.deletionTimestamp")
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Update the indexes for a Pod event."""
         old_node = old["spec"].get("nodeName") if old is not None else None
@@ -46,16 +46,16 @@ class PodsByNode:
         if old_node != new_node:
             self._move(key, old_node, new_node)
         if new is None:
-            self.ended.pop(key, None)
-        elif (new.get("status") or EMPTY).get("phase") in ENDED:
-            self.ended[key] = None
+            self.terminal_pod_keys.pop(key, None)
+        elif (new.get("status") or EMPTY).get("phase") in TERMINAL_PHASES:
+            self.terminal_pod_keys[key] = None
         node_name = new_node or old_node
         if node_name:
             node = self._nodes.get(node_name)
             needs_attention = node is None or "taints" in node["spec"]
         else:
             needs_attention = new is not None and "deletionTimestamp" in new["metadata"]
-        if needs_attention or len(self.ended) > ENDED_MAX:
+        if needs_attention or len(self.terminal_pod_keys) > TERMINAL_PODS_MAX:
             self._pods.changed |= PODS_BY_NODE  # ``changed`` has the flags of the event that is being delivered
 
     def _move(self, key: str, old_node: str | None, new_node: str | None) -> None:

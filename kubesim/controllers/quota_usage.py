@@ -1,7 +1,7 @@
 """Computes the usage of each ResourceQuota incrementally, for the ResourceQuota controller.
 
 The first query of a quota scans its namespace. Later queries examine only the objects that changed since, and the terminating Pods whose
-grace period has expired. An informer handler with ``@looks_at`` is skipped for updates to other fields.
+grace period has expired. An informer handler with ``@reads_fields`` is skipped for updates to other fields.
 
 Upstream: apiserver/pkg/quota/v1/generic (CalculateUsageStats), which rescans all objects each time.
 """
@@ -13,7 +13,7 @@ from heapq import heappop, heappush
 from kubesim.api import quantity
 from kubesim.api.meta import key_of
 from kubesim.apiserver.quota import RESOURCE, Usage, counted_until_ns, covers, usage_of
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.view import Caches
 from kubesim.types import Object
 
@@ -93,7 +93,7 @@ class QuotaUsage:
     def _watch(self, resource: str) -> None:
         by_namespace = self._usages[resource] = {}
 
-        @looks_at("spec", "metadata.annotations", "metadata.deletionTimestamp", "status.phase=Succeeded|Failed")
+        @reads_fields("spec", "metadata.annotations", "metadata.deletionTimestamp", "status.phase=Succeeded|Failed")
         def on_change(key: str, old: Object | None, new: Object | None) -> None:
             for resource_usage in by_namespace.get(key.partition("/")[0], {}).values():
                 resource_usage.dirty_keys[key] = None
@@ -101,7 +101,7 @@ class QuotaUsage:
         # ``while_any`` skips the handler while ``by_namespace`` is empty.
         self._caches.informer(resource).add_keyed_handler(on_change, while_any=by_namespace)
 
-    @looks_at("spec")
+    @reads_fields("spec")
     def _on_quota(self, key: str, old: Object | None, new: Object | None) -> None:
         """Drop the recorded usage of a quota that was deleted or whose spec changed."""
         if old is None or (new is not None and old["spec"] == new["spec"]):

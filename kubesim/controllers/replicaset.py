@@ -15,11 +15,11 @@ from typing import Any
 
 from kubesim._core.support.pod_counts import state_of
 from kubesim.api.errors import ApiError
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import controller_reference, key_of
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, get, update
-from kubesim.client.informer import IndexFunction, looks_at, triggered_by
+from kubesim.client.informer import IndexFunction, reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
 from kubesim.controllers.deletion_order import pods_to_delete
@@ -34,7 +34,7 @@ REQUEST_CACHE_SIZE = 4096
 SelectorOf = Callable[[Object], Selector]
 
 
-@looks_at("metadata.ownerReferences")
+@reads_fields("metadata.ownerReferences")
 def by_controller(obj: Object) -> tuple[str, ...]:
     """Index function: the uid of the controlling owner."""
     uid = controller_uid_of(obj)
@@ -73,7 +73,7 @@ class ReplicaSetController(ControllerBase):
     name = "replicaset-controller"
     resource = RESOURCE
     selector_of: SelectorOf = staticmethod(selector_of)
-    has_terminating = True
+    reports_terminating_replicas = True
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicaSet", RESOURCE, selector_of)}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"controller": by_controller}}
     derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
@@ -97,7 +97,7 @@ class ReplicaSetController(ControllerBase):
             return Result(ownership_changes)
         surplus = (group.active if group else 0) - replica_set["spec"].get("replicas", 1)
         status, wait_ns = status_counts(replica_set, group, now_ns)
-        if self.has_terminating:
+        if self.reports_terminating_replicas:
             status["terminatingReplicas"] = group.terminating if group else 0
         if surplus == 0 or terminating:
             return Result(_status_update(self.resource, replica_set, status, None, surplus, now_ns), wait_ns)
@@ -123,7 +123,7 @@ class ReplicaSetController(ControllerBase):
         cached = self._create_requests.get(uid)
         if cached is None or cached[0] is not template:
             pod = pod_of_template(replica_set, template)
-            make_room(self._create_requests, REQUEST_CACHE_SIZE)
+            evict_if_full(self._create_requests, REQUEST_CACHE_SIZE)
             cached = self._create_requests[uid] = (template, create("pods", replica_set["metadata"]["namespace"], pod))
         return cached[1]
 
@@ -145,8 +145,8 @@ def _adopt_and_release(
     """Return the actions that adopt matching orphans and release the Pods that no longer match the selector."""
     orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches)
     actions = _adoptions(resource, replica_set, orphans) if orphans else []
-    # ``labels_all`` has the distinct label sets of the group's Pods. The Pods are scanned only if one of the sets does not match.
-    if group is not None and not all(map(selector.matches, map(dict, group.labels_all))):
+    # ``count_by_labels`` has the distinct label sets of the group's Pods. The Pods are scanned only if one of the sets does not match.
+    if group is not None and not all(map(selector.matches, map(dict, group.count_by_labels))):
         for key, state in group.states.items():
             pod = view.get("pods", key)
             if pod is not None and state in ACTIVE and not selector.matches(pod["metadata"].get("labels") or {}):
@@ -207,7 +207,7 @@ def status_counts(replica_set: Object, group: PodGroup | None, now_ns: int) -> t
     if group is not None:
         template_labels = frozenset(((spec["template"].get("metadata") or {}).get("labels") or {}).items())
         labeled = 0
-        for labels, count in group.labels_active.items():
+        for labels, count in group.active_count_by_labels.items():
             if template_labels <= labels:
                 labeled += count
         available, wait_ns = group.available(spec.get("minReadySeconds", 0), now_ns)

@@ -28,7 +28,7 @@ class ReplicationControllerController(ReplicaSetController):
     resource = RESOURCE
     activated_by = (resource,)  # the event handlers are added only once a ReplicationController exists
     selector_of: SelectorOf = staticmethod(selector_of)
-    has_terminating = False  # the status has no ``terminatingReplicas``
+    reports_terminating_replicas = False  # the status has no ``terminatingReplicas``
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicationController", RESOURCE, selector_of)}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REPLICA_SETS: {"controller": by_controller}}
     rate_limited_resources = frozenset((RESOURCE,))

@@ -12,19 +12,19 @@ from functools import partial
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, is_controlled_by, key_of
 from kubesim.apiserver.requests import Request, create, update
-from kubesim.client.informer import IndexFunction, looks_at, only_for
+from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.types import Object
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
 POD_CLAIM_NAME_ANNOTATION = "resource.kubernetes.io/pod-claim-name"  # names a claim's entry in the Pod's ``spec.resourceClaims``
-ENDED = ("Succeeded", "Failed")
+TERMINAL_PHASES = ("Succeeded", "Failed")
 
 
-# The decorators in this file let the informer skip calls. With ``only_for``, it skips objects whose spec lacks the field. With
-# ``looks_at``, it skips updates that change none of the listed fields, and so all updates if none are listed.
-@only_for("resourceClaims")
-@looks_at()
+# The decorators in this file let the informer skip calls. With ``requires_spec_field``, it skips objects whose spec lacks the field. With
+# ``reads_fields``, it skips updates that change none of the listed fields, and so all updates if none are listed.
+@requires_spec_field("resourceClaims")
+@reads_fields()
 def templates_of_pod(pod: Object) -> tuple[str, ...]:
     """Index function: the templates that a Pod takes claims from."""
     namespace = pod["metadata"]["namespace"]
@@ -32,7 +32,7 @@ def templates_of_pod(pod: Object) -> tuple[str, ...]:
     return tuple(f"{namespace}/{each['resourceClaimTemplateName']}" for each in claims if each.get("resourceClaimTemplateName"))
 
 
-@looks_at("metadata.ownerReferences")
+@reads_fields("metadata.ownerReferences")
 def pod_of_claim(claim: Object) -> tuple[str, ...]:
     """Index function: the Pod that a claim was made for."""
     for owner in claim["metadata"].get("ownerReferences") or ():
@@ -41,8 +41,8 @@ def pod_of_claim(claim: Object) -> tuple[str, ...]:
     return ()
 
 
-@only_for("resourceClaims")
-@looks_at()
+@requires_spec_field("resourceClaims")
+@reads_fields()
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Pod that refers to ResourceClaimTemplates."""
     return (key_of(new),) if new is not None and new["spec"].get("resourceClaims") and templates_of_pod(new) else ()
@@ -53,7 +53,7 @@ def template_to_pods(view: View, old: Object | None, new: Object | None) -> Iter
     return tuple(view.indexed("pods", "template", key_of(new))) if new is not None else ()
 
 
-@looks_at()
+@reads_fields()
 def claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the owning Pod when a claim is created or deleted."""
     obj = new if new is not None else old
@@ -72,7 +72,7 @@ class ResourceClaimController(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the Pod's missing claims, and record existing ones in ``status.resourceClaimStatuses``."""
         pod = view.get("pods", key)
-        if pod is None or pod["metadata"].get("deletionTimestamp") or (pod.get("status") or {}).get("phase") in ENDED:
+        if pod is None or pod["metadata"].get("deletionTimestamp") or (pod.get("status") or {}).get("phase") in TERMINAL_PHASES:
             return DONE
         status = pod.get("status") or {}
         recorded = {each["name"]: each for each in status.get("resourceClaimStatuses") or ()}

@@ -10,16 +10,16 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import delete, update
-from kubesim.client.informer import IndexFunction, looks_at, only_for
+from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_own_key
-from kubesim.controllers.resource_claim import CLAIMS, ENDED, pod_of_claim
+from kubesim.controllers.resource_claim import CLAIMS, TERMINAL_PHASES, pod_of_claim
 from kubesim.types import Object
 
 FINALIZER = "resource.kubernetes.io/delete-protection"
 
 
-# ``looks_at`` and ``only_for`` declare which fields a function reads and needs, so that the informer can skip other events.
-@looks_at("status")
+# ``reads_fields`` and ``requires_spec_field`` declare which fields a function reads and needs, so that the informer can skip other events.
+@reads_fields("status")
 def reserved_for(claim: Object) -> tuple[str, ...]:
     """Index function: the Pods that have reserved a claim."""
     namespace = claim["metadata"]["namespace"]
@@ -27,8 +27,8 @@ def reserved_for(claim: Object) -> tuple[str, ...]:
     return tuple(f"{namespace}/{each['name']}" for each in reservations if each["resource"] == "pods" and not each.get("apiGroup"))
 
 
-@only_for("resourceClaims")
-@looks_at("status.phase", "metadata.deletionTimestamp")
+@requires_spec_field("resourceClaims")
+@reads_fields("status.phase", "metadata.deletionTimestamp")
 def ended_pod_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the claims of a Pod that is done or has been deleted."""
     pod = new if new is not None else old
@@ -41,7 +41,7 @@ def ended_pod_to_claims(view: View, old: Object | None, new: Object | None) -> I
 def is_pod_done(pod: Object) -> bool:
     """Whether a Pod no longer needs its claims: it is terminal, or it is terminating and was never scheduled."""
     will_never_run = bool(pod["metadata"].get("deletionTimestamp")) and not pod["spec"].get("nodeName")
-    return (pod.get("status") or {}).get("phase") in ENDED or will_never_run
+    return (pod.get("status") or {}).get("phase") in TERMINAL_PHASES or will_never_run
 
 
 class ResourceClaimReservations(ControllerBase):

@@ -19,12 +19,12 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.quota import DEVICE_CLAIMS, DEVICES_SUFFIX, PLAIN_COUNTS, RESOURCE, count_name
+from kubesim.apiserver.quota import COUNTED_WITHOUT_PREFIX, DEVICE_CLAIMS, DEVICES_SUFFIX, RESOURCE, count_name
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import looks_at, only_while_any
+from kubesim.client.informer import only_while_any, reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import Discovery
-from kubesim.controllers.owned_pods import ENDED
+from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.controllers.quota_usage import QuotaUsage
 from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
@@ -46,7 +46,7 @@ def mapper_of(resource: str) -> Mapper:
     """Return the event handler for a resource that quotas count. It enqueues the namespace's quotas when their usage may have changed."""
 
     @only_while_any(RESOURCE)  # skip this handler while there are no ResourceQuotas
-    @looks_at("status.phase" if resource == "pods" else "spec")  # skip updates that leave this field unchanged
+    @reads_fields("status.phase" if resource == "pods" else "spec")  # skip updates that leave this field unchanged
     def to_quotas(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         if old is None or "namespace" not in old["metadata"]:  # admission has already charged for a new object
             return ()
@@ -62,7 +62,7 @@ def mapper_of(resource: str) -> Mapper:
 def _changes_usage(resource: str, old: Object, new: Object) -> bool:
     if resource == "pods":
         old_phase, new_phase = [(pod.get("status") or {}).get("phase") for pod in (old, new)]
-        return new_phase in ENDED and old_phase not in ENDED
+        return new_phase in TERMINAL_PHASES and old_phase not in TERMINAL_PHASES
     return resource in (CLAIMS, SERVICES) and old.get("spec") is not new.get("spec") and old.get("spec") != new.get("spec")
 
 
@@ -128,7 +128,10 @@ def _may_count(name: str, resource: str) -> bool:
     if resource == "pods":
         # Any name that is not an object count, a Service limit or a storage class limit may be a compute resource.
         return (
-            not name.startswith("count/") and name not in PLAIN_COUNTS and not name.startswith("services.") and "storageclass" not in name
+            not name.startswith("count/")
+            and name not in COUNTED_WITHOUT_PREFIX
+            and not name.startswith("services.")
+            and "storageclass" not in name
         )
     if resource == SERVICES:
         return name.startswith("services.")

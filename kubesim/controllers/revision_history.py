@@ -14,7 +14,7 @@ import orjson
 from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.api import equality
 from kubesim.api.meta import controller_reference
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.template_hash import safe_encode
 from kubesim.types import Object
@@ -22,10 +22,10 @@ from kubesim.types import Object
 DATA_SCHEMA = "io.k8s.api.apps.v1.DaemonSet"  # the data is a patch of spec.template, which a StatefulSet has too
 RESOURCE = "controllerrevisions.apps"
 HASH_LABEL = "controller.kubernetes.io/hash"
-POD_LABEL = "controller-revision-hash"  # the label that identifies a Pod's revision
+REVISION_HASH_LABEL = "controller-revision-hash"  # the label that identifies a Pod's revision
 
 
-@looks_at("metadata.ownerReferences")  # the informer skips updates that leave this field unchanged
+@reads_fields("metadata.ownerReferences")  # the informer skips updates that leave this field unchanged
 def orphans_by_namespace(obj: Object) -> tuple[str, ...]:
     """Index function: the namespace of an object that has no controller."""
     return () if controller_uid_of(obj) else (obj["metadata"]["namespace"],)

@@ -96,7 +96,7 @@ class ControllerManager:
             if mapper is not None:
                 worker.watch({resource: mapper}, worker.queue.add)
 
-    def note_watched(self, resources: Iterable[str]) -> None:
+    def register_watched(self, resources: Iterable[str]) -> None:
         """Register watched resources, so that keys can wait for their caches."""
         new = dict.fromkeys(filterfalse(self._watched_resources.__contains__, resources))
         self._watched_resources |= new

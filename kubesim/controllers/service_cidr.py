@@ -35,7 +35,7 @@ def address_to_keys(view: View, old: Object | None, new: Object | None) -> Itera
 class ServiceCidrController(ControllerBase):
     """Reconciles ServiceCIDRs by name."""
 
-    is_for_clients = True  # only clients of the HTTP API read what it writes
+    runs_only_when_served = True  # only clients of the HTTP API read what it writes
     name = "service-cidr-controller"
     resource = SERVICE_CIDRS
     watches: Mapping[str, Mapper] = {SERVICE_CIDRS: service_cidr_to_keys, ADDRESSES: address_to_keys}

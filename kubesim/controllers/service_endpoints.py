@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels
-from kubesim.client.informer import looks_at
-from kubesim.controllers.owned_pods import ENDED, is_ready
+from kubesim.client.informer import reads_fields
+from kubesim.controllers.owned_pods import TERMINAL_PHASES, is_ready
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.controllers.view import SERVICE_ENDPOINTS, Caches
 from kubesim.types import Object
@@ -52,7 +52,7 @@ class EndpointFields(NamedTuple):
 def endpoint_fields_of(pod: Object) -> EndpointFields | None:
     """Extract a Pod's endpoint-relevant fields. Return None if it is terminal or has no IP."""
     status = pod.get("status") or {}
-    if status.get("phase") in ENDED:
+    if status.get("phase") in TERMINAL_PHASES:
         return None
     addresses = tuple(entry["ip"] for entry in status.get("podIPs") or ())
     if not addresses and status.get("podIP"):
@@ -109,12 +109,12 @@ def slice_ports_key(slice_: Object) -> PortsKey:
 class FamilyEndpoints:
     """The endpoints of a Service in one IP family, by Pod key: the ``desired`` ones, and the ``actual`` ones that its slices contain."""
 
-    __slots__ = ("actual", "changes", "desired", "groups", "irregular_slices", "out_of_sync", "slices", "type")
+    __slots__ = ("actual", "changes", "count_by_ports", "desired", "irregular_slices", "out_of_sync", "slices", "type")
 
     def __init__(self, type_: str) -> None:
         self.type = type_  # IPv4 or IPv6
         self.desired: dict[str, Endpoint] = {}
-        self.groups: dict[PortsKey, int] = {}  # how many desired endpoints have these ports
+        self.count_by_ports: dict[PortsKey, int] = {}  # how many desired endpoints have these ports
         self.actual: dict[str, tuple[str, Endpoint]] = {}  # Pod key -> (slice key, the endpoint in that slice)
         self.out_of_sync: dict[str, None] = {}  # keys of Pods whose two endpoints differ, in the order in which they diverged
         self.changes: dict[str, None] | None = None  # the Pod keys for the next ``take_changes``; None until its first call
@@ -125,14 +125,14 @@ class FamilyEndpoints:
         """Set a Pod's desired endpoint, or remove it with None."""
         old = self.desired.pop(key, None)
         if old is not None:
-            left = self.groups[old.ports] - 1
+            left = self.count_by_ports[old.ports] - 1
             if left:
-                self.groups[old.ports] = left
+                self.count_by_ports[old.ports] = left
             else:
-                del self.groups[old.ports]
+                del self.count_by_ports[old.ports]
         if endpoint is not None:
             self.desired[key] = endpoint
-            self.groups[endpoint.ports] = self.groups.get(endpoint.ports, 0) + 1
+            self.count_by_ports[endpoint.ports] = self.count_by_ports.get(endpoint.ports, 0) + 1
         if self.changes is not None:
             self.changes[key] = None
         self.compare(key)
@@ -203,13 +203,13 @@ def pod_key_of(endpoint: Object) -> str:
 class ServiceState:
     """A Service that has a selector, with its endpoints per IP family."""
 
-    __slots__ = ("families", "selector", "service", "unsupported")
+    __slots__ = ("families", "selector", "service", "unsupported_slice_keys")
 
     def __init__(self, service: Object) -> None:
         self.service = service
         self.selector: Selector = from_labels(service["spec"]["selector"])
         self.families = {type_: FamilyEndpoints(type_) for type_ in service["spec"].get("ipFamilies") or ["IPv4"]}
-        self.unsupported: dict[str, None] = {}  # keys of its slices whose address type is none of its IP families
+        self.unsupported_slice_keys: dict[str, None] = {}  # keys of its slices whose address type is none of its IP families
 
     def update_slice(self, key: str, slice_: Object, exists: bool) -> None:
         """Add or update a slice of this Service, or remove it if ``exists`` is false."""
@@ -217,23 +217,23 @@ class ServiceState:
         if family is not None:
             family.update_slice(key, slice_ if exists else None)
         elif exists:
-            self.unsupported[key] = None
+            self.unsupported_slice_keys[key] = None
         else:
-            self.unsupported.pop(key, None)
+            self.unsupported_slice_keys.pop(key, None)
 
 
 class ServiceEndpoints:
     """The endpoint state of every Service that has a selector, in ``by_key``.
 
-    While an informer delivers an event, ``touched`` has the keys of the Services that the event affects. If there are any, the
+    While an informer delivers an event, ``affected_keys`` has the keys of the Services that the event affects. If there are any, the
     SERVICE_ENDPOINTS bit is set in the informer's ``changed`` mask. The controllers' own handlers run only for events with that bit.
     """
 
-    __slots__ = ("_caches", "_pods_without_node", "_selected_pods", "_selectors", "by_key", "touched")
+    __slots__ = ("_caches", "_pods_without_node", "_selected_pods", "_selectors", "affected_keys", "by_key")
 
     def __init__(self, caches: Caches) -> None:
         self.by_key: dict[str, ServiceState] = {}
-        self.touched: dict[str, None] = {}
+        self.affected_keys: dict[str, None] = {}
         self._caches = caches
         self._selected_pods: dict[str, SelectedPod] = {}  # by key, the Pods that some Service selects
         self._selectors: SelectorIndex[str] = SelectorIndex()  # by Service key
@@ -243,15 +243,15 @@ class ServiceEndpoints:
             caches.informer(resource).add_keyed_handler(handler, while_any=self.by_key if resource == "pods" else None)
 
     def _flag_event(self, resource: str) -> None:
-        """Flag the current event if it affected a Service, so that the event handlers that read ``touched`` run."""
-        if self.touched:
+        """Flag the current event if it affected a Service, so that the event handlers that read ``affected_keys`` run."""
+        if self.affected_keys:
             self._caches.informer(resource).changed |= SERVICE_ENDPOINTS
 
     # -- Services --
 
     def on_service(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Service event. A spec change recomputes the endpoints of all its Pods."""
-        self.touched = {key: None}
+        self.affected_keys = {key: None}
         self._flag_event("services")
         old_state = self.by_key.get(key)
         if old_state is not None and old is not None and new is not None and old_state.service["spec"] == new["spec"]:
@@ -274,13 +274,13 @@ class ServiceEndpoints:
 
     # -- Pods --
 
-    @looks_at(  # the informer skips updates that change none of these fields
+    @reads_fields(  # the informer skips updates that change none of these fields
         "metadata.labels", "metadata.deletionTimestamp", "spec",
         "status.phase", "status.podIP", "status.podIPs", "status.conditions",
     )  # fmt: skip
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Pod event. O(its Services) if a relevant field changed."""
-        self.touched = {}
+        self.affected_keys = {}
         if new is None:
             self._remove_pod(key)
         else:
@@ -325,7 +325,7 @@ class ServiceEndpoints:
         state = self.by_key.get(service_key)
         if state is None:
             return
-        self.touched[service_key] = None
+        self.affected_keys[service_key] = None
         node = None
         if fields is not None and pod is not None:
             node = self._caches.get("nodes", fields.node) if fields.node else None
@@ -340,10 +340,10 @@ class ServiceEndpoints:
 
     # -- Nodes and slices --
 
-    @looks_at("metadata.labels")
+    @reads_fields("metadata.labels")
     def on_node(self, name: str, old: Object | None, new: Object | None) -> None:
         """Recompute the endpoints of a node's Pods when it is added, deleted or changes its zone."""
-        self.touched = {}
+        self.affected_keys = {}
         waiting = self._pods_without_node.pop(name, None)
         if old is not None and new is not None and _zone_of(old) == _zone_of(new) and not waiting:
             return
@@ -356,7 +356,7 @@ class ServiceEndpoints:
 
     def on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle an event of a slice that the EndpointSlice controller manages."""
-        self.touched = {}
+        self.affected_keys = {}
         latest = new if new is not None else old
         if latest is None or not (is_managed(latest) or (old is not None and is_managed(old))):
             return
@@ -372,7 +372,7 @@ class ServiceEndpoints:
                 state.update_slice(key, new, True)
             elif old is not None:
                 state.update_slice(key, old, False)
-        self.touched = keys
+        self.affected_keys = keys
         self._flag_event(SLICES)
 
 

@@ -10,13 +10,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from kubesim.api.meta import key_of
 from kubesim.api.names import network_of
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume_protection import with_finalizer
 from kubesim.types import Object
 
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
-POOL = "198.18.0.0/15"
+LOAD_BALANCER_CIDR = "198.18.0.0/15"
 
 
 def wants_balancer(service: Object) -> bool:
@@ -35,7 +35,7 @@ def addresses_of(service: Object) -> list[str]:
     return [each["ip"] for each in ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or () if each.get("ip")]
 
 
-@looks_at("spec", "metadata.deletionTimestamp", "metadata.finalizers")
+@reads_fields("spec", "metadata.deletionTimestamp", "metadata.finalizers")
 def service_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Service that needs a load balancer or still has one."""
     return (key_of(new),) if new is not None and (wants_balancer(new) or has_cleanup_finalizer(new)) else ()
@@ -50,7 +50,7 @@ class ServiceLoadBalancer(ControllerBase):
     resource = "services"
     watches: Mapping[str, Mapper] = {"services": service_to_key}
 
-    def __init__(self, pool: str = POOL) -> None:
+    def __init__(self, pool: str = LOAD_BALANCER_CIDR) -> None:
         self._pool = network_of(pool)
         self._next_address_index = 1  # where in the pool the search for a free address starts
         self._service_by_address: dict[str, str] | None = None  # address -> Service key, initialized from the cache

@@ -9,7 +9,7 @@ Upstream: pkg/controller/tainteviction/taint_eviction.go, component-helpers/sche
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from kubesim.client.informer import looks_at, only_while_any, triggered_by
+from kubesim.client.informer import only_while_any, reads_fields, triggered_by
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import PodsByNode
@@ -27,7 +27,7 @@ def no_execute_taints(node: Object | None) -> list[Object]:
 
 
 @only_while_any("pods")
-@looks_at("spec.taints")
+@reads_fields("spec.taints")
 def node_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue all Pods of a node whose NoExecute taints changed."""
     if new is None or no_execute_taints(old) == no_execute_taints(new):

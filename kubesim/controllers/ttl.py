@@ -36,7 +36,7 @@ class TtlController(ControllerBase):
     """Reconciles Nodes by name."""
 
     name = "ttl-controller"
-    is_for_clients = True
+    runs_only_when_served = True
     resource = "nodes"
     watches: Mapping[str, Mapper] = {"nodes": enqueue_own_key}
 

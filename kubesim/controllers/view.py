@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from kubesim.api.meta import labels_of
 from kubesim.api.selectors import Selector
-from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, looks_at
+from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, reads_fields
 from kubesim.types import Object
 
 # Bit flags with which a derived view marks an informer event as relevant to controllers. Each is named after the view that sets it. An
@@ -27,12 +27,12 @@ Derived = TypeVar("Derived")
 
 
 # The informer skips updates that change none of the declared fields. The name and namespace need not be declared.
-@looks_at()
+@reads_fields()
 def _namespace_of(obj: Object) -> tuple[str]:
     return (obj["metadata"].get("namespace", ""),)
 
 
-@looks_at("metadata.labels")
+@reads_fields("metadata.labels")
 def _label_index_values(obj: Object) -> list[str]:
     """Index function: the object's namespace, and "<namespace> <key>=<value>" for each label."""
     namespace = obj["metadata"].get("namespace", "")

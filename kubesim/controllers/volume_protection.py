@@ -8,7 +8,7 @@ Upstream: pkg/controller/volume/pvcprotection (pvc_protection_controller.go), pv
 from collections.abc import Iterable, Mapping
 
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import IndexFunction, only_for
+from kubesim.client.informer import IndexFunction, requires_spec_field
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
@@ -16,7 +16,7 @@ from kubesim.types import Object
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 
 
-@only_for("volumes")  # not called for Pods without ``spec.volumes``
+@requires_spec_field("volumes")  # not called for Pods without ``spec.volumes``
 def deleted_pod_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the PVCs of a deleted Pod."""
     return claims_of_pod(old) if new is None and old is not None else ()

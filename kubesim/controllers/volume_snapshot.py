@@ -14,7 +14,7 @@ from kubesim.api.csi import csi_volume
 from kubesim.api.meta import key_of
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import create, delete, update
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.volume import CLAIMS, VOLUMES, annotations_of
@@ -42,7 +42,7 @@ def content_to_keys(view: View, old: Object | None, new: Object | None) -> Itera
     return keys if new is None else [f"{CONTENT}{new['metadata']['name']}", *keys]
 
 
-@looks_at("status.phase")
+@reads_fields("status.phase")
 def claim_to_snapshots(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the unbound snapshots of a PVC when that PVC becomes bound."""
     if new is None or (new.get("status") or {}).get("phase") != "Bound" or SNAPSHOTS not in view.derived(Discovery).custom:

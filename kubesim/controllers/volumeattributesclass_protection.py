@@ -6,7 +6,7 @@ Upstream: pkg/controller/volume/vacprotection.
 from collections.abc import Iterable, Mapping
 
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import IndexFunction, looks_at
+from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.volume import CLAIMS, VOLUMES
 from kubesim.controllers.volume_protection import with_finalizer
@@ -16,7 +16,7 @@ CLASSES = "volumeattributesclasses.storage.k8s.io"
 FINALIZER = "kubernetes.io/vac-protection"
 
 
-@looks_at("spec", "status")
+@reads_fields("spec", "status")
 def classes_of(obj: Object) -> tuple[str, ...]:
     """Index function: the attributes classes of a claim or volume."""
     status = obj.get("status") or {}
@@ -25,7 +25,7 @@ def classes_of(obj: Object) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name for name in names if name))
 
 
-@looks_at("spec", "status")
+@reads_fields("spec", "status")
 def claim_or_volume_to_classes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the classes that a PVC or PV referred to before it changed."""
     return classes_of(old) if old is not None else ()

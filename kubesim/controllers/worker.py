@@ -63,7 +63,7 @@ class Worker:
         self.user: str = controller.name  # the user name in its API requests
         self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
         self.reads_own_writes: bool = manager.reads_own_writes
-        self.keys_with_token: set[str] = set()  # keys with a rate-limiter token reserved for their next status update
+        self.keys_with_reserved_token: set[str] = set()  # keys with a rate-limiter token reserved for their next status update
         self.reconcile_count = 0
         self._batch_timers: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``enqueue_batched``
         self._is_running = False
@@ -72,7 +72,9 @@ class Worker:
     wakeup: _Lazy[Wakeup] = _Lazy(lambda self: Wakeup(self.kernel, self.process))
     queue: _Lazy[WorkQueue] = _Lazy(lambda self: WorkQueue(self.kernel, self.wakeup.set))
     recorder: _Lazy[EventRecorder] = _Lazy(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
-    expectations: _Lazy[Expectations] = _Lazy(lambda self: Expectations(self._watched_informer, waits_forever=self.reads_own_writes))
+    expectations: _Lazy[Expectations] = _Lazy(
+        lambda self: Expectations(self._watched_informer, revisions_never_expire=self.reads_own_writes)
+    )
     rate_limiter: _Lazy[RateLimiter] = _Lazy(lambda self: self.manager.new_rate_limiter())
 
     def _watched_informer(self, resource: str) -> Informer | None:
@@ -122,7 +124,7 @@ class Worker:
         """Add handlers that map each resource's changes to keys, and pass those to ``add``."""
         self._watched.update(mappers)
         self.manager.caches.when_needed(mappers, partial(self._add_mapper_handler, mappers, add))
-        self.manager.note_watched(mappers)
+        self.manager.register_watched(mappers)
 
     def _add_mapper_handler(self, mappers: Mapping[str, Mapper], add: AddKey, informer: Informer) -> None:
         """Register the mapper of the informer's resource, together with its declared filters on the events that it receives."""
@@ -130,11 +132,11 @@ class Worker:
         # Decorators store a mapper's filters as attributes of the function. The mapper is skipped:
         # - while the resource that ``only_while_any`` names has no objects;
         # - for kinds of change other than ``triggered_by``;
-        # - for objects that lack the spec field that ``only_for`` names.
+        # - for objects that lack the spec field that ``requires_spec_field`` names.
         required_resource: str | None = getattr(mapper, "only_while_any", None)
         event_filter: object = mapper
         if informer.resource in self.controller.delete_only_watches:
-            event_filter = SimpleNamespace(triggered_by=DELETED, only_for=getattr(mapper, "only_for", None))
+            event_filter = SimpleNamespace(triggered_by=DELETED, requires_spec_field=getattr(mapper, "requires_spec_field", None))
         required_objects = None if required_resource is None else caches.informer(required_resource).objects
         informer.add_handler(KeyHandler(mapper, caches, add), required_objects, event_filter)
 
@@ -201,8 +203,8 @@ class Worker:
         for observe in self.manager.observers:
             observe(now_ns, self.user, self.controller.resource, key)
         result = self.controller.reconcile(key, self.manager.caches, now_ns)
-        has_reserved_token = key in self.keys_with_token
-        self.keys_with_token.discard(key)
+        has_reserved_token = key in self.keys_with_reserved_token
+        self.keys_with_reserved_token.discard(key)
         if result.actions:
             Execution(self, key, result, has_reserved_token).step()
         else:

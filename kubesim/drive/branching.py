@@ -7,7 +7,7 @@ from functools import partial
 from numbers import Integral
 from typing import NoReturn, Self, SupportsIndex, TypeVar
 
-from kubesim.callables import check_plain, plain_result
+from kubesim.callables import check_sync_function, check_sync_result
 from kubesim.errors import ForkError
 from kubesim.kernel.loop import Kernel
 
@@ -21,7 +21,7 @@ class Branching:
     A subclass implements ``_branch_kernel``, which returns its discrete-event kernel. It may extend ``_branch_obstacle`` and ``_reseed``.
     """
 
-    _other_copies = ""  # text that a subclass appends to the error from pickle and deepcopy, to suggest other ways to copy it
+    _copy_alternatives_hint = ""  # text that a subclass appends to the error from pickle and deepcopy, to suggest other ways to copy it
 
     def _branch_kernel(self) -> Kernel:
         raise NotImplementedError
@@ -82,7 +82,7 @@ class Branching:
         from kubesim.drive.child_process import in_children  # multiprocessing is slow to import
 
         for function, seed in pairs:
-            check_plain("the function of a branch", function)
+            check_sync_function("the function of a branch", function)
             _check_seed(seed)
         obstacle = self._branch_obstacle() if hasattr(os, "fork") else "this system has no os.fork"
         if obstacle:
@@ -93,11 +93,13 @@ class Branching:
         if seed is not None:
             self._reseed(int(seed))
             random.seed(self._branch_kernel().seed)
-        return plain_result("the function of a branch", function(self))
+        return check_sync_result("the function of a branch", function(self))
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> NoReturn:
         name = type(self).__name__
-        raise TypeError(f"a {name} cannot be pickled or copied as an object; branch() calls a function on a copy{self._other_copies}")
+        raise TypeError(
+            f"a {name} cannot be pickled or copied as an object; branch() calls a function on a copy{self._copy_alternatives_hint}"
+        )
 
 
 def _pair_with_seeds(functions: Result | Iterable[Result], seeds: int | Iterable[int | None] | None) -> list[tuple[Result, int | None]]:

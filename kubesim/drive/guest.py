@@ -1,7 +1,7 @@
 """Runs the simulation kernel (its event queue and virtual clock) inside an asyncio event loop, in real time or a multiple of it.
 
 The asyncio loop is in control. Code that handles input, such as an HTTP request, calls ``wake()`` first, so that the kernel's time is
-current. Once per loop iteration, ``Guest`` then runs the ``work`` callbacks, the kernel's due events and the ``flush`` callbacks,
+current. Once per loop iteration, ``RealTimeDriver`` then runs the ``work`` callbacks, the kernel's due events and the ``flush`` callbacks,
 in that order.
 
 A kernel that cannot keep up runs a limited number of events at a time, so that the loop can serve requests in between. Its time then lags
@@ -12,12 +12,12 @@ import time
 from asyncio import AbstractEventLoop, Handle
 from collections.abc import Callable
 
-from kubesim.drive.stepped import SLICE_EVENTS, run_ahead
+from kubesim.drive.stepped import EVENTS_PER_ITERATION, run_ahead
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 
 
-class Guest:
+class RealTimeDriver:
     """Runs ``kernel`` at ``factor`` virtual seconds per second of ``clock_ns``, at most ``slice_events`` events at a time."""
 
     def __init__(
@@ -26,7 +26,7 @@ class Guest:
         loop: AbstractEventLoop,
         factor: float = 1.0,
         clock_ns: Callable[[], int] = time.monotonic_ns,
-        slice_events: int = SLICE_EVENTS,
+        slice_events: int = EVENTS_PER_ITERATION,
     ) -> None:
         if not 0 < factor < float("inf"):
             raise ValueError(f"factor is {factor}; expected a finite number above 0: virtual seconds per real second")

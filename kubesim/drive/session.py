@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-from kubesim.collector import POSTPONEMENT
+from kubesim.collector import GC_POSTPONEMENT
 from kubesim.kernel.loop import Kernel
 
 QUIET = "quiet"  # nothing is left to do
@@ -28,8 +28,8 @@ def session(kernel: Kernel) -> Iterator[None]:
         yield
         return
     if not kernel.dispatched_count:  # a new simulation: run the postponed collections, so that earlier ones can be freed
-        POSTPONEMENT.catch_up()
-    with POSTPONEMENT.during_call(), interruptible(kernel) as interrupted:
+        GC_POSTPONEMENT.catch_up()
+    with GC_POSTPONEMENT.during_call(), interruptible(kernel) as interrupted:
         kernel.stopped()  # clear a stop() left over from before this run
         yield
         if interrupted():

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from kubesim.kernel.loop import Kernel
 
-SLICE_EVENTS = 2_000  # how many kernel events may run before the asyncio loop gets control again
+EVENTS_PER_ITERATION = 2_000  # how many kernel events may run before the asyncio loop gets control again
 
 
 async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | None, is_watched: Callable[[], bool]) -> bool:
@@ -29,12 +29,12 @@ async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | Non
         if until is not None or is_watched():
             kernel.drain(next_ns)
         else:
-            kernel.drain(end_ns, SLICE_EVENTS)
+            kernel.drain(end_ns, EVENTS_PER_ITERATION)
         await asyncio.sleep(0)
     return True
 
 
-class Stepped:
+class SteppedDriver:
     """Runs a kernel on an event loop with a paused clock.
 
     ``is_watched()`` returns whether an API client has a watch open (see ``run_ahead``). The default always returns False.
@@ -60,7 +60,7 @@ class Stepped:
     def _run_due_events(self) -> None:
         self._is_scheduled = False
         kernel = self.kernel
-        if not self._is_stopped and kernel.run_due(kernel.now_ns, SLICE_EVENTS) >= SLICE_EVENTS:
+        if not self._is_stopped and kernel.run_due(kernel.now_ns, EVENTS_PER_ITERATION) >= EVENTS_PER_ITERATION:
             self.wake()
 
     async def advance(self, duration_ns: int, until: Callable[[], bool] | None = None) -> bool:

@@ -167,7 +167,7 @@ class EtcdClient:
             return
         if isinstance(error, DISCONNECT_ERRORS):
             self._avoid(call.endpoint)
-        if error is not None and call.attempt_count <= RETRIES_MAX and self.is_repeatable(call.request, error):
+        if error is not None and call.attempt_count <= RETRIES_MAX and self.is_retryable(call.request, error):
             if call.attempt_count % len(self.endpoints):
                 self._attempt(call)
             else:  # a round of all members is complete
@@ -182,7 +182,7 @@ class EtcdClient:
         self.kernel.after(factor * BACKOFF_NS, self._attempt, call, priority=PRIORITY_BACKGROUND)
 
     @staticmethod
-    def is_repeatable(request: Request, error: Exception) -> bool:
+    def is_retryable(request: Request, error: Exception) -> bool:
         """Whether to retry at another member: after a refused connection, and for ``RETRYABLE_REQUEST_KINDS`` after any Unavailable."""
         if isinstance(error, ConnectionRefused):
             return True

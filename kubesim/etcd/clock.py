@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from kubesim.kernel.loop import Kernel
 
-PARTS = 1_000_000  # the denominator of a rate in parts per million (ppm)
+PPM_DENOMINATOR = 1_000_000  # the denominator of a rate in parts per million (ppm)
 RATE_PPM_MAX = 500_000
 
 
@@ -44,7 +44,7 @@ class MemberClock:
 
     def reading_ns(self, kernel_ns: int) -> int:
         """Convert a time of the kernel to this monotonic clock. The time must not precede the last call of ``skew``."""
-        return kernel_ns + self._lead_ns + (kernel_ns - self._since_ns) * self.rate_ppm // PARTS
+        return kernel_ns + self._lead_ns + (kernel_ns - self._since_ns) * self.rate_ppm // PPM_DENOMINATOR
 
     def skew(self, rate_ppm: int = 0, offset_ns: int = 0) -> None:
         """Set rate and offset from now on; the monotonic clock does not jump. Raises ValueError for a rate beyond 50 %."""
@@ -58,4 +58,4 @@ class MemberClock:
 
     def delay_ns(self, interval_ns: int) -> int:
         """Return how long an interval of this clock is in the kernel's time."""
-        return interval_ns * PARTS // (PARTS + self.rate_ppm) if self.rate_ppm else interval_ns
+        return interval_ns * PPM_DENOMINATOR // (PPM_DENOMINATOR + self.rate_ppm) if self.rate_ppm else interval_ns

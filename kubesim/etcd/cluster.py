@@ -31,7 +31,7 @@ from kubesim.kernel.time import MICROSECOND, SECOND
 from kubesim.kernel.wake import Wakeup
 
 WATCH_SILENCE_NS = 30 * SECOND  # a client treats a watch as broken after at most this long without a message
-LINK = LinkProfile(latency_ns=250 * MICROSECOND, jitter_ns=250 * MICROSECOND)
+DEFAULT_LINK = LinkProfile(latency_ns=250 * MICROSECOND, jitter_ns=250 * MICROSECOND)
 
 
 class EtcdCluster:
@@ -51,7 +51,7 @@ class EtcdCluster:
         hosts: Sequence[str] | None = None,
         settings: MemberSettings | None = None,
         disk: DiskProfile | None = None,
-        link: LinkProfile = LINK,
+        link: LinkProfile = DEFAULT_LINK,
         observer: Observer | None = None,
         in_turns: bool = False,
         skip_idle: bool = True,

@@ -104,7 +104,7 @@ class IdleSkipper:
     def _idle_peers(self, machine: Machine) -> list[Peer] | None:
         """Return the peers of the leader on ``machine``, or None if a future heartbeat could change anything."""
         leader, raft = machine.member, machine.member.node.raft
-        if not (leader.is_idle and leader.is_trusted):
+        if not (leader.is_idle and leader.is_leadership_fresh):
             return None
         if not (machine.service.lease_manager.is_primary and raft.tracker.quorum_active()):
             return None

@@ -15,7 +15,7 @@ from kubesim.kernel.time import SECOND
 
 TTL_SECONDS_MIN = 2  # upstream: ceil(1.5 × election timeout), 1,000 ms by default
 TTL_SECONDS_MAX = 9_000_000_000
-KEYS_SWEPT_MIN = 1_024  # a lease's list of keys is not swept for stale keys until it is longer than this
+KEY_SWEEP_THRESHOLD_MIN = 1_024  # a lease's list of keys is not swept for stale keys until it is longer than this
 EXPIRED_PER_SECOND_MAX = 750  # the limit after a leader change; 3/4 of etcd's rate of revocations
 
 
@@ -37,7 +37,7 @@ class Lease:
         self.ttl_seconds = ttl_seconds
         self.deadline_ns = deadline_ns
         self.keys: list[bytes] = []
-        self.sweep_threshold = KEYS_SWEPT_MIN  # drop stale keys when the list is this long: amortised O(1) per attach
+        self.sweep_threshold = KEY_SWEEP_THRESHOLD_MIN  # drop stale keys when the list is this long: amortised O(1) per attach
 
     def __repr__(self) -> str:
         return f"<Lease {self.lease_id:x} of {self.ttl_seconds} s, {len(self.keys)} keys>"
@@ -86,7 +86,7 @@ class Leases:
         lease.keys.append(key)
         if len(lease.keys) > lease.sweep_threshold:
             lease.keys = self.keys(lease.lease_id)
-            lease.sweep_threshold = max(2 * len(lease.keys), KEYS_SWEPT_MIN)
+            lease.sweep_threshold = max(2 * len(lease.keys), KEY_SWEEP_THRESHOLD_MIN)
 
     def keys(self, lease_id: int) -> list[bytes]:
         """Return the keys that are attached now, in key order. An unknown lease has no keys."""

@@ -2,8 +2,8 @@
 
 A new leader takes over the leases once it has applied all entries of older terms. It restarts every TTL and adds an election timeout. Every
 500 ms it proposes to revoke the expired leases, and it repeats a lost proposal after 3 s. A leader that has missed three ticks, because it
-was paused or blocked in an fsync, may have been deposed without noticing (``Member.is_trusted`` is false). It confirms its leadership with
-a quorum before it renews or revokes a lease.
+was paused or blocked in an fsync, may have been deposed without noticing (``Member.is_leadership_fresh`` is false). It confirms its
+leadership with a quorum before it renews or revokes a lease.
 
 Upstream: etcd ``server/lease/lessor.go``, ``server/etcdserver/v3_server.go`` (LeaseRenew), ``server.go`` (revokeExpiredLeases).
 """
@@ -75,7 +75,7 @@ class LeaseManager:
         if promotion != self._promotion_count:
             return  # a stale timer call that was queued while the process was paused
         member.start_timer(self._expiry_timer, member.settings.lease_check_ns, self._check_expiry, promotion)
-        if member.is_trusted:
+        if member.is_leadership_fresh:
             self._revoke_expired()
         else:
             member.confirm(lambda error: None if error is not None else self._revoke_expired())
@@ -136,7 +136,7 @@ class LeaseManager:
 
         if not (self.is_primary and self.member.is_leader):
             return
-        if self.member.is_trusted:
+        if self.member.is_leadership_fresh:
             on_confirmed(None)
         else:
             self.member.confirm(on_confirmed)

@@ -70,14 +70,14 @@ class Machine:
             self.member.receive(source, message)
         elif message[0] == "proposal":
             _, sent_ns, proposal = message
-            self._take_once(source, sent_ns, proposal)
+            self._deliver_once(source, sent_ns, proposal)
         elif self.member.is_running:
             self.member.receive(source, message)
         elif message[0] in REFUSALS:
             kind, request_id = message[:2]
             self.send(source, (REFUSALS[kind], request_id))
 
-    def _take_once(self, source: str, sent_ns: int, message: Message) -> None:
+    def _deliver_once(self, source: str, sent_ns: int, message: Message) -> None:
         """Deliver a forwarded proposal to the member, unless it is a duplicate or was sent before the member's last start.
 
         Raft tolerates duplicated messages, but a duplicated proposal would be executed twice. Between real members, TCP prevents that.

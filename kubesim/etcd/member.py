@@ -38,7 +38,7 @@ from kubesim.etcd.raft import (
     Snapshot,
 )
 from kubesim.etcd.raft.merging import merged
-from kubesim.etcd.reads import Reads
+from kubesim.etcd.reads import LinearizableReads
 from kubesim.etcd.requests import execute
 from kubesim.etcd.state import State, StateDump
 from kubesim.etcd.unavailable import ProposalDropped
@@ -153,7 +153,7 @@ class Member(MemberProcess):
         self.observer = observer
         self.is_removed = False
         self.node: Node
-        self.reads: Reads
+        self.reads: LinearizableReads
         self.members = Members()
         self.state = State()
         self.applied_index = 0
@@ -243,7 +243,7 @@ class Member(MemberProcess):
         settings = self.settings.for_raft(self.member_id)
         log = RaftLog(self.disk.storage, settings.applying_bytes_max)
         self.node = Node(Raft(settings, log, self._random, snapshot.index))
-        self.reads = Reads(self, self.settings.request_timeout_ns)
+        self.reads = LinearizableReads(self, self.settings.request_timeout_ns)
 
     def stop(self, power_lost: bool = False) -> None:
         """Stop at once, as by SIGKILL or a power failure. Pending requests fail with ConnectionLost, unless the power is lost."""
@@ -313,13 +313,13 @@ class Member(MemberProcess):
         return self.is_running and self.node.raft.role == LEADER
 
     @property
-    def is_trusted(self) -> bool:
+    def is_leadership_fresh(self) -> bool:
         """Whether ``is_leader`` can be trusted: the member has ticked regularly, so it is out of date by at most an election timeout."""
         has_ticked = self.wake is not None or self.clock.now_ns - self._last_tick_ns <= INACTIVE_TICKS * self.settings.heartbeat_ns
         return self._is_trusted and has_ticked
 
     def confirm(self, done: Callable[[Exception | None], object]) -> None:
-        """Confirm the leadership with a quorum through ReadIndex, and call ``done(error)``. Success restores ``is_trusted``."""
+        """Confirm the leadership with a quorum through ReadIndex, and call ``done(error)``. Success restores ``is_leadership_fresh``."""
 
         def confirmed(error: Exception | None) -> None:
             self._is_trusted = self._is_trusted or error is None
@@ -423,7 +423,7 @@ class Member(MemberProcess):
         return True
 
     def request_read_index(self, context: Any) -> None:
-        """Start a ReadIndex round; ``reads.confirmed`` gets the result."""
+        """Start a ReadIndex round; ``reads.on_round_confirmed`` gets the result."""
         self._awake_node().read_index(context)
         self._process_readys_or_defer()
 
@@ -485,7 +485,7 @@ class Member(MemberProcess):
             if not is_syncing:
                 self._finish_ready(ready, is_leader)
         for read in read_states:
-            self.reads.confirmed(read.context, read.index)
+            self.reads.on_round_confirmed(read.context, read.index)
 
     def _after_fsync(self) -> None:
         self._finish_ready(*self._pending_ready)

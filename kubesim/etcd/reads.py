@@ -17,7 +17,7 @@ ReadCallback = Callable[[ClusterError | None], object]
 
 
 class ReadingMember(Protocol):
-    """The part of ``Member`` that ``Reads`` uses."""
+    """The part of ``Member`` that ``LinearizableReads`` uses."""
 
     member_id: int
     epoch: int  # incremented each time the member starts
@@ -33,7 +33,7 @@ class ReadingMember(Protocol):
         """Cancel a timer."""
 
 
-class Reads:
+class LinearizableReads:
     """A member's pending reads. Each waits for its round to begin, then for the round's result, then for that index to be applied."""
 
     def __init__(self, member: ReadingMember, timeout_ns: int) -> None:
@@ -68,7 +68,7 @@ class Reads:
             self._timer_handles = (self._member.after_background(RETRY_NS, self._retry, context), self._timer_handles[1])
             self._member.request_read_index(context)
 
-    def confirmed(self, context: Any, index: int) -> None:
+    def on_round_confirmed(self, context: Any, index: int) -> None:
         """Handle the result of a round. Its reads may run once the member has applied ``index``."""
         if context != self._context:
             return  # that round has already ended

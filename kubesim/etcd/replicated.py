@@ -19,7 +19,9 @@ from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
 
 REFUSED_WHEN_CORRUPT = frozenset(("range", "put", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke"))
-RECORD = "_record"  # the key under which a put or txn message caches its parsed form (a named tuple); the wire encoding omits it
+PARSED_REQUEST_KEY = (
+    "_record"  # the key under which a put or txn message caches its parsed form (a named tuple); the wire encoding omits it
+)
 
 Handler = Callable[[State, int, Fields, Caller], Fields]
 
@@ -39,8 +41,8 @@ def apply(state: State, now_ns: int, request: Fields) -> Fields:
         _check_alarms(state, kind, message)
     handler = HANDLERS[kind]
     revision_before = state.store.revision
-    if kind in COSTS:
-        return _execute_with_quota(state, COSTS[kind](message), lambda: handler(state, now_ns, message, caller))
+    if kind in QUOTA_COST_FUNCTIONS:
+        return _execute_with_quota(state, QUOTA_COST_FUNCTIONS[kind](message), lambda: handler(state, now_ns, message, caller))
     if kind == "authenticate":
         message = {**message, "_id": header.get("ID", 0)}  # the request's ID becomes part of the token
     response = handler(state, now_ns, message, caller)
@@ -62,7 +64,7 @@ def kind_of(request: Fields) -> str:
 def _check_alarms(state: State, kind: str, message: Fields) -> None:
     if kind in REFUSED_WHEN_CORRUPT and state.alarms.has(CORRUPT):
         raise CorruptCluster
-    if kind in COSTS and state.alarms.has(NOSPACE) and COSTS[kind](message) > 0:
+    if kind in QUOTA_COST_FUNCTIONS and state.alarms.has(NOSPACE) and QUOTA_COST_FUNCTIONS[kind](message) > 0:
         raise NoSpace
 
 
@@ -102,7 +104,11 @@ def txn_cost(message: Fields) -> int:
     )
 
 
-COSTS: dict[str, Callable[[Fields], int]] = {"put": put_cost, "txn": txn_cost, "lease_grant": lambda message: LEASE_COST_BYTES}
+QUOTA_COST_FUNCTIONS: dict[str, Callable[[Fields], int]] = {
+    "put": put_cost,
+    "txn": txn_cost,
+    "lease_grant": lambda message: LEASE_COST_BYTES,
+}
 
 
 # -- keys and leases
@@ -115,7 +121,7 @@ def _header(state: State) -> Fields:
 def _put(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
     if state.auth.enabled:
         rules.check_put(state.auth, state.leases, caller, message)
-    record = message.get(RECORD) or records.put_record(message)
+    record = message.get(PARSED_REQUEST_KEY) or records.put_record(message)
     return records.put_message(kv.execute_put(state, record), message)
 
 
@@ -126,7 +132,7 @@ def _delete_range(state: State, now_ns: int, message: Fields, caller: Caller) ->
 
 def _txn(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
     rules.check_txn(state.auth, state.leases, caller, message)
-    record = message.get(RECORD) or records.txn_record(message)
+    record = message.get(PARSED_REQUEST_KEY) or records.txn_record(message)
     return records.txn_message(execute_txn(state, record), message)
 
 

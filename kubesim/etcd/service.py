@@ -29,9 +29,9 @@ from kubesim.etcd.unavailable import (
     BadTransferee,
     ConnectionLost,
     LearnerNotReady,
-    LearnerRefuses,
     NotLeader,
     NotLearner,
+    NotSupportedForLearner,
     ProposalDropped,
     RequestTimeout,
     RequestTooLarge,
@@ -107,7 +107,7 @@ class Service:
         elif kind == "member_list":
             done(list(member.members.by_id.values()), None)
         elif member.node.raft.learner:
-            done(None, LearnerRefuses())
+            done(None, NotSupportedForLearner())
         elif kind in ("keep_alive", "time_to_live"):
             self.lease_manager.submit(request, done)
         elif kind == "txn":
@@ -127,7 +127,7 @@ class Service:
         if serializable:
             self._execute(request, done)
         elif self.member.node.raft.learner:
-            done(None, LearnerRefuses())
+            done(None, NotSupportedForLearner())
         else:
             # Execute the read once ReadIndex has confirmed that this member is up to date.
             self.member.reads.add(lambda error: done(None, error) if error is not None else self._execute(request, done))

@@ -46,13 +46,13 @@ def blob_of(data: bytes) -> bytes:
     return blob + bytes(-len(blob) % SECTOR_BYTES)
 
 
-def read_file(file: bytes, checks_hash: bool = True) -> SnapshotData:
+def read_file(file: bytes, verify_hash: bool = True) -> SnapshotData:
     """Decode a snapshot file. Raises BadSnapshot."""
     from kubesim.etcd.wire.codec import DecodeError
     from kubesim.etcd.wire.plain import unpack  # imported late, to avoid a cycle
 
     try:
-        found = unpack(_payload_of(file, checks_hash))
+        found = unpack(_payload_of(file, verify_hash))
     except DecodeError as error:
         raise BadSnapshot(f"is damaged: {error}") from None
     if not isinstance(found, SnapshotData) or not isinstance(found.state, StateDump):
@@ -60,13 +60,13 @@ def read_file(file: bytes, checks_hash: bool = True) -> SnapshotData:
     return found
 
 
-def status_of_file(file: bytes, checks_hash: bool = True) -> SnapshotStatus:
+def status_of_file(file: bytes, verify_hash: bool = True) -> SnapshotStatus:
     """Return the status of a snapshot file. Raises BadSnapshot."""
-    state: StateDump = read_file(file, checks_hash).state
-    return SnapshotStatus(google_crc32c.value(_payload_of(file, checks_hash)), state.revision, len(state.records), len(file))
+    state: StateDump = read_file(file, verify_hash).state
+    return SnapshotStatus(google_crc32c.value(_payload_of(file, verify_hash)), state.revision, len(state.records), len(file))
 
 
-def _payload_of(file: bytes, checks_hash: bool) -> bytes:
+def _payload_of(file: bytes, verify_hash: bool) -> bytes:
     """Validate a snapshot file and return the encoded data in it. Raises BadSnapshot."""
     if file[16:20] == BOLT_MAGIC or file[16:20] == BOLT_MAGIC[::-1]:
         raise BadSnapshot("is a snapshot of a real etcd, which kubesim cannot read")
@@ -77,7 +77,7 @@ def _payload_of(file: bytes, checks_hash: bool) -> bytes:
         raise BadSnapshot("is not an etcd snapshot")
     has_hash = len(file) % SECTOR_BYTES == HASH_BYTES
     blob = file[:-HASH_BYTES] if has_hash else file
-    if checks_hash:
+    if verify_hash:
         if not has_hash:
             raise BadSnapshot("is truncated or has no hash (--skip-hash-check accepts a missing hash)")
         if sha256(blob).digest() != file[-HASH_BYTES:]:

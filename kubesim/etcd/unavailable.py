@@ -1,7 +1,7 @@
 """The errors of an etcd cluster: timeouts, lost connections, a missing leader, and refused membership changes.
 
-If a write fails with an error whose ``is_unknown`` is true, it may have taken effect, or may still do so. After any other of these errors,
-the write is certain to have no effect.
+If a write fails with an error whose ``is_outcome_unknown`` is true, it may have taken effect, or may still do so. After any other of these
+errors, the write is certain to have no effect.
 Upstream: etcd ``api/v3rpc/rpctypes/error.go`` and ``server/etcdserver/errors``.
 """
 
@@ -18,14 +18,14 @@ class ClusterError(EtcdError):
     """An error that is caused by the state of the cluster or the connection, rather than by the stored keys."""
 
     code = UNAVAILABLE
-    is_unknown = False
+    is_outcome_unknown = False
 
 
 class RequestTimeout(ClusterError):
     """The request did not complete within the member's request timeout, 7 s by default."""
 
     message = "etcdserver: request timed out"
-    is_unknown = True
+    is_outcome_unknown = True
 
 
 class TimeoutLeaderFailure(RequestTimeout):
@@ -38,7 +38,7 @@ class ConnectionLost(ClusterError):
     """The connection broke while the request was in flight, so it may have been executed."""
 
     message = "error reading from server: EOF"
-    is_unknown = True
+    is_outcome_unknown = True
 
 
 class ConnectionRefused(ClusterError):
@@ -52,7 +52,7 @@ class DeadlineExceeded(ClusterError):
 
     code = DEADLINE_EXCEEDED
     message = "context deadline exceeded"
-    is_unknown = True
+    is_outcome_unknown = True
 
 
 class ProposalDropped(ClusterError):
@@ -108,7 +108,7 @@ class TransferTimeout(ClusterError):
     message = "etcdserver: request timed out, leader transfer took too long"
 
 
-class LearnerRefuses(ClusterError):
+class NotSupportedForLearner(ClusterError):
     """A learner serves only serializable reads and its status."""
 
     code = FAILED_PRECONDITION

@@ -21,7 +21,7 @@ CONFLICT, TOO_MANY, INTERNAL, UNAVAILABLE = "conflict", "too-many-requests", "in
 SLOW, LOST_REQUEST, LOST_ANSWER, STALE = "slow", "lost-request", "lost-answer", "stale-read"
 DROP_EVENT, DELAY_EVENT, CUT_WATCH, GONE = "drop-event", "delay-event", "cut-watch", "gone"
 COALESCE, CONCURRENT, CRASH_BEFORE, CRASH_AFTER = "coalesce-events", "concurrent-write", "crash-before", "crash-after"
-TABLE = (  # (kind, the verbs that it applies to, description)
+KIND_TABLE = (  # (kind, the verbs that it applies to, description)
     (CONFLICT, ("update", "patch", "delete"), "the response is 409 Conflict"),
     (TOO_MANY, REQUESTS, "the response is 429 with Retry-After"),
     (INTERNAL, REQUESTS, "the request is refused with 500"),
@@ -39,7 +39,7 @@ TABLE = (  # (kind, the verbs that it applies to, description)
     (CRASH_BEFORE, WRITES, "the controller crashes before the write"),
     (CRASH_AFTER, WRITES, "the controller crashes after the write"),
 )
-KINDS: Mapping[str, tuple[str, ...]] = {kind: verbs for kind, verbs, _ in TABLE}  # the verbs that each kind applies to
+KINDS: Mapping[str, tuple[str, ...]] = {kind: verbs for kind, verbs, _ in KIND_TABLE}  # the verbs that each kind applies to
 ON_EVENTS = (DROP_EVENT, DELAY_EVENT, CUT_WATCH, GONE, COALESCE)  # the kinds that hit single watch events
 # A scenario file can ask for random faults with ``{random: ...}``. These are its defaults.
 RANDOM_KINDS = tuple(kind for kind in KINDS if kind not in (COALESCE, CONCURRENT, CRASH_BEFORE, CRASH_AFTER))

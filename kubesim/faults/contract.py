@@ -31,10 +31,10 @@ CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", 
 class Provider(Protocol):
     """The cloud provider of a node autoscaler. An empty string as pool, zone or capacity type matches any."""
 
-    def places(self) -> Collection[tuple[str, str, str]]:
+    def offering_keys(self) -> Collection[tuple[str, str, str]]:
         """Return the (pool, zone, capacity type) of each kind of node that the provider offers."""
 
-    def sell_out(self, pool: str, zone: str, capacity_type: str) -> Undo:
+    def exhaust_capacity(self, pool: str, zone: str, capacity_type: str) -> Undo:
         """Make launches of the matching nodes fail for lack of capacity. Return a function that undoes this."""
 
     def spot_nodes(self, pool: str, zone: str) -> Sequence[str]:

@@ -106,7 +106,7 @@ class HostStates:
 
     def mend(self, name: str, other: str) -> None:
         """Repair the link between two hosts. Raises ValueError for an unknown host."""
-        self._hosts.known(other)  # raises for an unknown host
+        self._hosts.require_host(other)  # raises for an unknown host
         for key in ((CUT, name, other), (CUT, other, name), (SLOW, *sorted((name, other)))):
             self._effects.release(key)
 

@@ -212,7 +212,7 @@ class Hosts(Mapping[str, Host]):
 
     def partition(self, *groups: Iterable[str]) -> None:
         """Allow traffic only within each group; unlisted hosts form one more group. Raises ValueError for an unknown host."""
-        split = tuple(tuple(self.known(name).name for name in group) for group in groups)
+        split = tuple(tuple(self.require_host(name).name for name in group) for group in groups)
         self._partitions = [split] if split else []
         self.apply_partitions()
 
@@ -271,10 +271,10 @@ class Hosts(Mapping[str, Host]):
     def for_each_link(self, host: Host, other: str, function: Callable[[str, str], Any]) -> None:
         """Call ``function(address, peer)`` for each address of ``host`` and each address of the host named ``other``."""
         for address in host.addresses:
-            for peer in self.known(other).addresses:
+            for peer in self.require_host(other).addresses:
                 function(address, peer)
 
-    def known(self, name: str) -> Host:
+    def require_host(self, name: str) -> Host:
         """Return the host of this name. Unlike indexing, raises ValueError if there is none."""
         if name not in self._hosts:
             raise ValueError(self._unknown_host_message(name))

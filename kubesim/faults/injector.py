@@ -93,7 +93,7 @@ class Injector:
         """The faults that have begun and can still be ended, by number."""
         return {number: fault for number, (fault, _) in self._active.items()}
 
-    def repaired(self, is_undone: Callable[[Fault], bool]) -> None:
+    def end_matching(self, is_undone: Callable[[Fault], bool]) -> None:
         """End the active faults for which ``is_undone`` is true. Call this after a manual repair, such as booting a node."""
         for number, fault in self.active().items():
             if is_undone(fault):
@@ -103,7 +103,7 @@ class Injector:
         """How many faults of each kind have begun."""
         return dict(sorted(Counter(entry.kind for entry in self.log if entry.what == "begins").items()))
 
-    def without_effect(self) -> list[Problem]:
+    def no_effect_warnings(self) -> list[Problem]:
         """Return warnings for the end of a run: about faults that have not begun, and API faults that hit no request."""
         warnings = []
         late_kinds = sorted({fault.kind.name for fault in self._scheduled.values()})

@@ -42,9 +42,9 @@ class Hit:
 
     error: ApiError | None = None
     delay_ns: int = 0
-    read_at: int = 0  # the revision at which to serve a stale read; 0 for the current one
-    breaks_before: bool = False  # the connection breaks before the request is handled
-    breaks_after: bool = False  # the request is handled, but the connection breaks before the response
+    stale_read_revision: int = 0  # the revision at which to serve a stale read; 0 for the current one
+    loses_request: bool = False  # the connection breaks before the request is handled
+    loses_response: bool = False  # the request is handled, but the connection breaks before the response
     is_expired: bool = False  # the watch opens and then reports 410 Gone
 
 
@@ -54,7 +54,7 @@ class Effects(Protocol):
     def restart(self, user: str, down_ns: int) -> None:
         """Kill the controller that runs as ``user``, and start it again after ``down_ns``."""
 
-    def touch(self, request: RequestInfo) -> None:
+    def simulate_concurrent_write(self, request: RequestInfo) -> None:
         """Give the object of a request a new resourceVersion."""
 
 
@@ -69,20 +69,21 @@ class Faults:
         store: etcd's store, from which the current and the compacted revision are read.
         now_ns: Returns the simulated time.
     """
+
     def __init__(self, stream: Callable[[str], Stream], store: Any, now_ns: Callable[[], int]) -> None:
         self._stream = stream
         self._store = store
         self._now_ns = now_ns
         self._added_count = 0
         self._lagging: dict[str, tuple[int, int]] = {}  # by user: (revision of its lagging apiserver, time when that catches up)
-        self.held_until_ns = 0
+        self.watch_delay_until_ns = 0
         self.effects: Effects | None = None
         self.observers: list[Callable[[RequestInfo, str], object]] = []
         self.faults: list[Fault] = []
         self.log: deque[tuple[int, str, str, str, str, str]] = deque(maxlen=HITS_MAX)  # when, kind, verb, resource, namespace, name
 
     @property
-    def is_armed(self) -> bool:
+    def has_faults_or_observers(self) -> bool:
         """If this is false, callers can skip ``hit``."""
         return bool(self.faults or self.observers)
 
@@ -114,7 +115,7 @@ class Faults:
         self._lagging.pop(user, None)
         if lag is not None:
             self._lagging[user] = self._store.revision - lag, self._now_ns() + down_ns + CATCH_UP_NS
-            self.held_until_ns = max(self.held_until_ns, self._lagging[user][1])
+            self.watch_delay_until_ns = max(self.watch_delay_until_ns, self._lagging[user][1])
         if self.effects is not None:
             self.effects.restart(user, down_ns)
 
@@ -125,7 +126,7 @@ class Faults:
             return self._clamp_to_history(revision), until_ns - self._now_ns()
         return 0, 0
 
-    def past(self, fault: Fault) -> int:
+    def stale_read_revision(self, fault: Fault) -> int:
         """Return the revision at which a read is served when this stale-read fault hits it."""
         return self._clamp_to_history(self._store.revision - fault.lag if fault.lag else fault.revision)
 
@@ -137,14 +138,14 @@ class Faults:
         """Apply the active faults to a request, and return their combined effect."""
         hit, kind = Hit(), ""
         if request.version == "0":  # only resourceVersion=0 allows a lagging apiserver to serve stale data
-            hit.read_at = self.lag_of(request.user)[0]
+            hit.stale_read_revision = self.lag_of(request.user)[0]
         for fault in self.faults:
             # Faults of watch events do not hit requests, except that 410 Gone can hit a watch that resumes from a resourceVersion.
             applies = fault.kind not in api.ON_EVENTS or (fault.kind == api.GONE and request.version not in ("", "0"))
             if applies and self._is_hit_by(fault, request):
                 kind = fault.kind
                 self._apply(fault, hit, request)
-                if hit.error is not None or hit.breaks_before:
+                if hit.error is not None or hit.loses_request:
                     break
         for observer in self.observers:
             observer(request, kind)
@@ -154,14 +155,14 @@ class Faults:
         kind = fault.kind
         hit.error = _error_response(fault, request)
         hit.is_expired |= kind == api.GONE
-        hit.breaks_before |= kind in (api.LOST_REQUEST, api.CRASH_BEFORE)
-        hit.breaks_after |= kind in (api.LOST_ANSWER, api.CRASH_AFTER)
+        hit.loses_request |= kind in (api.LOST_REQUEST, api.CRASH_BEFORE)
+        hit.loses_response |= kind in (api.LOST_ANSWER, api.CRASH_AFTER)
         if kind == api.SLOW:
             hit.delay_ns += fault.delay_ns
         elif kind == api.STALE:
-            hit.read_at = self.past(fault)
+            hit.stale_read_revision = self.stale_read_revision(fault)
         elif kind == api.CONCURRENT and self.effects is not None:
-            self.effects.touch(request)
+            self.effects.simulate_concurrent_write(request)
         elif kind in (api.CRASH_BEFORE, api.CRASH_AFTER):
             # ``fault.lag`` counts back from the crash. With CRASH_AFTER, that is one revision from now, after this request's write.
             pending_writes = 1 if kind == api.CRASH_AFTER else 0
@@ -173,7 +174,7 @@ class Faults:
         return partial(self._on_event, watch)
 
     def _on_event(self, watch: RequestInfo, metadata: Mapping[str, Any]) -> Fault | None:
-        if not self.is_armed:
+        if not self.has_faults_or_observers:
             return None
         _, lag_ns = self.lag_of(watch.user)
         if lag_ns:
@@ -181,7 +182,7 @@ class Faults:
         event = watch._replace(namespace=metadata.get("namespace", ""), name=metadata.get("name", ""))
         hitting_fault = next((fault for fault in self.faults if fault.kind in api.ON_EVENTS and self._is_hit_by(fault, event)), None)
         if hitting_fault is not None and hitting_fault.kind in (api.DELAY_EVENT, api.COALESCE):
-            self.held_until_ns = max(self.held_until_ns, self._now_ns() + hitting_fault.delay_ns)
+            self.watch_delay_until_ns = max(self.watch_delay_until_ns, self._now_ns() + hitting_fault.delay_ns)
         for observer in self.observers:
             observer(event._replace(verb="event"), hitting_fault.kind if hitting_fault else "")
         return hitting_fault

@@ -18,7 +18,7 @@ def _read_zone(value: Any, target: Target) -> str:
     """Validate the ``zone`` parameter. The zone must have a node, or the cloud provider must offer nodes in it."""
     provider = target.provider()
     known_zones = {zone_of(agent.node) for agent in target.kubelets.nodes.values()}
-    known_zones |= {zone for _, zone, _ in provider.places()} if provider else set()
+    known_zones |= {zone for _, zone, _ in provider.offering_keys()} if provider else set()
     if text(value, target) not in known_zones:
         zones = ", ".join(sorted(known_zones - {""}))
         raise ValueError(f"there is no such zone; expected {f'one of {zones}' if zones else 'a cluster with zones'}")
@@ -26,12 +26,12 @@ def _read_zone(value: Any, target: Target) -> str:
 
 
 # The parameters with which a fault selects its nodes.
-NODE_SET = (Parameter("node", nodes), Parameter("nodes", nodes), Parameter("zone", _read_zone), Parameter("selector", selector))
+NODE_SET_PARAMETERS = (Parameter("node", nodes), Parameter("nodes", nodes), Parameter("zone", _read_zone), Parameter("selector", selector))
 
 
 def check_node_set(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
     """Yield (parameter name, message) if a fault selects no nodes, or selects them in conflicting ways."""
-    given = [each.name for each in NODE_SET if parameters[each.name] is not None]
+    given = [each.name for each in NODE_SET_PARAMETERS if parameters[each.name] is not None]
     if not given:
         yield "node", "missing; expected node, zone or selector"
     elif len(given) > 1 and given != ["zone", "selector"]:

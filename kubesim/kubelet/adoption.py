@@ -15,12 +15,12 @@ from kubesim.kubelet.interfaces.csi import SOURCES, CsiPlugin
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
 from kubesim.kubelet.pod_state import RESUME, RUNNING, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
-from kubesim.kubelet.static_pods import HASH, MIRROR, StaticPodWorker, is_mirror
+from kubesim.kubelet.static_pods import HASH_ANNOTATION, MIRROR_ANNOTATION, StaticPodWorker, is_mirror
 from kubesim.kubelet.worker.running import run_container
 from kubesim.types import Object
 
 # The annotation for a frozen Pod whose remaining run time is unknown. Its containers never finish, and fail if they are stopped.
-ENDLESS = {"kubesim.dev/run-for": "never"}
+RUN_FOREVER_ANNOTATION = {"kubesim.dev/run-for": "never"}
 _CSI_VOLUME_SOURCES = frozenset(SOURCES)
 
 
@@ -79,7 +79,7 @@ class AdoptingAgent(NodeAgent):
             self.mirrors[worker.api_uid] = self.static[worker.namespace, worker.name] = worker
         else:
             is_endless = is_frozen and parsed.restart_policy != "Always"
-            behaviour = self.resolve_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod)
+            behaviour = self.resolve_behaviour(with_annotations(pod, RUN_FOREVER_ANNOTATION) if is_endless else pod)
             worker = PodWorker(self, pod, parsed, behaviour)
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_frozen)
@@ -124,6 +124,6 @@ class AdoptingAgent(NodeAgent):
 def _static_source(mirror: Object) -> Object:
     """Reconstruct the static Pod that a mirror Pod represents. Its uid is the hash of its manifest."""
     metadata = {key: mirror["metadata"][key] for key in ("name", "namespace", "labels", "annotations") if key in mirror["metadata"]}
-    uid = metadata["annotations"][MIRROR]
-    metadata |= {"uid": uid, "annotations": {**metadata["annotations"], HASH: uid}}
+    uid = metadata["annotations"][MIRROR_ANNOTATION]
+    metadata |= {"uid": uid, "annotations": {**metadata["annotations"], HASH_ANNOTATION: uid}}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": mirror["spec"]}

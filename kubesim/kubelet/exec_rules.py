@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from kubesim.callables import check_plain
+from kubesim.callables import check_sync_function
 from kubesim.types import Object
 
 
@@ -103,7 +103,7 @@ def command_prefix(command: str | Sequence[str]) -> list[str]:
 def responder(result: Respond | ExecResult | str | bytes) -> Respond:
     """Return ``result`` if it is a function, or else a function that returns it. Raises ValueError if it is invalid or async."""
     if callable(result):
-        check_plain("result", result)
+        check_sync_function("result", result)
         return result
     fixed = result if isinstance(result, ExecResult) else ExecResult(result)
     return lambda call: fixed

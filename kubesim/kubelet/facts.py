@@ -10,12 +10,12 @@ Upstream: pkg/apis/core/v1/helper/qos, k8s.io/component-helpers/resource (PodReq
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.api.resources import pod_requests, qos_class
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.commands import predict_exit
 from kubesim.kubelet.container_config import config_error
-from kubesim.kubelet.image_names import why_invalid
+from kubesim.kubelet.image_names import image_reference_error
 from kubesim.types import Object
 
 INIT, SIDECAR, APP, EPHEMERAL = 0, 1, 2, 3  # the kinds of containers; APP is a regular container
@@ -79,7 +79,6 @@ class ParsedContainerSpec:
 
     __slots__ = (
         "config_error",
-        "creating",
         "creation_can_fail",
         "env_refs",
         "field_path",
@@ -88,17 +87,18 @@ class ParsedContainerSpec:
         "has_probes",
         "image",
         "image_error",
+        "image_present_message",
         "index",
+        "initial_status",
         "kind",
         "name",
         "pre_stop_sleep_ns",
         "predicted_exit",
-        "present_message",
         "probes",
         "pull_policy",
         "restart",
         "rules",
-        "running",
+        "running_status_template",
         "spec",
     )  # fmt: skip
 
@@ -123,14 +123,14 @@ class ParsedContainerSpec:
         self.env_refs = tuple(_env_refs(spec))
         self.predicted_exit = predict_exit([*(spec.get("command") or ()), *(spec.get("args") or ())])
         self.config_error = ""  # set by ``ParsedPodSpec``, because it depends on the Pod's securityContext
-        self.image_error = why_invalid(self.image)
+        self.image_error = image_reference_error(self.image)
         self.creation_can_fail = bool(self.env_refs or self.image_error or self.pull_policy == "Never")
-        self.present_message = f'Container image "{self.image}" already present on machine and can be accessed by the pod'
+        self.image_present_message = f'Container image "{self.image}" already present on machine and can be accessed by the pod'
         waiting = _INITIALIZING if has_init else _CREATING
         status = {"name": self.name, "state": {}, "lastState": {}, "ready": False, "restartCount": 0, "image": self.image, "imageID": ""}
         from_spec = _status_from_spec(spec)
-        self.creating: Object = {**status, "state": waiting, "started": False, **from_spec}
-        self.running: Object = {**status, "ready": True, "containerID": "", "started": True, **from_spec}
+        self.initial_status: Object = {**status, "state": waiting, "started": False, **from_spec}
+        self.running_status_template: Object = {**status, "ready": True, "containerID": "", "started": True, **from_spec}
 
 
 class RestartRule(NamedTuple):
@@ -190,7 +190,7 @@ def default_pull_policy(image: str) -> str:
     return "IfNotPresent" if digest or (tag and tag != "latest") else "Always"
 
 
-def required_refs(spec: Object) -> list[ObjectRef]:
+def required_config_refs(spec: Object) -> list[ObjectRef]:
     """The ConfigMaps and Secrets without which a Pod cannot start."""
     refs = [ref for volume in spec.get("volumes") or () for ref in _volume_refs(volume)]
     return refs + [ref for each in (*(spec.get("initContainers") or ()), *spec["containers"]) for ref in _env_refs(each)]
@@ -263,7 +263,6 @@ class ParsedPodSpec:
         "conditions_cache",
         "containers",
         "cpu",
-        "creating_status",
         "empty_dirs",
         "ephemeral",
         "ephemeral_order",
@@ -273,7 +272,8 @@ class ParsedPodSpec:
         "has_init",
         "host_network",
         "host_ports",
-        "init_creating_status",
+        "initial_init_statuses",
+        "initial_statuses",
         "may_restart_all",
         "memory",
         "plugin_volumes",
@@ -334,10 +334,10 @@ class ParsedPodSpec:
         ordered = sorted(self.containers, key=lambda each: each.name)
         self.app_order = tuple(each.index for each in ordered if each.kind == APP)
         self.ephemeral_order = tuple(each.index for each in ordered if each.kind == EPHEMERAL) if ephemeral else ()
-        self.creating_status: list[Any] = [self.containers[index].creating for index in self.app_order]
-        self.init_creating_status: list[Any] = []
+        self.initial_statuses: list[Any] = [self.containers[index].initial_status for index in self.app_order]
+        self.initial_init_statuses: list[Any] = []
         if init:
-            self.init_creating_status = [each.creating for each in self.containers if each.kind in (INIT, SIDECAR)]
+            self.initial_init_statuses = [each.initial_status for each in self.containers if each.kind in (INIT, SIDECAR)]
         self.conditions_cache: dict[Any, Any] = {}
 
     def matches(self, spec: Object) -> bool:
@@ -398,10 +398,10 @@ class ParsedSpecCache:
             if spec_copy == spec or parsed.matches(spec):
                 return parsed
         parsed = ParsedPodSpec(spec)
-        make_room(self._conditions_caches, CACHE_SIZE_MAX)
+        evict_if_full(self._conditions_caches, CACHE_SIZE_MAX)
         container_names = tuple(each.name for each in parsed.containers)
         parsed.conditions_cache = self._conditions_caches.setdefault(container_names, parsed.conditions_cache)
         self._entries.pop(id(containers), None)
-        make_room(self._entries, CACHE_SIZE_MAX)
+        evict_if_full(self._entries, CACHE_SIZE_MAX)
         self._entries[id(containers)] = parsed
         return parsed

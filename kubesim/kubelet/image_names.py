@@ -14,7 +14,7 @@ _REFERENCE = re.compile(rf"(?:{_HOST}/)?{_PART}(?:/{_PART})*(?::\w[\w.-]{{0,127}
 
 
 @lru_cache(4096)
-def why_invalid(image: str) -> str:
+def image_reference_error(image: str) -> str:
     """Upstream's error message for an image reference; "" if it is valid."""
     domain, slash, rest = image.partition("/")
     is_registry = domain == "localhost" or domain != domain.lower() or "." in domain or ":" in domain

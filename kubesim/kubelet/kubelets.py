@@ -18,7 +18,7 @@ from kubesim.api.node_labels import KWOK_ANNOTATION, is_for_kwok
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import delete
 from kubesim.client.contract import Link
-from kubesim.client.informer import InformerFactory, only_for
+from kubesim.client.informer import InformerFactory, requires_spec_field
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.adoption import AdoptingAgent
@@ -189,7 +189,7 @@ class Kubelets(SharedState):
 
     # Watch events
 
-    @only_for("nodeName")  # the informer skips this handler for Pods without ``spec.nodeName``
+    @requires_spec_field("nodeName")  # the informer skips this handler for Pods without ``spec.nodeName``
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
         pod: Any = old if new is None else new
         node_name = pod["spec"]["nodeName"]
@@ -265,17 +265,19 @@ class Kubelets(SharedState):
             (f"{worker.namespace}/{worker.name}", reason)
             for agent in self.nodes.values()
             for worker in agent.workers.values()
-            for reason in ((NO_POD_IP_MESSAGE,) if worker.state.sandbox_failures and not worker.state.sandbox else worker.mount_waits)
+            for reason in (
+                (NO_POD_IP_MESSAGE,) if worker.state.sandbox_failures and not worker.state.sandbox else worker.mount_wait_messages
+            )
         ]
 
-    def await_retries(self) -> None:
+    def expect_retries(self) -> None:
         """Keep the cluster from counting as converged until every Pod in back-off has retried. O(Pods).
 
         Call this when a cause of failures is gone, since the retries may now succeed.
         """
         for agent in self.nodes.values():
             for worker in agent.workers.values():
-                worker.await_retry()
+                worker.expect_retry()
 
     def logs(self, namespace: str, name: str, container: str) -> list[Line]:
         """What a container has printed until now. Raises ValueError for a Pod or container that is not there."""
@@ -292,6 +294,6 @@ class Kubelets(SharedState):
         worker = self.worker(namespace, name)
         worker.handle((KILL, reason, message, worker.state.parsed.grace_ns, ""))
 
-    def poke(self, namespace: str, name: str) -> None:
+    def reprobe(self, namespace: str, name: str) -> None:
         """Run a Pod's probes again at their next period. Call this after a change that would give the probes other results."""
         self.worker(namespace, name).handle((REPROBE,))

@@ -45,7 +45,7 @@ from kubesim.kubelet.resizing import retry_deferred_resizes
 from kubesim.kubelet.shared import SharedState
 from kubesim.kubelet.shutdown import SHUTDOWN_REJECTION, Shutdown
 from kubesim.kubelet.static_pods import StaticPodWorker, delete_mirror, is_mirror, static_pod
-from kubesim.kubelet.status import Host
+from kubesim.kubelet.status import HostAddresses
 from kubesim.kubelet.worker.context import PodContext
 from kubesim.types import Object
 
@@ -81,7 +81,7 @@ class NodeAgent:
         self.user = f"system:node:{self.name}"
         self.stream = kubelets.kernel.rng(f"kubelet/{self.name}")  # this node's random numbers
         self.resources = NodeResources(node)
-        self.host = Host(address_of(node))
+        self.host = HostAddresses(address_of(node))
         self.network = CniPlugin(node["spec"]["podCIDR"])
         serialize = kubelets.config.serialize_image_pulls
         self.images = SimulatedImages(self.model, self.stream, kubelets.image_refs, serialize, kubelets.image_errors)
@@ -129,7 +129,7 @@ class NodeAgent:
             if static is None:
                 delete_mirror(self, pod)
             else:
-                static.take_mirror(pod)
+                static.adopt_mirror(pod)
             return
         is_deleted = "deletionTimestamp" in metadata
         if (pod.get("status") or {}).get("phase") in TERMINAL and not is_deleted:
@@ -222,7 +222,7 @@ class NodeAgent:
         if self.network.is_full:  # this frees an IP address, so Pods that found none may succeed at their next retry
             for other in self.workers.values():
                 if not other.state.sandbox:
-                    other.await_retry()
+                    other.expect_retry()
         self.runtime.stop_pod_sandbox(worker.uid)
         for container in worker.state.parsed.containers:
             self.images.mark_used(container.image, self.kernel.now_ns)
@@ -241,7 +241,7 @@ class NodeAgent:
         self.workers.pop(worker.uid, None)
         self.resizes.pop(worker.uid, None)
         if isinstance(worker, StaticPodWorker):
-            worker.on_forgotten()
+            worker.on_containers_stopped()
         self.runtime.set_behaviour(worker.uid, DEFAULT_BEHAVIOUR)
 
     # Images

@@ -38,7 +38,7 @@ from kubesim.kubelet.pod_state import (
     PodState,
     StartResult,
 )
-from kubesim.kubelet.restart_rules import must_restart
+from kubesim.kubelet.restart_rules import resize_requires_restart
 from kubesim.types import Object
 
 RELIST_NS = SECOND  # how often a kubelet polls its containers (PLEG relist); a back-off appears in the status this long after a failure
@@ -124,7 +124,7 @@ def _apply_new_spec(state: PodState, parsed: ParsedPodSpec, now_ns: int, calls: 
 def _restart_reason(old: ParsedContainerSpec, new: ParsedContainerSpec) -> str:
     if old.image != new.image:
         return "definition changed, will be restarted"
-    return "resize requires restart" if must_restart(old, new) else ""
+    return "resize requires restart" if resize_requires_restart(old, new) else ""
 
 
 def _on_volumes_mounted(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
@@ -387,10 +387,10 @@ def _record_start_failure(container: Container, result: StartResult, now_ns: int
     _, _, _, _, _, reason, message, retry_ns = result
     history.reason, history.message = reason, message
     if reason in PULL_ERRORS:
-        if history.pull is None:
-            history.pull = Backoff()
-        history.pull.record_retry(now_ns, now_ns)
-        history.due_ns = now_ns + history.pull.delay_ns
+        if history.pull_backoff is None:
+            history.pull_backoff = Backoff()
+        history.pull_backoff.record_retry(now_ns, now_ns)
+        history.due_ns = now_ns + history.pull_backoff.delay_ns
         history.show_backoff_ns = now_ns + RELIST_NS
     else:
         history.due_ns = retry_ns
@@ -517,7 +517,7 @@ def _on_resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
         if container.status != RUNNING or container.parsed.kind not in (SIDECAR, APP):
             continue
         if container.parsed.has_probes:
-            probing.take_over(container, now_ns, calls)
+            probing.begin_for_adopted(container, now_ns, calls)
         elif not container.ready and delay_ns is not None:
             calls.append((BECOME_READY, container.parsed.index, container.attempt, max(container.started_ns + delay_ns, now_ns)))
     if state.parsed.active_deadline_ns is not None:

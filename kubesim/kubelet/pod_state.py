@@ -41,7 +41,7 @@ MOUNT = 0  # set up the volumes
 SYNC_POD = 1  # needs_sandbox, indexes: make the sandbox, then start these containers in order
 STOP = 2  # index, attempt, grace_ns: run the preStop hook, send SIGTERM, and send SIGKILL after the grace period
 TIMER = 3  # time_ns, is_background: send WAKE at that time; a background timer does not keep the cluster from being idle
-ASK_PROBE = 4  # index, attempt, kind, time_ns: run a probe at that time
+SCHEDULE_PROBE = 4  # index, attempt, kind, time_ns: run a probe at that time
 BECOME_READY = 5  # index, attempt, time_ns: send READY at that time
 RECORD = 6  # type, reason, message, index or None: record a Kubernetes Event about the Pod or one container
 ABORT_SYNC = 7  # cancel the SYNC_POD call in progress
@@ -62,14 +62,14 @@ PENDING, PHASE_RUNNING, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "
 class Probe:
     """The state of one probe of a running container."""
 
-    __slots__ = ("base_ns", "confirmed", "count", "is_suspended", "last", "parsed")
+    __slots__ = ("base_ns", "confirmed_result", "count", "is_suspended", "last", "parsed")
 
     def __init__(self, parsed: ParsedProbe, base_ns: int) -> None:
         self.parsed = parsed
         self.base_ns = base_ns  # the time of the first probe; the others follow at multiples of the period
         self.last: bool | None = None  # the latest result
         self.count = 0  # how many times in a row that result was seen
-        self.confirmed: bool | None = None  # the latest result that has reached its success or failure threshold
+        self.confirmed_result: bool | None = None  # the latest result that has reached its success or failure threshold
         self.is_suspended = False  # no probe is scheduled, because the result is not going to change
 
 
@@ -86,7 +86,7 @@ class History:
         "force_restart",
         "last",
         "message",
-        "pull",
+        "pull_backoff",
         "reason",
         "show_backoff_ns",
         "stopping",
@@ -101,7 +101,7 @@ class History:
         self.finished_ns = 0
         self.last: Object | None = None  # lastState.terminated
         self.backoff: Backoff | None = None  # for restarts
-        self.pull: Backoff | None = None  # for image pulls
+        self.pull_backoff: Backoff | None = None  # for image pulls
         self.due_ns = 0  # the earliest time of the next start
         self.show_backoff_ns = 0  # when the waiting reason changes to CrashLoopBackOff or ImagePullBackOff
         self.stopping = False  # a STOP call is in progress
@@ -109,7 +109,7 @@ class History:
 
     def reset_backoffs(self) -> None:
         """Reset the back-offs, so that the container may start now."""
-        self.backoff = self.pull = None
+        self.backoff = self.pull_backoff = None
         self.due_ns = self.show_backoff_ns = 0
 
 

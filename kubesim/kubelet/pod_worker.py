@@ -50,7 +50,7 @@ class PodWorker(StatusWriter):
         state.started_ns = self.node.kernel.now_ns
         state.started = format_time(state.started_ns)
         state.mounted = state.syncing = True  # there are no volumes to wait for, and the containers are being started
-        state.dirty = self.queued = True  # the status has changed, and its write is queued below
+        state.dirty = self.is_status_queued = True  # the status has changed, and its write is queued below
         starting.sync_pod(self, (SYNC_POD, True, parsed.all_indexes))  # create the sandbox, and start all containers
         self.node.kubelets.queue(self.write)
 
@@ -77,24 +77,24 @@ class PodWorker(StatusWriter):
                 parsed = container.parsed
                 running.track_usage(self, parsed.index, container.attempt, container.started_ns)
                 if _exit_has_changed(before.of(parsed.name), self.behaviour.of(parsed.name)):
-                    running.plan_exit(self, parsed.index, container.attempt, container.started_ns, parsed.restart == "Always")
-        for listener in self.node.kubelets.on_usage:
+                    running.schedule_exit(self, parsed.index, container.attempt, container.started_ns, parsed.restart == "Always")
+        for listener in self.node.kubelets.behaviour_listeners:
             listener(self.pod)
         self.handle((REPROBE,))
-        self.await_retry()
+        self.expect_retry()
 
     def add_memory(self, name: str, amount_bytes: int) -> None:
         """Add ``amount_bytes`` to the memory usage of the container ``name``, replacing any amount that was added before.
 
         This is how a simulated load on a workload reaches its Pods.
         """
-        if amount_bytes != self.added_bytes(name):
-            self.added_memory = (name, amount_bytes)
+        if amount_bytes != self.traffic_memory_bytes(name):
+            self.traffic_memory = (name, amount_bytes)
             for container in self.state.containers:
                 if container.status == RUNNING and self.node.alive:
                     running.track_usage(self, container.parsed.index, container.attempt, container.started_ns)
 
-    def await_retry(self) -> None:
+    def expect_retry(self) -> None:
         """Keep the cluster from counting as idle before the Pod's next retry, because the cause of its failure may be gone."""
         retries.cause_changed(self)
 
@@ -110,7 +110,7 @@ class PodWorker(StatusWriter):
     def _set_timer(self, call: Call) -> None:
         _, time_ns, is_background = call
         # The cluster counts as idle when only background timers remain. A retry that may succeed must therefore get an ordinary timer.
-        is_background = is_background and (time_ns >= self.state.deadline_ns or not retries.is_awaited(self))
+        is_background = is_background and (time_ns >= self.state.deadline_ns or not retries.should_await_retry(self))
         self.node.kernel.at(time_ns, self._wake, priority=PRIORITY_BACKGROUND if is_background else PRIORITY_NORMAL)
 
     def _wake(self) -> None:
@@ -125,7 +125,7 @@ class PodWorker(StatusWriter):
         self.sync_id += 1  # the pending steps of the sync see the new id and stop
 
     def _teardown(self, call: Call) -> None:
-        self.mount_waits = ()
+        self.mount_wait_messages = ()
         self.node.tear_down(self)
 
     def _forget(self, call: Call) -> None:

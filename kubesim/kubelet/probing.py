@@ -4,15 +4,15 @@ A container is probed ``initialDelaySeconds`` after its start, and then once per
 result together with the time until which it is valid. Once a result has reached its threshold, probing is suspended until that time, so a
 Pod whose probes always succeed costs nothing. Unlike upstream, the first probe has no random delay.
 
-An action is a tuple. ``(ASK_PROBE, container index, attempt, kind, time_ns)`` runs a probe at that time, where ``attempt`` identifies the
-container's current run. ``(RECORD, type, reason, message, container index)`` records an Event.
+An action is a tuple. ``(SCHEDULE_PROBE, container index, attempt, kind, time_ns)`` runs a probe at that time, where ``attempt`` identifies
+the container's current run. ``(RECORD, type, reason, message, container index)`` records an Event.
 
 Upstream: pkg/kubelet/prober/worker.go.
 """
 
 from kubesim.kubelet import termination
 from kubesim.kubelet.facts import LIVENESS, PROBE_NAMES, READINESS, SIDECAR, STARTUP, ParsedContainerSpec
-from kubesim.kubelet.pod_state import ASK_PROBE, RECORD, Call, Container, Event, PodState, Probe
+from kubesim.kubelet.pod_state import RECORD, SCHEDULE_PROBE, Call, Container, Event, PodState, Probe
 
 
 def begin(container: Container, now_ns: int, calls: list[Call]) -> None:
@@ -24,7 +24,7 @@ def begin(container: Container, now_ns: int, calls: list[Call]) -> None:
         _after_startup(container, now_ns, calls)
 
 
-def take_over(container: Container, now_ns: int, calls: list[Call]) -> None:
+def begin_for_adopted(container: Container, now_ns: int, calls: list[Call]) -> None:
     """Start probing a container that was running before this kubelet. It keeps its readiness until a probe changes it."""
     if not container.started:
         begin(container, now_ns, calls)
@@ -48,7 +48,7 @@ def _start_probe(container: Container, kind: int, now_ns: int, calls: list[Call]
     assert parsed is not None and container.probes is not None
     base_ns = max(now_ns, container.started_ns + parsed.initial_delay_ns)
     container.probes[kind] = Probe(parsed, base_ns)
-    calls.append((ASK_PROBE, container.parsed.index, container.attempt, kind, base_ns))
+    calls.append((SCHEDULE_PROBE, container.parsed.index, container.attempt, kind, base_ns))
 
 
 def handle_result(state: PodState, container: Container, event: Event, now_ns: int, calls: list[Call]) -> None:
@@ -62,8 +62,8 @@ def handle_result(state: PodState, container: Container, event: Event, now_ns: i
     if not success:
         calls.append((RECORD, "Warning", "Unhealthy", f"{PROBE_NAMES[kind]} probe failed: {message}", index))
     threshold = probe.parsed.success_threshold if success else probe.parsed.failure_threshold
-    if probe.count >= threshold and success != probe.confirmed:
-        probe.confirmed = success
+    if probe.count >= threshold and success != probe.confirmed_result:
+        probe.confirmed_result = success
         if _apply_result(state, container, kind, success, now_ns, calls):
             return
     if probe.count >= threshold and until_ns is None:
@@ -72,7 +72,7 @@ def handle_result(state: PodState, container: Container, event: Event, now_ns: i
     earliest_ns = now_ns + 1
     if probe.count >= threshold:  # skip the probes that would only repeat this result
         earliest_ns = max(until_ns, earliest_ns)
-    calls.append((ASK_PROBE, index, container.attempt, kind, _next_probe_ns(probe, earliest_ns)))
+    calls.append((SCHEDULE_PROBE, index, container.attempt, kind, _next_probe_ns(probe, earliest_ns)))
 
 
 def _next_probe_ns(probe: Probe, time_ns: int) -> int:
@@ -115,4 +115,4 @@ def resume_suspended(container: Container, now_ns: int, calls: list[Call]) -> No
     for kind, probe in enumerate(container.probes or ()):
         if probe is not None and probe.is_suspended:
             probe.is_suspended = False
-            calls.append((ASK_PROBE, container.parsed.index, container.attempt, kind, _next_probe_ns(probe, now_ns)))
+            calls.append((SCHEDULE_PROBE, container.parsed.index, container.attempt, kind, _next_probe_ns(probe, now_ns)))

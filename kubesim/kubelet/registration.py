@@ -32,11 +32,11 @@ def complete_node(node: Object, index: int, capacity: Mapping[str, str], version
 
     ``index`` is the node's serial number, from which its address and Pod CIDR are derived.
     """
-    named = with_identity(node, index)
+    named = with_node_defaults(node, index)
     return {**named, "status": node_status(node.get("status") or {}, named["metadata"]["name"], index, capacity, version, now_ns)}
 
 
-def with_identity(node: Object, index: int) -> Object:
+def with_node_defaults(node: Object, index: int) -> Object:
     """Return the Node with its default labels and Pod CIDR, but without a status. Raises ValueError if it has no name."""
     metadata = node.get("metadata") or {}
     name = metadata.get("name")

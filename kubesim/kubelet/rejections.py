@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import controller_of
 from kubesim.kernel.loop import Kernel
 from kubesim.types import Object
@@ -47,7 +47,7 @@ class Rejections:
         if owner is None:
             return
         name = f"{owner['kind']} {pod['metadata']['namespace']}/{owner['name']}"
-        make_room(self.latest, OWNERS_MAX)  # evicts entries if the dict is full
+        evict_if_full(self.latest, OWNERS_MAX)  # evicts entries if the dict is full
         self.latest[name] = reason
         if not self._limit or owner["kind"] not in OWNER_KINDS_WITHOUT_BACKOFF:
             return

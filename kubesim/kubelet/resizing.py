@@ -19,7 +19,7 @@ from kubesim.kernel.time import SECOND, format_time
 from kubesim.kubelet.admission import check_resources
 from kubesim.kubelet.facts import EPHEMERAL, ParsedContainerSpec, ParsedPodSpec
 from kubesim.kubelet.pod_state import RUNNING, UPDATE
-from kubesim.kubelet.restart_rules import must_restart
+from kubesim.kubelet.restart_rules import resize_requires_restart
 from kubesim.kubelet.worker.context import PodContext, PodHost
 from kubesim.types import Object
 
@@ -140,9 +140,9 @@ def _with_old_resources_in_status(wanted: ParsedPodSpec, current: ParsedPodSpec,
     parsed = ParsedPodSpec(spec, [each.name for each in wanted.containers])
     if are_allocated:
         for container, before in zip(parsed.containers, current.containers):
-            # ``running`` has the fields of the container's status while it runs.
-            if not must_restart(before, container) and "resources" in before.running:
-                container.running["resources"] = before.running["resources"]
+            # ``running_status_template`` has the fields of the container's status while it runs.
+            if not resize_requires_restart(before, container) and "resources" in before.running_status_template:
+                container.running_status_template["resources"] = before.running_status_template["resources"]
     return parsed
 
 

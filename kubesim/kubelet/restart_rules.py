@@ -72,7 +72,7 @@ def _reset(container: Container) -> None:
         history.last = {"exitCode": 137, "reason": REASON, "message": MESSAGE}  # lastState.terminated; 137 means SIGKILL
 
 
-def must_restart(old: ParsedContainerSpec, new: ParsedContainerSpec) -> bool:
+def resize_requires_restart(old: ParsedContainerSpec, new: ParsedContainerSpec) -> bool:
     """Whether a container's ``resizePolicy`` requires a restart for this change of its resources."""
     before, after = old.spec.get("resources") or {}, new.spec.get("resources") or {}
     if before == after:

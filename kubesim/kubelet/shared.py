@@ -40,8 +40,12 @@ class SharedState:
         self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop
         self.isolated: set[str] = set()  # nodes that run, but that a partition cuts off from clients
-        self.on_reachability: list[Callable[[str], object]] = []  # called with a node that has stopped, booted, been cut off or joined
-        self.on_usage: list[Callable[[Object], object]] = []  # called with a Pod whose simulated behaviour (such as usage) has changed
+        self.reachability_listeners: list[
+            Callable[[str], object]
+        ] = []  # called with a node that has stopped, booted, been cut off or joined
+        self.behaviour_listeners: list[
+            Callable[[Object], object]
+        ] = []  # called with a Pod whose simulated behaviour (such as usage) has changed
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, namespace/name) -> what to call on a change
         self._watched: set[str] = set()  # the resources whose informer has been started
         self._pending_writes: list[Callable[[], None]] = []
@@ -50,8 +54,8 @@ class SharedState:
         self.stages_run_pods: Callable[[], bool] = lambda: False  # whether kwok's Stage objects, not the kubelets, drive new Pods
 
     def reachability_changed(self, node: str) -> None:
-        """Call the ``on_reachability`` listeners for a node."""
-        for listener in self.on_reachability:
+        """Call the ``reachability_listeners`` listeners for a node."""
+        for listener in self.reachability_listeners:
             listener(node)
 
     def queue(self, write: Callable[[], None]) -> None:

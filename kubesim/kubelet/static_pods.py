@@ -20,14 +20,14 @@ from kubesim.kubelet.worker.context import PodHost
 from kubesim.kubelet.worker.status_writer import WRITE_RETRY_NS
 from kubesim.types import Object
 
-HASH, MIRROR = "kubernetes.io/config.hash", "kubernetes.io/config.mirror"
+HASH_ANNOTATION, MIRROR_ANNOTATION = "kubernetes.io/config.hash", "kubernetes.io/config.mirror"
 SEEN_ANNOTATION, SOURCE_ANNOTATION = "kubernetes.io/config.seen", "kubernetes.io/config.source"
 NO_EXECUTE_TOLERATION = {"operator": "Exists", "effect": "NoExecute"}
 
 
 def is_mirror(pod: Object) -> bool:
     """Whether a Pod is a mirror Pod."""
-    return MIRROR in (pod["metadata"].get("annotations") or {})
+    return MIRROR_ANNOTATION in (pod["metadata"].get("annotations") or {})
 
 
 def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
@@ -38,7 +38,7 @@ def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
     if not (pod.get("spec") or {}).get("containers"):
         raise ValueError(f"static Pod {metadata['name']!r}: spec.containers: missing: expected at least one container")
     digest = blake2b(f"{node_name}/{metadata}/{pod['spec']}".encode(), digest_size=16).hexdigest()
-    config_annotations = {HASH: digest, SEEN_ANNOTATION: format_time(now_ns), SOURCE_ANNOTATION: "file"}
+    config_annotations = {HASH_ANNOTATION: digest, SEEN_ANNOTATION: format_time(now_ns), SOURCE_ANNOTATION: "file"}
     annotations = {**(metadata.get("annotations") or {}), **config_annotations}
     spec = {**pod["spec"], "nodeName": node_name, "tolerations": [*(pod["spec"].get("tolerations") or ()), NO_EXECUTE_TOLERATION]}
     copied_metadata = {key: metadata[key] for key in ("labels", "finalizers") if key in metadata}
@@ -50,7 +50,7 @@ def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
 def mirror_of(pod: Object, node: Object) -> Object:
     """The mirror Pod to create for a static Pod. The Node is its controller."""
     metadata = {key: value for key, value in pod["metadata"].items() if key != "uid"}
-    metadata["annotations"] = {**metadata["annotations"], MIRROR: metadata["annotations"][HASH]}
+    metadata["annotations"] = {**metadata["annotations"], MIRROR_ANNOTATION: metadata["annotations"][HASH_ANNOTATION]}
     owner = {"apiVersion": "v1", "kind": "Node", "name": node["metadata"]["name"], "uid": node["metadata"]["uid"], "controller": True}
     return {**pod, "metadata": {**metadata, "ownerReferences": [owner]}}
 
@@ -72,30 +72,30 @@ class StaticPodWorker(PodWorker):
         if self.api_uid:
             super().write()
             return
-        self.queued = False  # creating the mirror Pod replaces the queued status write
-        if self.in_flight or self.state.gone or not self.node.connected:
+        self.is_status_queued = False  # creating the mirror Pod replaces the queued status write
+        if self.is_status_in_flight or self.state.gone or not self.node.connected:
             return
         if "uid" not in self.node.node["metadata"]:  # the kubelet has not registered its Node object yet
             self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
             return
-        self.in_flight = True
+        self.is_status_in_flight = True
         body = mirror_of(self.source, self.node.node)
         self.node.link.send(Request("create", "pods", self.namespace, self.name, body, user=self.node.user), self._on_mirror_created)
 
     def _on_mirror_created(self, outcome: Any) -> None:
-        self.in_flight = False
+        self.is_status_in_flight = False
         if not isinstance(outcome, ApiError):
-            self.take_mirror(outcome)
+            self.adopt_mirror(outcome)
         elif outcome.reason != "AlreadyExists":  # after AlreadyExists, the informer will deliver the mirror
             self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
 
-    def take_mirror(self, mirror: Object) -> None:
+    def adopt_mirror(self, mirror: Object) -> None:
         """Adopt a mirror Pod. One that is terminating, or belongs to another version of the manifest, is deleted."""
         metadata = mirror["metadata"]
         self.api_uid = metadata["uid"]
         self.mirrors[self.api_uid] = self
         self.pod = mirror
-        if "deletionTimestamp" in metadata or metadata["annotations"].get(MIRROR) != self.uid:
+        if "deletionTimestamp" in metadata or metadata["annotations"].get(MIRROR_ANNOTATION) != self.uid:
             delete_mirror(self.node, mirror)
         else:
             self._report_again()
@@ -132,7 +132,7 @@ class StaticPodWorker(PodWorker):
         """Stop the Pod because its manifest was removed. The mirror Pod is deleted afterwards."""
         self.handle((GONE,))  # the state machine's event for a Pod that no longer exists
 
-    def on_forgotten(self) -> None:
+    def on_containers_stopped(self) -> None:
         """Delete the mirror Pod, once all containers have stopped."""
         if self.api_uid and self.node.connected:
             self.mirrors.pop(self.api_uid, None)

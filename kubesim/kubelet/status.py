@@ -15,7 +15,7 @@ Upstream: pkg/kubelet/status/generate.go, kubelet_pods.go (generateAPIPodStatus,
 from collections.abc import Sequence
 from functools import lru_cache
 
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.facts import APP, EPHEMERAL, INIT
 from kubesim.kubelet.pod_machine import terminated_state
@@ -35,7 +35,7 @@ NOT_STARTED, ALL_READY = "new", "up"
 CACHE_SIZE_MAX = 512
 
 
-class Host:
+class HostAddresses:
     """A node's ``hostIP`` and ``hostIPs``, shared by the statuses of its Pods."""
 
     __slots__ = ("ip", "ips")
@@ -45,7 +45,7 @@ class Host:
         self.ips = [{"ip": ip}]
 
 
-def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
+def render(state: PodState, pod: Object, host: HostAddresses, now_ns: int) -> Object:
     """Build the status, update ``state.phase``, and clear ``state.dirty``. O(containers)."""
     state.dirty = False
     now = format_time(now_ns)
@@ -69,8 +69,8 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
     status["startTime"] = state.started
     if stage == NOT_STARTED:
         if state.parsed.has_init:
-            status["initContainerStatuses"] = state.parsed.init_creating_status
-        status["containerStatuses"] = state.parsed.creating_status
+            status["initContainerStatuses"] = state.parsed.initial_init_statuses
+        status["containerStatuses"] = state.parsed.initial_statuses
     else:
         _add_containers(state, status)
     # qosClass is immutable, so a stored value wins even if it contradicts the spec, as it may in an edited cluster dump.
@@ -148,7 +148,7 @@ def _cached_conditions(state: PodState, stored: Sequence[Object], stage: str, no
     # An entry is (before, stored, the kubelet's new conditions, all new conditions). It keeps alive the objects whose ids are in the key.
     entry = cache.get(key)
     if entry is None or entry[0] is not before or entry[1] is not stored:
-        make_room(cache, CACHE_SIZE_MAX)
+        evict_if_full(cache, CACHE_SIZE_MAX)
         state.conditions = _kubelet_conditions(state, {}, now)
         entry = cache[key] = (before, stored, state.conditions, _merge_conditions(state, stored, now))
     state.conditions = entry[2]
@@ -267,13 +267,13 @@ def container_status(container: Container) -> Object:
     """Build one entry of ``containerStatuses``. The two common cases reuse templates from the container's parsed spec."""
     parsed = container.parsed
     if container.status == RUNNING and container.history is None and container.ready:
-        status = parsed.running.copy()
+        status = parsed.running_status_template.copy()
         status["state"] = _running_since(format_time(container.started_ns))
         status["imageID"] = container.image_id
         status["containerID"] = container.container_id
         return status
     if not container.attempt and container.history is None:
-        return parsed.creating
+        return parsed.initial_status
     return _general_status(container)
 
 
@@ -285,7 +285,8 @@ def _running_since(time: str) -> Object:
 def _general_status(container: Container) -> Object:
     history = container.history
     status = {
-        **container.parsed.running, "state": _container_state(container), "ready": container.ready, "restartCount": container.restarts,
+        **container.parsed.running_status_template, "state": _container_state(container), "ready": container.ready,
+        "restartCount": container.restarts,
         "imageID": container.image_id, "containerID": container.container_id, "started": container.started,
     }  # fmt: skip
     if history is not None and history.last is not None:
@@ -303,6 +304,6 @@ def _container_state(container: Container) -> Object:
         return {"terminated": terminated_state(container)}
     assert container.status == WAITING
     if history is None or not history.reason:
-        waiting: Object = container.parsed.creating["state"]
+        waiting: Object = container.parsed.initial_status["state"]
         return waiting
     return {"waiting": {"message": history.message, "reason": history.reason} if history.message else {"reason": history.reason}}

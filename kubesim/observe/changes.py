@@ -21,7 +21,7 @@ def changes(old: Object, new: Object) -> str:
     return ", ".join(descriptions)
 
 
-def conditions_of(endpoint: Object) -> str:
+def describe_endpoint_conditions(endpoint: Object) -> str:
     """Return the names of an EndpointSlice endpoint's true conditions, or "not ready"."""
     return ", ".join(name for name, value in (endpoint.get("conditions") or {}).items() if value) or "not ready"
 

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
-from kubesim.observe.changes import changes, conditions_of
+from kubesim.observe.changes import changes, describe_endpoint_conditions
 from kubesim.report import Report, Section
 from kubesim.types import Object
 
@@ -221,5 +221,5 @@ def _describe_new_object(obj: Object) -> str:
 
 
 def _describe_endpoints(endpoint_slice: Object) -> str:
-    shown = [f"{each['addresses'][0]} ({conditions_of(each)})" for each in endpoint_slice.get("endpoints") or ()]
+    shown = [f"{each['addresses'][0]} ({describe_endpoint_conditions(each)})" for each in endpoint_slice.get("endpoints") or ()]
     return ", ".join(shown[:4]) + (f" and {len(shown) - 4} more" if len(shown) > 4 else "")

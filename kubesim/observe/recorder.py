@@ -17,7 +17,7 @@ from kubesim.observe.pod_outcome import FINISHED, PodOutcome, outcome_of
 from kubesim.observe.summary import condition_is_true
 from kubesim.types import Object
 
-ARCHIVED_TOGETHER = 256  # the records of removed Pods are compressed in batches of this size
+ARCHIVE_BATCH_SIZE = 256  # the records of removed Pods are compressed in batches of this size
 
 
 @dataclass(slots=True)
@@ -90,11 +90,11 @@ class Recorder(WriteObserver):
         The newer batch stays in ``pods``, because another apiserver may still audit an earlier write to one of its Pods.
         """
         self._removed[uid] = None
-        if len(self._removed) == 2 * ARCHIVED_TOGETHER:
+        if len(self._removed) == 2 * ARCHIVE_BATCH_SIZE:
             uids = list(self._removed)
-            rows = [_values_of(self.pods.pop(each)) for each in uids[:ARCHIVED_TOGETHER]]
+            rows = [_values_of(self.pods.pop(each)) for each in uids[:ARCHIVE_BATCH_SIZE]]
             self._archives.append(zlib.compress(json.dumps(rows).encode()))
-            self._removed = dict.fromkeys(uids[ARCHIVED_TOGETHER:])
+            self._removed = dict.fromkeys(uids[ARCHIVE_BATCH_SIZE:])
 
     def resync(self, now_ns: int) -> None:
         """Catch up with the store, for objects that predate the recorder and for writes whose apiserver crashed before auditing them."""
@@ -124,7 +124,7 @@ class Recorder(WriteObserver):
         uid, status = pod["metadata"]["uid"], pod.get("status") or {}
         record = self.pods.get(uid)
         if record is None:
-            record = self.pods[uid] = PodRecord(pod, time_ns, number=len(self.pods) + ARCHIVED_TOGETHER * len(self._archives))
+            record = self.pods[uid] = PodRecord(pod, time_ns, number=len(self.pods) + ARCHIVE_BATCH_SIZE * len(self._archives))
         elif record.ended_ns is not None:
             return
         if record.bound_ns is not None:

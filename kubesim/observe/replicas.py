@@ -214,7 +214,7 @@ class Replicas(WriteObserver):
                 self._unreachable.discard(node)
             else:
                 self._unreachable.add(node)
-            by_node, _ = self.indexed()
+            by_node, _ = self.ensure_indexes()
             for tracked in by_node.get(node, {}).values():
                 self._update_serving(tracked, time_ns)
 
@@ -241,13 +241,13 @@ class Replicas(WriteObserver):
     def _matching(self, namespace: str, selector: selectors.Selector) -> list[_TrackedPod]:
         if not self._tracked_pods:
             return []
-        _, by_label = self.indexed()
+        _, by_label = self.ensure_indexes()
         # Only the Pods with the selector's rarest required label can match.
         candidates = min((by_label.get(pair, {}) for pair in selector.pairs), key=len, default=self._tracked_pods)
         pods = ((tracked, tracked.pod["metadata"]) for tracked in candidates.values())
         return [tracked for tracked, metadata in pods if metadata["namespace"] == namespace and selector.matches(labels_of(tracked.pod))]
 
-    def indexed(self) -> tuple[dict[object, dict[str, _TrackedPod]], ...]:
+    def ensure_indexes(self) -> tuple[dict[object, dict[str, _TrackedPod]], ...]:
         """Return the Pod indexes (by node name, by label pair). They are built on first use, since most runs never need them."""
         if not self._indexes:
             self._indexes = {}, {}

@@ -7,7 +7,7 @@ from typing import Any
 
 from kubesim.observe.flow import Flow, Step, flow_section
 from kubesim.report import Report, Section
-from kubesim.report.units import counted, duration
+from kubesim.report.units import duration, format_count
 from kubesim.types import Object
 
 TABLE_ROWS_MAX = 10  # a table of more Deployments or Services than this shows only the unhealthy ones
@@ -52,16 +52,16 @@ def render(result: Object, form: str, steps: Sequence[Step] = ()) -> str:
 def _headline(result: Object) -> str:
     """Return the report's opening sentences: the state of the Pods, the objects that wait, and how long the run took."""
     count, phases = result["pods"]["count"], result["pods"]["phases"]
-    nodes = counted(result["nodes"]["count"], "node")
+    nodes = format_count(result["nodes"]["count"], "node")
     if down := result["nodes"]["count"] - result["nodes"]["ready"]:
         nodes += f" ({down:,} not ready)"
     if not count:
         state = f"There are no Pods on the {nodes}."
     elif phases.keys() == {"Running"}:
         prefix = "All " if count > 2 else ""
-        state = f"{prefix}{counted(count, 'Pod')} {'is' if count == 1 else 'are'} Running in a cluster of {nodes}."
+        state = f"{prefix}{format_count(count, 'Pod')} {'is' if count == 1 else 'are'} Running in a cluster of {nodes}."
     else:
-        state = f"{counted(count, 'Pod')} in a cluster of {nodes}: {', '.join(f'{n:,} {phase}' for phase, n in phases.items())}."
+        state = f"{format_count(count, 'Pod')} in a cluster of {nodes}: {', '.join(f'{n:,} {phase}' for phase, n in phases.items())}."
     if waiting := list(dict.fromkeys(each["object"] for each in result["waits"])):
         if len(waiting) == 1:
             state += f" {waiting[0]} waits."

@@ -23,7 +23,7 @@ from kubesim.process.clock import Clock, real_seconds
 from kubesim.process.current import ProcessError, current, open_runtimes, outside_process
 from kubesim.process.loop import SteppedLoop
 from kubesim.process.patches import patched
-from kubesim.process.thread import ProcessThread, interrupt, serves_forever
+from kubesim.process.thread import ProcessThread, interrupt, runs_socketserver
 
 # A thread that has not yielded after this many real seconds may be blocked in C code, waiting for a simulated server. From then on, the
 # servers run concurrently with it.
@@ -259,7 +259,7 @@ class Runtime:
                 self._unwind(self.threads[-1])
             self.cleanups.close()
             # A thread in ``serve_forever`` ends by itself now, because its socket is closed.
-            server_threads = [each for each in self.unmanaged_threads if serves_forever(each)]
+            server_threads = [each for each in self.unmanaged_threads if runs_socketserver(each)]
             for server_thread in server_threads:
                 server_thread.join(EXIT_SECONDS)
 

@@ -130,6 +130,7 @@ class ProcessThread:
 
 def _raise_in_next_handler() -> None:
     """Install a trace function that raises Killed at the next line of user code, which is normally the exception handler."""
+
     def trace(frame: FrameType, event: str, argument: object) -> Any:
         return _raise_killed() if event == "line" else trace
 
@@ -143,7 +144,7 @@ def _raise_killed() -> NoReturn:
     raise Killed
 
 
-def serves_forever(thread: threading.Thread) -> bool:
+def runs_socketserver(thread: threading.Thread) -> bool:
     """Whether a thread runs a ``socketserver``, such as that of a metrics or health endpoint."""
     return getattr(getattr(thread, "_target", None), "__name__", "") == "serve_forever"
 

@@ -52,7 +52,7 @@ def route(table: Table, flow: Flow, balancer: Balancer, now_ns: int, draw: Calla
     endpoints = rule.usable.local if is_local else rule.usable.cluster
     if endpoints:
         return Route(ACCEPT, balancer.choose(port, endpoints, flow.source_ip, now_ns, draw), rule)
-    if rule.usable.has_any:
+    if rule.usable.exists_on_any_node:
         return Route(DROP, None, rule, f"{port.name} has no local endpoints")
     return Route(REJECT, None, rule, f"{port.name} has no endpoints")
 

@@ -17,11 +17,11 @@ NONE, SAME_ZONE, SAME_NODE = "", "PreferSameZone", "PreferSameNode"
 
 
 class UsableEndpoints(NamedTuple):
-    """A node's endpoints under the Cluster and Local traffic policies. ``has_any`` is whether any node has a usable one."""
+    """A node's endpoints under the Cluster and Local traffic policies. ``exists_on_any_node`` is whether any node has a usable one."""
 
     cluster: tuple[Endpoint, ...]
     local: tuple[Endpoint, ...]
-    has_any: bool
+    exists_on_any_node: bool
 
 
 def categorize(endpoints: Sequence[Endpoint], port: ServicePort, node: str, zone: str) -> UsableEndpoints:

@@ -16,7 +16,7 @@ from kubesim.etcd.library.errors import OutcomeUnknown, Unavailable
 from kubesim.etcd.library.keyspace import Keyspace
 from kubesim.etcd.library.watch import Feed
 from kubesim.etcd.requests import Request
-from kubesim.etcd.unavailable import DEADLINE_EXCEEDED, UNAVAILABLE, ClusterError, LearnerRefuses, ProposalDropped, TooManyRequests
+from kubesim.etcd.unavailable import DEADLINE_EXCEEDED, UNAVAILABLE, ClusterError, NotSupportedForLearner, ProposalDropped, TooManyRequests
 from kubesim.quorum.checks.operations import describe, is_read
 from kubesim.quorum.checks.watches import WatchRecord
 from kubesim.quorum.client_host import ClientHost
@@ -64,7 +64,7 @@ class Client(Keyspace):
         response, error = environment.driver.wait(send)
         if error is not None:
             raise_user_error(request, error)
-        return environment.exported(response)  # converted to the form that users get
+        return environment.to_user_form(response)  # converted to the form that users get
 
     def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
         """Start a watch. A read comes first, to determine the start revision or to raise Compacted before this call returns."""
@@ -81,13 +81,13 @@ def raise_user_error(request: Request, error: Exception) -> None:
     if not isinstance(error, ClusterError) or not _is_transient(error):
         raise copy(error)  # the original stays in the history, without a traceback
     description = describe(request)
-    if error.is_unknown and not is_read(request) and request[0] != "time_to_live":
+    if error.is_outcome_unknown and not is_read(request) and request[0] != "time_to_live":
         raise OutcomeUnknown(f"{description}: the outcome is unknown ({error}). It may have taken effect, or may do so later") from error
     raise Unavailable(f"{description}: the quorum is unavailable ({error}). The request had no effect") from error
 
 
 def _is_transient(error: ClusterError) -> bool:
-    return error.code in (UNAVAILABLE, DEADLINE_EXCEEDED) or isinstance(error, ProposalDropped | TooManyRequests | LearnerRefuses)
+    return error.code in (UNAVAILABLE, DEADLINE_EXCEEDED) or isinstance(error, ProposalDropped | TooManyRequests | NotSupportedForLearner)
 
 
 class _ClientFeed:
@@ -144,7 +144,7 @@ class _ClientFeed:
             events, self._events = self._events, []
         if not events and self._error is not None:
             raise copy(self._error)
-        return environment.exported(events)
+        return environment.to_user_form(events)
 
     def _wait(self, timeout_ns: int | None) -> None:
         """Wait for events or for the timeout. A TimeoutError before the deadline comes from a spawned function, and is re-raised."""

@@ -78,7 +78,7 @@ class Environment:
         self.driver = Driver(self.kernel)
         self.member_addresses = etcd.hosts  # the addresses of all members, including removed ones; clients share this list
         self.client_hosts: dict[str, ClientHost] = {}
-        self.on_member: list[Callable[[str], object]] = []  # called with the address of a member that was added
+        self.on_member_added: list[Callable[[str], object]] = []  # called with the address of a member that was added
         self.closing = ExitStack()  # the cleanup that ``Quorum.close`` runs
         self.copy_obstacle: Callable[[], str] = lambda: ""  # returns why the simulation cannot be copied, or "" if it can
 
@@ -109,7 +109,7 @@ class Environment:
     def admit(self, request: Request) -> None:
         """Raise ValueError for a request that clients may not send. This base class allows all requests."""
 
-    def exported(self, response: Any) -> Any:
+    def to_user_form(self, response: Any) -> Any:
         """Convert a response, or a list of events, to the form that users get. This base class returns it unchanged."""
         return response
 

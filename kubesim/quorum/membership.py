@@ -111,7 +111,7 @@ class MembershipMethods:
                 environment.etcd.add_member(info.member_id, address, configured.values())
                 environment.member_addresses.append(address)
                 environment.hosts.add(member_name(address), [etcd_process(environment.etcd, member_name(address))])
-                for listener in environment.on_member:
+                for listener in environment.on_member_added:
                     listener(address)
 
     def promote(self, member: str) -> None:
@@ -145,7 +145,7 @@ class MembershipMethods:
 
         _, error = environment.driver.wait(send)
         if error is not None:
-            if request[0] == "member_add" and getattr(error, "is_unknown", False):  # the add may still be applied
+            if request[0] == "member_add" and getattr(error, "is_outcome_unknown", False):  # the add may still be applied
                 self._start_when_added(request[1])
             raise_user_error(request, error)
 

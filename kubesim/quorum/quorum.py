@@ -10,7 +10,7 @@ from numbers import Integral
 from typing import Any, Self
 
 from kubesim._core.kernel.event_queue import TIME_NS_MAX
-from kubesim.callables import check_plain
+from kubesim.callables import check_sync_function
 from kubesim.drive.branching import Branching
 from kubesim.faults.contract import SEED_MAX
 from kubesim.kernel.durations import Duration, duration_ns
@@ -196,7 +196,7 @@ class Quorum(ServingMethods, FaultMethods, Branching):
 
         The condition is checked after each point in virtual time at which events ran. It must not wait for time to pass.
         """
-        check_plain("the condition", condition)
+        check_sync_function("the condition", condition)
         timeout_ns = self._checked_duration_ns("timeout", timeout)
         if not self._environment.driver.run_until(lambda: condition(self), timeout_ns):
             raise TimeoutError(f"the condition was not reached within {format_duration(timeout_ns)} of virtual time")

@@ -64,7 +64,7 @@ class ServingMethods(MembershipMethods):
         from kubesim.server.etcd.simulated.endpoints import Endpoints
 
         servers = self._servers = Endpoints(environment, environment.processes)
-        environment.on_member.append(servers.add_member)
+        environment.on_member_added.append(servers.add_member)
         environment.copy_obstacle = lambda: "it is served"  # the reason that is reported on an attempt to copy the quorum
         environment.closing.callback(setattr, self, "_servers", _ClosedServers())
         servers.wait_until_published()

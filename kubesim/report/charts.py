@@ -1,4 +1,4 @@
-"""The line and bar charts of reports, as plotly.js figures. ``thin`` downsamples a series, so that long runs do not give large charts."""
+"""The line and bar charts of reports, as plotly.js figures. Series are downsampled, so that long runs do not give large charts."""
 
 from collections.abc import Mapping, Sequence
 from html import escape
@@ -32,7 +32,7 @@ def label(text: str) -> str:
     return escape(text, quote=False)
 
 
-def thin(times: Any, values: Any) -> Line:
+def downsample(times: Any, values: Any) -> Line:
     """Reduce a step function to the lowest, highest and last point of each time bucket, so that no peak is lost."""
     times, values = np.asarray(times, float), np.asarray(values, float)
     # A value is visible if it lasts long enough. In a short run, the threshold is 1/100,000 of the run.

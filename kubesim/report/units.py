@@ -32,14 +32,14 @@ def percent(fraction: float | None) -> str:
     return MISSING if fraction is None else f"{number(round(100 * fraction, 4))} %"
 
 
-def nines(fraction: float | None) -> str:
+def format_availability(fraction: float | None) -> str:
     """Format an availability as a percentage, with enough decimals for two digits of the downtime: "99.9986 %" rather than "100 %"."""
     if fraction is None or not 0.9 < fraction < 1:
         return percent(fraction)
     return f"{100 * fraction:.{-1 - floor(log10(1 - fraction))}f} %"
 
 
-def counted(count: int, noun: str) -> str:
+def format_count(count: int, noun: str) -> str:
     """Return "1 Pod" or "1,200 Pods"."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 

@@ -11,13 +11,13 @@ from typing import IO, Any
 import numpy as np
 import orjson
 
-from kubesim.results.columns import Coded, Column
+from kubesim.results.columns import Column, DictEncoded
 from kubesim.results.table import Table
 
 # The index maps each table and column name to one of three entries:
 #   {"list": values} for a Python list;
 #   {"array": member name} for a numpy array;
-#   {"array": member name, "values": values} for a ``Coded`` (categorical) column, whose array has indexes into ``values``.
+#   {"array": member name, "values": values} for a ``DictEncoded`` (categorical) column, whose array has indexes into ``values``.
 INDEX = "index.json"
 
 
@@ -40,8 +40,8 @@ def _write_column(archive: zipfile.ZipFile, member: str, column: Column) -> dict
     if isinstance(column, list):
         return {"list": column}
     with _open_member(archive, member) as file:
-        np.save(file, np.ascontiguousarray(column.codes if isinstance(column, Coded) else column), allow_pickle=False)
-    return {"array": member, "values": list(column.values)} if isinstance(column, Coded) else {"array": member}
+        np.save(file, np.ascontiguousarray(column.codes if isinstance(column, DictEncoded) else column), allow_pickle=False)
+    return {"array": member, "values": list(column.values)} if isinstance(column, DictEncoded) else {"array": member}
 
 
 def read(path: Path) -> dict[str, Table]:
@@ -59,4 +59,4 @@ def _read_column(archive: zipfile.ZipFile, entry: Mapping[str, Any]) -> Any:
         return entry["list"]
     with archive.open(entry["array"]) as file:
         array = np.lib.format.read_array(file, allow_pickle=False)
-    return Coded(array, entry["values"]) if "values" in entry else array
+    return DictEncoded(array, entry["values"]) if "values" in entry else array

@@ -1,6 +1,6 @@
 """The columns of a results ``Table``: their three representations, conversions between them, and their encoding as CSV.
 
-A column is a list, a numpy array, or a ``Coded``, which stores each distinct value only once.
+A column is a list, a numpy array, or a ``DictEncoded``, which stores each distinct value only once.
 """
 
 import json
@@ -16,7 +16,7 @@ from kubesim.workload.traces.trace import NEVER
 FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")
 
 
-class Coded(NamedTuple):
+class DictEncoded(NamedTuple):
     """A dictionary-encoded column: ``codes`` is an array of indices into ``values``, with -1 for a missing value."""
 
     codes: Any
@@ -40,7 +40,7 @@ class Coded(NamedTuple):
         return np.array([*(bool(test(value)) for value in self.values), False])[self.codes]
 
 
-Column = list[Any] | np.ndarray | Coded  # NaN is a missing value in an array of floats
+Column = list[Any] | np.ndarray | DictEncoded  # NaN is a missing value in an array of floats
 
 
 def object_array(values: Sequence[Any]) -> Any:
@@ -50,7 +50,7 @@ def object_array(values: Sequence[Any]) -> Any:
 
 def as_list(column: Column) -> list[Any]:
     """Return a column as a list of Python values, with None for a missing value."""
-    if isinstance(column, Coded):
+    if isinstance(column, DictEncoded):
         return as_list(column.decoded())
     if not isinstance(column, np.ndarray):
         return column
@@ -62,7 +62,7 @@ def as_list(column: Column) -> list[Any]:
 
 def as_array(column: Column) -> Any:
     """Return a column as an array: numeric or bool if possible, with NaN for a missing number, and otherwise of dtype object."""
-    if isinstance(column, Coded):
+    if isinstance(column, DictEncoded):
         return column.decoded()
     if isinstance(column, np.ndarray):
         return column
@@ -72,9 +72,9 @@ def as_array(column: Column) -> Any:
     return np.array(column, float) if types <= {int, float, type(None)} else object_array(column)
 
 
-def part(column: Column, rows: Any) -> Column:
+def take_rows(column: Column, rows: Any) -> Column:
     """Return some rows of a column."""
-    return Coded(column.codes[rows], column.values) if isinstance(column, Coded) else column[rows]
+    return DictEncoded(column.codes[rows], column.values) if isinstance(column, DictEncoded) else column[rows]
 
 
 def csv_column(column: Column) -> Column:
@@ -82,8 +82,8 @@ def csv_column(column: Column) -> Column:
     if isinstance(column, np.ndarray) and column.dtype.kind in "if":
         return column
     if isinstance(column, np.ndarray) and column.dtype.kind == "b":
-        return Coded(column.astype(np.int8), [b"False", b"True"])
-    if isinstance(column, Coded):
+        return DictEncoded(column.astype(np.int8), [b"False", b"True"])
+    if isinstance(column, DictEncoded):
         return object_array([*map(csv_cell, column.values), b""])[column.codes]
     return list(map(csv_cell, column))
 

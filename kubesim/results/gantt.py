@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from kubesim.report import Section
 from kubesim.report.gantt import Box, gantt_chart
-from kubesim.report.units import counted, duration
+from kubesim.report.units import duration, format_count
 from kubesim.results.sections import by_scarcity
 from kubesim.results.table import Table
 
@@ -49,7 +49,7 @@ def jobs_on_nodes(pods: Table, nodes: Table, series: Table) -> list[Section]:
             break
         count //= 2
     used = int(np.count_nonzero(nodes.array("pods")))
-    notes = [f"{len(names):,} of {counted(used, 'used node')}"] if len(names) < used else []
+    notes = [f"{len(names):,} of {format_count(used, 'used node')}"] if len(names) < used else []
     notes += [f"{duration(min(stop, end) - start)} around the longest queue"] if len(shown_attempts) < len(attempts) else []
     title = f"Jobs by their share of each node's {resource}" + (f" ({'; '.join(notes)})" if notes else "")
     return [Section("Jobs on their nodes", charts=[gantt_chart(title, names, boxes[:BOXES_MAX])])] if boxes else []

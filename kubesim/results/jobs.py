@@ -4,7 +4,7 @@ A job has one or more Pods. An *attempt* is one Pod object, so a Pod that is pre
 entry per attempt. The last attempt of a Pod decides how that Pod ended, and a job ends when all its Pods have ended.
 
 The suffix of an array says what it has one entry for: ``_J`` the jobs that arrived before the end of the run, ``_P`` their Pods, and ``_A``
-attempts. ``NEVER`` is the time of something that did not happen. ``Coded(codes, values)`` is a dictionary-encoded column, whose
+attempts. ``NEVER`` is the time of something that did not happen. ``DictEncoded(codes, values)`` is a dictionary-encoded column, whose
 ``where(test)`` returns a mask of the rows whose value passes. A column that is given as a ``partial`` is computed only when it is read.
 """
 
@@ -17,7 +17,7 @@ import numpy as np
 from kubesim.api.resources import CPU
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.results.attempts import SUSPENDED, TIMED_OUT
-from kubesim.results.columns import Coded, in_units, seconds
+from kubesim.results.columns import DictEncoded, in_units, seconds
 from kubesim.results.metrics import statistics, total
 from kubesim.results.pod_columns import PodColumns, trace_amounts
 from kubesim.results.table import Table
@@ -37,7 +37,7 @@ class Jobs:
     def __init__(self, trace: Trace, pods: PodColumns, end_ns: int) -> None:
         self._trace, self._pods, self._end_ns = trace, pods, end_ns
         # In some traces each Pod is deleted at a given time. In the others it runs until it finishes, and is recreated if interrupted.
-        self._runs_to_completion = trace.gone_ns_P is None
+        self._runs_to_completion = trace.deletion_ns_P is None
         self._attempts = np.flatnonzero(pods.trace_pod_A >= 0)  # the rows of ``pods`` that belong to the trace
         self._pod_A = pods.trace_pod_A[self._attempts]
         self._job_A = trace.job_P[self._pod_A]
@@ -135,10 +135,10 @@ class Jobs:
         priorities = np.array([template.spec.get("priority", 0) for template in trace.templates], np.int64)
         labels = [" ".join(f"{key}={value}" for key, value in template.labels.items()) for template in trace.templates]
         columns = {
-            "namespace": Coded(template_J, [template.namespace for template in trace.templates]),
+            "namespace": DictEncoded(template_J, [template.namespace for template in trace.templates]),
             "name": partial(_job_names, trace, self.count),
-            "owner": Coded(trace.owner_J[jobs], trace.owners),
-            "labels": Coded(template_J, labels),
+            "owner": DictEncoded(trace.owner_J[jobs], trace.owners),
+            "labels": DictEncoded(template_J, labels),
             "priority": partial(np.take, priorities, template_J),
             "pods": trace.size_J[jobs],
             "gang": trace.gang_J[jobs],
@@ -147,7 +147,7 @@ class Jobs:
             "arrival": partial(seconds, arrival_J),
             "started": partial(seconds, started_J),
             "ended": partial(seconds, ended_J),
-            "state": Coded(state_J, STATES),
+            "state": DictEncoded(state_J, STATES),
             "wait": seconds(started_J, arrival_J),
             "completion": completion_J,
             "slowdown": np.maximum(completion_J / bounded_runtime_J, 1),
@@ -159,12 +159,12 @@ class Jobs:
         return Table(columns | self._lost_work_columns() | request_columns)
 
 
-def _job_names(trace: Trace, count: int) -> Coded:
-    return Coded(np.arange(count), trace.job_names())
+def _job_names(trace: Trace, count: int) -> DictEncoded:
+    return DictEncoded(np.arange(count), trace.job_names())
 
 
-def _job_of_attempts(trace: Trace, pod_A: Any) -> Coded:
-    return Coded(np.append(trace.job_P, -1)[pod_A], trace.job_names())  # a Pod outside the trace (-1) gets no job (-1)
+def _job_of_attempts(trace: Trace, pod_A: Any) -> DictEncoded:
+    return DictEncoded(np.append(trace.job_P, -1)[pod_A], trace.job_names())  # a Pod outside the trace (-1) gets no job (-1)
 
 
 def _attempt_numbers(pod_A: Any) -> Any:
@@ -180,7 +180,7 @@ def _attempt_numbers(pod_A: Any) -> Any:
 def job_metrics(jobs: Table, rows: Any = slice(None)) -> dict[str, Any]:
     """Return the metrics of the jobs, or of some rows of them."""
     state = jobs.coded("state")
-    state = Coded(state.codes[rows], state.values)
+    state = DictEncoded(state.codes[rows], state.values)
     lost = [name for name in jobs.names if name.startswith("lost_")]
     return {
         "jobs": len(state.codes),

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.report.units import duration, nines, number, percent
+from kubesim.report.units import duration, format_availability, number, percent
 from kubesim.results.attempts import SUSPENDED
 from kubesim.results.table import Table
 
@@ -58,7 +58,7 @@ SCALING_METRICS = {
     "node_wait_max_seconds": Metric("longest wait for a node", duration, LOWER),
 }
 SERVICE_METRICS = {
-    "availability": Metric("availability", nines, HIGHER),
+    "availability": Metric("availability", format_availability, HIGHER),
     "downtime_seconds": Metric("downtime", duration, LOWER),
     "outages": Metric("outages", number, LOWER),
     "unserved_demand": Metric("unserved demand", percent, LOWER),

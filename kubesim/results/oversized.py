@@ -13,7 +13,7 @@ import numpy as np
 
 from kubesim.api.resources import PODS, amounts_of
 from kubesim.observe.pod_outcome import amounts as node_amounts
-from kubesim.report.units import counted
+from kubesim.report.units import format_count
 from kubesim.results.pod_columns import trace_amounts
 from kubesim.results.table import Table
 from kubesim.types import Object
@@ -41,8 +41,8 @@ def oversized(trace: Trace, jobs: Table, nodes: Iterable[Object]) -> list[str]:
     job = job_J[first]
     requests = ", ".join(_format_request(name, int(each[first])) for name, each in largest.items() if name != PODS and each[first])
     gang_prefix = "a gang of " if trace.gang_J[job] else ""
-    description = f"{gang_prefix}{counted(int(trace.size_J[job]), 'Pod')} with {requests or 'no requests'}"
-    count = f"{is_too_large_J.sum():,} of {counted(len(jobs), 'job')}"
+    description = f"{gang_prefix}{format_count(int(trace.size_J[job]), 'Pod')} with {requests or 'no requests'}"
+    count = f"{is_too_large_J.sum():,} of {format_count(len(jobs), 'job')}"
     return [f"{trace.location(job)}: job {trace.job_name(job)} ({description}) is too large for these nodes, and never runs ({count})"]
 
 

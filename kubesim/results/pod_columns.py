@@ -4,7 +4,7 @@ They come from a cluster's recorder, or from a direct replay, which runs a trace
 one Pod object, so a Pod of a trace that is preempted and created again has several attempts.
 
 The suffix of an array's name gives its dimensions: A attempts in order of creation; P Pods of the trace; R resources; X in-place resizes.
-A ``Coded`` is a dictionary-encoded column: its ``codes`` are indices into its ``values``.
+A ``DictEncoded`` is a dictionary-encoded column: its ``codes`` are indices into its ``values``.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -17,7 +17,7 @@ from kubesim.api.resources import AMOUNT_MAX, CPU, MEMORY, PODS
 from kubesim.observe.pod_outcome import pod_amounts
 from kubesim.observe.recorder import PodRecord
 from kubesim.results.attempts import STATES, Attempts, State
-from kubesim.results.columns import Coded, Column
+from kubesim.results.columns import Column, DictEncoded
 from kubesim.workload.traces.trace import NEVER, Trace
 
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
@@ -40,18 +40,18 @@ class PodColumns(NamedTuple):
     Times are nanoseconds since the start of the run, or ``NEVER``.
     """
 
-    namespace: Coded
+    namespace: DictEncoded
     name: Column | Callable[[], Column]
-    owner: Coded
+    owner: DictEncoded
     priority_A: Any
     created_ns_A: Any
     bound_ns_A: Any
     ready_ns_A: Any
     ended_ns_A: Any
-    node: Coded  # its values begin with the run's nodes, in their order
-    phase: Coded
-    reason: Coded
-    wait_reason: Coded
+    node: DictEncoded  # its values begin with the run's nodes, in their order
+    phase: DictEncoded
+    reason: DictEncoded
+    wait_reason: DictEncoded
     finished_A: Any  # whether the Pod ended by itself
     batch_A: Any  # whether its restartPolicy lets it finish
     initial_A: Any  # whether it already had a node when the run began
@@ -67,16 +67,16 @@ def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_
     pods = [record.outcome() for record in records]
     resources = [CPU, MEMORY, *sorted({name for pod in pods for name in pod.amounts} - {CPU, MEMORY, PODS}), PODS]
     # Encode the run's nodes first, so that a node's code is its index in ``node_names``.
-    nodes = Coded.of([*node_names, *(pod.node or None for pod in pods)])
+    nodes = DictEncoded.of([*node_names, *(pod.node or None for pod in pods)])
     trace_index_by_key = {} if trace is None else _index_by_namespace_and_name(trace)
-    texts = {name: Coded.of(getattr(pod, name) for pod in pods) for name in ("namespace", "owner", "phase", "reason", "wait_reason")}
+    texts = {name: DictEncoded.of(getattr(pod, name) for pod in pods) for name in ("namespace", "owner", "phase", "reason", "wait_reason")}
     times = {f"{name}_A": _times((getattr(each, name) for each in records), start_ns) for name in TIMES}
     return PodColumns(
         **texts,
         **times,
         name=[pod.name for pod in pods],
         priority_A=np.array([pod.priority for pod in pods], np.int64),
-        node=Coded(nodes.codes[len(node_names) :], nodes.values),
+        node=DictEncoded(nodes.codes[len(node_names) :], nodes.values),
         finished_A=np.array([pod.finished for pod in pods], bool),
         batch_A=np.array([pod.is_batch for pod in pods], bool),
         initial_A=np.array([record.initial for record in records], bool),
@@ -118,8 +118,8 @@ def _index_by_namespace_and_name(trace: Trace) -> dict[tuple[Any, str], int]:
     return {key: index for index, key in enumerate(keys)}
 
 
-def _namespaces(trace: Trace) -> Coded:
-    return Coded(trace.template_P, [template.namespace for template in trace.templates])
+def _namespaces(trace: Trace) -> DictEncoded:
+    return DictEncoded(trace.template_P, [template.namespace for template in trace.templates])
 
 
 def trace_amounts(trace: Trace, pods: Any) -> dict[str, Any]:
@@ -149,18 +149,18 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
         return np.broadcast_to(value, len(pod_A))
 
     return PodColumns(
-        namespace=Coded(template_A, _namespaces(trace).values),
-        name=lambda: Coded(pod_A, trace.pod_names()),
-        owner=Coded(constant(0), [""]),
+        namespace=DictEncoded(template_A, _namespaces(trace).values),
+        name=lambda: DictEncoded(pod_A, trace.pod_names()),
+        owner=DictEncoded(constant(0), [""]),
         priority_A=np.array([spec.get("priority", 0) for spec in specs], np.int64)[template_A],
         created_ns_A=attempts.created_ns_A,
         bound_ns_A=attempts.bound_ns_A,
         ready_ns_A=attempts.ready_ns_A,
         ended_ns_A=attempts.ended_ns_A,
-        node=Coded(attempts.node_A, node_names),
-        phase=Coded(np.where(ended_unready_A, State.UNSCHEDULED, state_A).astype(np.int8), phases),
-        reason=Coded(state_A, reasons),
-        wait_reason=Coded(attempts.wait_reason_A, attempts.wait_reasons),
+        node=DictEncoded(attempts.node_A, node_names),
+        phase=DictEncoded(np.where(ended_unready_A, State.UNSCHEDULED, state_A).astype(np.int8), phases),
+        reason=DictEncoded(state_A, reasons),
+        wait_reason=DictEncoded(attempts.wait_reason_A, attempts.wait_reasons),
         finished_A=np.array(finished)[state_A],
         batch_A=np.array([spec.get("restartPolicy", "Always") != "Always" for spec in specs], bool)[template_A],
         initial_A=constant(False),
@@ -200,10 +200,10 @@ def _earliest_creation_ns(pods: PodColumns, trace: Trace) -> Any:
     return due_ns_A
 
 
-def _with_held_reason(wait_reason: Coded, delay_ns_A: Any) -> Coded:
+def _with_held_reason(wait_reason: DictEncoded, delay_ns_A: Any) -> DictEncoded:
     """Give ``HELD_WAIT_REASON`` to the attempts that were created noticeably late and have no wait reason yet."""
     is_held_A = (delay_ns_A >= HELD_NS_MIN) & wait_reason.where(lambda text: not text)
     if not is_held_A.any():
         return wait_reason
     held_code = len(wait_reason.values)
-    return Coded(np.where(is_held_A, held_code, wait_reason.codes), [*wait_reason.values, HELD_WAIT_REASON])
+    return DictEncoded(np.where(is_held_A, held_code, wait_reason.codes), [*wait_reason.values, HELD_WAIT_REASON])

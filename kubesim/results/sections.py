@@ -12,10 +12,10 @@ from typing import Any
 import numpy as np
 
 from kubesim.report import Chart, Section
-from kubesim.report.charts import Line, Span, bar_chart, thin, time_chart
+from kubesim.report.charts import Line, Span, bar_chart, downsample, time_chart
 from kubesim.report.heat_map import heat_map
-from kubesim.report.units import counted, duration, number
-from kubesim.results.columns import Coded
+from kubesim.report.units import duration, format_count, number
+from kubesim.results.columns import DictEncoded
 from kubesim.results.metrics import SCALING_METRICS, STATISTICS, describe, resources_of, share
 from kubesim.results.table import Table
 
@@ -46,7 +46,7 @@ def unready_count(pods: Table) -> int:
 
 def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | None = None) -> str:
     """Summarize how many Pods were scheduled, what went wrong, and how long it took."""
-    sentences = [f"{_scheduled_phrase(pods, metrics)}, on {np.count_nonzero(nodes.array('pods')):,} of {counted(len(nodes), 'node')}"]
+    sentences = [f"{_scheduled_phrase(pods, metrics)}, on {np.count_nonzero(nodes.array('pods')):,} of {format_count(len(nodes), 'node')}"]
     removed = len(nodes) - nodes["removed"].count(None)
     if removed:
         sentences[0] += f" ({removed:,} removed, {len(nodes) - removed:,} left)"
@@ -61,7 +61,7 @@ def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | 
         noun = " attempts" if metrics.get("attempts", 0) > metrics["pods"] else ""
         sentences.append(f"{queued:,}{noun} queued before being scheduled, for up to {duration(metrics['wait_max_seconds'])}")
     if jobs and metrics["job_wait_mean_seconds"] is not None and (len(jobs) < metrics["pods"] or _jobs_waited_before_pods(metrics)):
-        sentences.append(f"{counted(len(jobs), 'job')} waited {duration(metrics['job_wait_mean_seconds'])} on average")
+        sentences.append(f"{format_count(len(jobs), 'job')} waited {duration(metrics['job_wait_mean_seconds'])} on average")
     if metrics["makespan_seconds"] is not None:
         sentences.append(f"The last Pod finished after {duration(metrics['makespan_seconds'])}")
     return ". ".join(sentences) + "."
@@ -71,7 +71,7 @@ def autoscaling_summary(metrics: Mapping[str, Any]) -> str:
     """Summarize what a node autoscaler did. Return "" if none ran."""
     if "nodes_launched" not in metrics:
         return ""
-    return f"The autoscaler launched {counted(metrics['nodes_launched'], 'node')} and removed {metrics['nodes_removed']:,}."
+    return f"The autoscaler launched {format_count(metrics['nodes_launched'], 'node')} and removed {metrics['nodes_removed']:,}."
 
 
 def _jobs_waited_before_pods(metrics: Mapping[str, Any]) -> bool:
@@ -89,7 +89,7 @@ def _scheduled_phrase(pods: Table, metrics: Mapping[str, Any]) -> str:
         if bound + metrics["pods_unscheduled"] > count:  # some Pods lost their node and are pending again
             attempts = f" at least once{attempts}"
     how_many = "All" if bound == count and count > 1 else f"{bound:,} of"
-    return f"{how_many} {counted(count, 'Pod')} scheduled{attempts}"
+    return f"{how_many} {format_count(count, 'Pod')} scheduled{attempts}"
 
 
 def figures(metrics: Mapping[str, Any], names: Iterable[str]) -> list[tuple[str, str]]:
@@ -114,7 +114,7 @@ def by_scarcity(series: Table) -> list[str]:
 
 def percent_lines(series: Table, part: str) -> dict[str, Line]:
     """Return the "allocated" or "stranded" percentage of each resource over time, downsampled for a chart."""
-    return {name: thin(series.array("time"), 100 * share(series, name, part)) for name in resources_of(series)}
+    return {name: downsample(series.array("time"), 100 * share(series, name, part)) for name in resources_of(series)}
 
 
 def fault_spans(faults: Table) -> list[Span]:
@@ -127,7 +127,9 @@ def over_time(series: Table, faults: Table) -> Section:
     spans = fault_spans(faults)
 
     def counts(title: str, columns: Mapping[str, str]) -> Chart:
-        return time_chart(title, {name: thin(series.array("time"), series.array(column)) for name, column in columns.items()}, "", spans)
+        return time_chart(
+            title, {name: downsample(series.array("time"), series.array(column)) for name, column in columns.items()}, "", spans
+        )
 
     charts = [
         time_chart("Allocated capacity", percent_lines(series, "allocated"), " %", spans),
@@ -173,7 +175,7 @@ def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
     problems = [name for name in ("jobs_unscheduled", "jobs_timed_out", "suspensions") if metrics.get(name)]
     notes = figures(metrics, (*problems, *work_lost_metrics))
     text = " ".join(f"{label[0].upper()}{label[1:]}: {value}." for label, value in notes)
-    sections = [Section("Jobs", (counted(metrics["jobs"], "job"), *STATISTICS.values()), rows, text)]
+    sections = [Section("Jobs", (format_count(metrics["jobs"], "job"), *STATISTICS.values()), rows, text)]
     if len(owners):
         names = OWNER_METRICS | {name: describe(name).label for name in work_lost_metrics[-1:]}
         rows = [(owner["owner"] or "none", *_formatted_values(owner, names)) for owner in owners]
@@ -230,9 +232,9 @@ def causes(pods: Table, end: float) -> Section:
     return Section("Why Pods wait", CAUSE_COLUMNS, shown, text="" if rows else "No Pod had to wait.")
 
 
-def _rows_by_value(column: Coded, is_member: Any) -> list[tuple[str, Any]]:
+def _rows_by_value(column: DictEncoded, is_member: Any) -> list[tuple[str, Any]]:
     """Group the rows that ``is_member`` selects by their value. Return (value, rows) pairs in order of first occurrence."""
-    distinct, rows = Coded.of(column.values), np.flatnonzero(is_member)
+    distinct, rows = DictEncoded.of(column.values), np.flatnonzero(is_member)
     codes = distinct.codes[column.codes[rows]]
     groups = [(distinct.values[code], rows[codes == code]) for code in np.unique(codes)]
     return sorted(groups, key=lambda group: group[1][0])

@@ -2,7 +2,7 @@
 
 The table ``services`` has a row per Service or workload. A *demand* is a simulated load on a workload, such as requests per second. It is
 *unserved* where it exceeds the capacity of the ready replicas. ``unserved_demand`` is that share, or None for a row without a demand.
-``counted(2, "outage")`` formats a number with its noun, as "2 outages".
+``format_count(2, "outage")`` formats a number with its noun, as "2 outages".
 """
 
 from collections.abc import Mapping
@@ -11,8 +11,8 @@ from typing import Any
 import numpy as np
 
 from kubesim.report import Chart, Section
-from kubesim.report.charts import Line, Span, thin, time_chart
-from kubesim.report.units import counted, duration, number
+from kubesim.report.charts import Line, Span, downsample, time_chart
+from kubesim.report.units import duration, format_count, number
 from kubesim.results.metrics import SERVICE_METRICS, describe
 from kubesim.results.table import Table
 
@@ -59,16 +59,18 @@ def _demand_sentence(rows_with_demand: list[Row]) -> str:
     ready = f"{row['ready_min']:,} to {row['ready_max']:,}" if row["ready_min"] < row["ready_max"] else f"{row['ready_max']:,}"
     share = _format_metric("unserved_demand", row) if row["unserved_demand"] >= 1e-5 else "under 0.001 %"
     outcome = f"left {share} of its demand unserved" if row["unserved_demand"] else "served all its demand"
-    others = f", the most of {counted(len(rows_with_demand), 'workload')}" if len(rows_with_demand) > 1 and row["unserved_demand"] else ""
+    others = (
+        f", the most of {format_count(len(rows_with_demand), 'workload')}" if len(rows_with_demand) > 1 and row["unserved_demand"] else ""
+    )
     return f"{name_of(row)} {outcome}{others}, with {ready} ready replicas and {_format_metric('replica_hours', row)} replica-hours."
 
 
 def _availability_sentence(availability_rows: list[Row], metrics: Row) -> str:
     worst = min(availability_rows, key=lambda row: row["availability"])
     if not metrics["downtime_seconds"]:
-        several = counted(len(availability_rows), "Service" if worst["kind"] == "Service" else "workload")
+        several = format_count(len(availability_rows), "Service" if worst["kind"] == "Service" else "workload")
         return f"{name_of(worst)} was always available." if len(availability_rows) == 1 else f"All {several} were always available."
-    down = f"down for {duration(worst['downtime_seconds'])} in {counted(worst['outages'], 'outage')}"
+    down = f"down for {duration(worst['downtime_seconds'])} in {format_count(worst['outages'], 'outage')}"
     state = (
         f"was available {_format_metric('availability', worst)} of the time, and {down}" if worst["ready_max"] else "never had a ready Pod"
     )
@@ -97,7 +99,7 @@ def lines(table: Table, row: Row, *columns: str, **required_values: str) -> dict
     wanted = {name: row[name] for name in ("namespace", "kind", "name")} | required_values
     masks = [table.coded(name).where(value.__eq__) for name, value in wanted.items()]  # per column: the rows that have the wanted value
     matching = table.take(np.logical_and.reduce(masks))
-    return {name: thin(matching["time"], matching[name]) for name in columns if len(matching) and None not in matching[name]}
+    return {name: downsample(matching["time"], matching[name]) for name in columns if len(matching) and None not in matching[name]}
 
 
 def charts(services: Table, replicas: Table, demand: Table, spans: list[Span]) -> list[Chart]:

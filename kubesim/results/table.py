@@ -9,7 +9,7 @@ from typing import Any, Self
 import numpy as np
 
 from kubesim.output import replacing
-from kubesim.results.columns import Coded, Column, as_array, as_list, csv_cell, csv_cells, csv_column, part
+from kubesim.results.columns import Column, DictEncoded, as_array, as_list, csv_cell, csv_cells, csv_column, take_rows
 
 PREVIEW_ROWS = 20
 CSV_ROWS_AT_ONCE = 4096
@@ -63,7 +63,7 @@ class Table:
         return self._data
 
     def stored(self, name: str) -> Column:
-        """Return a column without converting it: a list, a numpy array, or a dictionary-encoded ``Coded``."""
+        """Return a column without converting it: a list, a numpy array, or a dictionary-encoded ``DictEncoded``."""
         if name not in self._data:
             raise KeyError(f"there is no column {name!r}; the columns are {', '.join(self._data)}")
         if callable(self._data[name]):
@@ -77,10 +77,10 @@ class Table:
         view.flags.writeable = False
         return view
 
-    def coded(self, name: str) -> Coded:
+    def coded(self, name: str) -> DictEncoded:
         """Return a column of strings in dictionary encoding: its distinct values, and each row's index into them."""
         column = self.stored(name)
-        return column if isinstance(column, Coded) else Coded.of(column)
+        return column if isinstance(column, DictEncoded) else DictEncoded.of(column)
 
     def take(self, rows: Any) -> "Table":
         """Return a table of the rows that a slice, an array of indices or a boolean mask selects."""
@@ -89,7 +89,7 @@ class Table:
 
     def __len__(self) -> int:
         column = next((column for column in self._data.values() if not callable(column)), ())
-        return len(column.codes if isinstance(column, Coded) else column)
+        return len(column.codes if isinstance(column, DictEncoded) else column)
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         columns = self.columns
@@ -105,7 +105,7 @@ class Table:
         else:
             row = range(len(self))[key]  # resolves a negative index, and raises IndexError
             rows = slice(row, row + 1)
-        found = {name: as_list(part(self.stored(name), rows)) for name in self._data}
+        found = {name: as_list(take_rows(self.stored(name), rows)) for name in self._data}
         return found if isinstance(key, slice) else {name: values[0] for name, values in found.items()}
 
     def __eq__(self, other: object) -> bool:
@@ -136,7 +136,7 @@ class Table:
         with replacing(path) as file:
             file.write(b",".join(map(csv_cell, self._data)) + b"\r\n" if columns else b"")
             for start in range(0, len(self), CSV_ROWS_AT_ONCE):
-                cells = [csv_cells(part(column, slice(start, start + CSV_ROWS_AT_ONCE))) for column in columns]
+                cells = [csv_cells(take_rows(column, slice(start, start + CSV_ROWS_AT_ONCE))) for column in columns]
                 # With a single column, an empty cell is quoted so that its row is not a blank line.
                 lines = map(b",".join, zip(*cells)) if len(cells) > 1 else (cell or b'""' for cell in cells[0])
                 file.write(b"\r\n".join(lines) + b"\r\n")
@@ -177,7 +177,7 @@ def _arrow_array(arrow: Any, name: str, values: Any) -> Any:
 
 
 def _select_rows(column: Column, rows: Any) -> Column:
-    return [column[row] for row in np.arange(len(column))[rows].tolist()] if isinstance(column, list) else part(column, rows)
+    return [column[row] for row in np.arange(len(column))[rows].tolist()] if isinstance(column, list) else take_rows(column, rows)
 
 
 def _ints_as_int64(array: Any) -> Any:

@@ -184,7 +184,7 @@ class EngineState:
         if is_assumed:
             self.cache.assume(pod, original.node_name)
             framework = self.frameworks[pod.facts.scheduler_name]
-            if framework.acts_after(pod):  # a Reserve, Permit or PreBind plugin applies to the Pod
+            if framework.has_post_selection_plugins(pod):  # a Reserve, Permit or PreBind plugin applies to the Pod
                 reserve_again(framework, pod, original.gpus)
         else:
             pod.node_name = original.node_name

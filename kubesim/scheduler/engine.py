@@ -23,7 +23,7 @@ from warnings import warn
 from kubesim._core.scheduler.assumptions import Assumptions
 from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim.api.problems import Problem
-from kubesim.collector import POSTPONEMENT
+from kubesim.collector import GC_POSTPONEMENT
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.config.profile import SEEDED
 from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
@@ -177,7 +177,7 @@ class SchedulingEngine(EngineState):
     def __deepcopy__(self, memo: dict[int, object]) -> "SchedulingEngine":
         return self.copy()
 
-    def save_draws(self) -> None:
+    def save_selection_state(self) -> None:
         """Save the state of the random tie-break and of node sampling in the undo log, so that undoing a trial restores it."""
         self.table.undo_log.record(self._set_random_state, *self._random_state())
 
@@ -227,7 +227,7 @@ class SchedulingEngine(EngineState):
         refusal = self.reserve(info, decision.node_name)
         if refusal is not None:
             return refusal_result(info, *refusal)
-        needs_permit = framework.permit and framework.acts_after(info)
+        needs_permit = framework.permit and framework.has_post_selection_plugins(info)
         return self._permit(framework, decision) if needs_permit else decision
 
     def reserve(self, info: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
@@ -247,7 +247,7 @@ class SchedulingEngine(EngineState):
             self.waiting.add(WaitingPod(info, info.row, outcome))
         return decision
 
-    @POSTPONEMENT.during_call()  # postpones the slow passes of Python's garbage collector
+    @GC_POSTPONEMENT.during_call()  # postpones the slow passes of Python's garbage collector
     def schedule_all(self, pods: Iterable[Object]) -> list[ScheduleResult]:
         """Schedule Pods in order, with the same results as ``schedule``. Consecutive Pods of one template are placed as a batch."""
         infos = [self.parse(pod) for pod in pods]
@@ -326,7 +326,7 @@ class SchedulingEngine(EngineState):
         custom_plugins = framework.custom if framework else []
         if custom_plugins or self.nominator:  # the nominator is true while any Pod is nominated
             return partial(is_alike, custom_plugins, self.nominator, first)
-        return first.is_like
+        return first.is_equivalent
 
     def place_run(self, run: list[PodInfo]) -> int:
         """Choose nodes for the leading Pods of a run (``run_of``) and assume them, in one compiled loop. Return how many were placed.
@@ -336,7 +336,13 @@ class SchedulingEngine(EngineState):
         """
         facts = run[0].facts
         framework = self.frameworks[facts.scheduler_name]
-        if len(run) < 2 or self.nominator or facts.features & (HOST_PORTS | STORAGE) or framework.custom or framework.acts_after(run[0]):
+        if (
+            len(run) < 2
+            or self.nominator
+            or facts.features & (HOST_PORTS | STORAGE)
+            or framework.custom
+            or framework.has_post_selection_plugins(run[0])
+        ):
             return 0
         return self.placers[facts.scheduler_name].place(run, self.assumptions.assume_at)
 

@@ -14,12 +14,12 @@ from kubesim._core.support.pod_refresher import PodRefresher
 from kubesim.api.resizes import effective_pod_spec
 from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
-from kubesim.client.informer import ADDED, DELETED, FIRST_SIGNAL, Informer, InformerFactory, looks_at, triggered_by
+from kubesim.client.informer import ADDED, DELETED, FIRST_SIGNAL, Informer, InformerFactory, reads_fields, triggered_by
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, ClusterEvent, Plugin
 from kubesim.scheduler.framework.extender import Transport, no_transport
-from kubesim.scheduler.loop.changes import assigned_pod_changes, waiting_pod_changes
+from kubesim.scheduler.loop.changes import assigned_pod_changes, pending_pod_changes
 from kubesim.scheduler.loop.publisher import ApiPublisher
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
 from kubesim.scheduler.state.objects import SIGNATURE_RESOURCES, key_of
@@ -105,7 +105,7 @@ class Scheduler(SchedulingLoop):
         handler = partial(self._on_object, short_name)
         # The built-in plugins ignore the status of these resources, so status updates are skipped. A custom plugin may read it.
         if short_name in SIGNATURE_RESOURCES and not self._has_custom_plugins:
-            handler = looks_at("metadata.labels", "spec")(handler)
+            handler = reads_fields("metadata.labels", "spec")(handler)
         informer.add_handler(handler)
 
     # ---- informer handlers ---------------------------------------------------------------------------------------------------
@@ -186,14 +186,14 @@ class Scheduler(SchedulingLoop):
         if new is None or is_terminal(new):
             if old is None:  # it had ended before this scheduler started
                 return
-            self.pending_removed(self.engine.memo.info(old))
+            self.on_pending_pod_removed(self.engine.memo.info(old))
             return
         info = self.engine.memo.info(new)
         if info.facts.scheduler_name not in self.engine.frameworks:
             return
         self.outcomes.adopt_nomination(info)
         if self.queue.get(info.uid) is not None:
-            changes = waiting_pod_changes(old, new) if old is not None else []
+            changes = pending_pod_changes(old, new) if old is not None else []
             self.queue.update(info, changes, old, self.kernel.now_ns)
         elif not self.engine.cache.is_assumed(info.uid):
             self.engine.gangs.add_member(info)

@@ -38,12 +38,12 @@ class Trial:
     []
     """
 
-    def __init__(self, engine: "SchedulingEngine", *, restores_draws: bool = True) -> None:
-        # With ``restores_draws``, the undo also restores the state of the engine's choices between nodes: the random number generator
-        # that breaks ties, and the node at which the next search for feasible nodes starts.
+    def __init__(self, engine: "SchedulingEngine", *, restores_selection_state: bool = True) -> None:
+        # With ``restores_selection_state``, the undo also restores the state of the engine's choices between nodes: the random number
+        # generator that breaks ties, and the node at which the next search for feasible nodes starts.
         self._engine = engine
         self._undo_log = engine.table.undo_log
-        self._restores_selection_state = restores_draws
+        self._restores_selection_state = restores_selection_state
         self._undo_mark = 0
         self._is_kept = False
 
@@ -54,7 +54,7 @@ class Trial:
         self._is_kept = False
         self._engine.open_trials.append(self)
         if self._restores_selection_state:
-            self._engine.save_draws()
+            self._engine.save_selection_state()
         self._undo_log.record(self._engine.waiting.restore, self._engine.waiting.snapshot())
         return self
 
@@ -131,7 +131,7 @@ class Trial:
         self._check_innermost()
         if first_fit is None and self._engine.cache.get(self._engine.parse(pod).uid) is None:
             return self._engine.schedule(as_pending(pod))
-        with Trial(self._engine, restores_draws=False) as move:
+        with Trial(self._engine, restores_selection_state=False) as move:
             self._engine.remove_pod(pod)
             outcome = self._engine.schedule(as_pending(pod)) if first_fit is None else self._first_fit(as_pending(pod), first_fit)
             if outcome.node_name:

@@ -82,7 +82,7 @@ class FaultOutcome(NamedTuple):
     retried: int
     lost: int
     recovery_ns: int  # measured from the start of the fault
-    return_ns: int  # measured from the end of the fault, when the host returns
+    recovery_after_return_ns: int  # measured from the end of the fault, when the host returns
 
 
 def measure_fault(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0, requests: int = 600) -> FaultOutcome:

@@ -39,11 +39,11 @@ class Lab:
         nodes: int = 3,
         faulty: Sequence[Controller] = (),
         seed: int = 0,
-        has_all: bool = False,
+        runs_optional_controllers: bool = False,
         client: type[InterceptedLink] = InterceptedLink,
     ) -> None:
         self._mode = mode
-        self._runs_optional_controllers = has_all
+        self._runs_optional_controllers = runs_optional_controllers
         self._client_class = client
         self._faulty = {controller.name: controller for controller in faulty}
         self.cluster = Cluster(nodes=nodes, seed=seed, model=RecordedModel(seed), record=False, timeline_entries_max=0)
@@ -80,7 +80,7 @@ class Lab:
         """Begin a fault now."""
         self.cluster.faults.start({"fault": kind, **parameters})
 
-    def hold(self, resource: str) -> None:
+    def stall_watch(self, resource: str) -> None:
         """Stall the controllers' watch of a resource until ``heal``."""
         self.inject("delay-event", resource=resource, delay=f"{UNTIL_RELEASED_NS}ns")
 

@@ -40,16 +40,16 @@ class InterceptedLink:
 
     def send(self, request: Request, done: Done | None = None) -> None:
         """Send a request, unless a fault refuses or loses it."""
-        if self._inner.is_cut or request.resource == "events":
+        if self._inner.is_disconnected or request.resource == "events":
             self._inner.send(request, done)
             return
         self.requests.append(request)
         info = RequestInfo(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource)
         effects = self._faults.hit(info)  # what the matching faults do to this request
         # The connection may break before the apiserver gets the request, or after it has executed the request.
-        if effects.error is None and not effects.breaks_before:
-            self._inner.send(request, None if effects.breaks_after else done)
-        if done is not None and (effects.error is not None or effects.breaks_before or effects.breaks_after):
+        if effects.error is None and not effects.loses_request:
+            self._inner.send(request, None if effects.loses_response else done)
+        if done is not None and (effects.error is not None or effects.loses_request or effects.loses_response):
             done(effects.error or self.on_timeout(request))
 
     def on_timeout(self, request: Request) -> Any:
@@ -60,7 +60,7 @@ class InterceptedLink:
         """List a resource and watch it for ``subscriber``, subject to the faults."""
         watch = _Watch(self._inner, self._faults, resource, subscriber)
         self._watches.append(watch)
-        revision = self._faults.hit(RequestInfo("list", resource, namespace="", name="", user=self.user)).read_at
+        revision = self._faults.hit(RequestInfo("list", resource, namespace="", name="", user=self.user)).stale_read_revision
         if revision:  # a stale read: list at this old revision
             options = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}
             self._inner.send(Request("list", resource, options=options), lambda listed: watch.on_list(listed["items"], revision))
@@ -69,7 +69,7 @@ class InterceptedLink:
 
     def release(self) -> None:
         """End the stalls of all watches, and deliver their delayed events."""
-        if not self._inner.is_cut:
+        if not self._inner.is_disconnected:
             for watch in self._watches:
                 watch.release()
 

@@ -3,8 +3,8 @@
 ``kubesim.testing.plugin`` provides it as a pytest fixture. The server runs in a thread with its own asyncio loop. Everything that touches
 the cluster runs in that thread, through ``Embedded.call``, so the caller needs no locks.
 
-``_process`` is the server, as ``kubesim serve`` runs it. Its ``kernel`` is the simulation's event loop in virtual time, and its ``guest``
-drives that kernel from the asyncio loop, either in real time or on request (``Stepped``).
+``_process`` is the server, as ``kubesim serve`` runs it. Its ``kernel`` is the simulation's event loop in virtual time, and its ``driver``
+drives that kernel from the asyncio loop, either in real time or on request (``SteppedDriver``).
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from typing import Any, Self, TypeVar
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import OPTIONS, Duration, Nodes, duration_ns, make_nodes
 from kubesim.cluster.custom.spawned import calling_process
-from kubesim.drive.stepped import Stepped
+from kubesim.drive.stepped import SteppedDriver
 from kubesim.kernel.time import format_duration
 from kubesim.process.current import current
 from kubesim.server.apiserver.auth import kubeconfig
@@ -134,9 +134,9 @@ class Embedded:
         async def run_in_loop() -> T:
             result = function(*arguments, **options)
             if self._has_controllers:  # run their due events now, so that the caller gets their errors
-                kernel = self._process.guest.kernel
+                kernel = self._process.driver.kernel
                 kernel.run_due(kernel.now_ns)
-            self._process.guest.wake()
+            self._process.driver.wake()
             return result
 
         return self.wait(run_in_loop())
@@ -295,17 +295,17 @@ class Embedded:
 
         ``end_ns`` is the limit in virtual time. Once the real time ``deadline`` has passed, an idle cluster's clock advances to ``end_ns``.
         """
-        driver = self._process.guest
+        driver = self._process.driver
         kernel = driver.kernel
         app = self._process.app
         while not is_met():
             self._check_operators()
-            if kernel.now_ns >= end_ns and not isinstance(driver, Stepped):
+            if kernel.now_ns >= end_ns and not isinstance(driver, SteppedDriver):
                 return False
             next_ns = kernel.next_time()  # negative if no event is scheduled
             controllers_need_timers = self._has_controllers and not any(each.waits_in_real_time for each in self._operators)
             is_event_in_range = 0 <= next_ns <= end_ns
-            if isinstance(driver, Stepped) and (controllers_need_timers or not kernel.is_idle) and is_event_in_range:
+            if isinstance(driver, SteppedDriver) and (controllers_need_timers or not kernel.is_idle) and is_event_in_range:
                 await driver.advance(max(next_ns - kernel.now_ns, 0), is_met)
                 if app.has_pending_watch_events:
                     await self._wait_for_idle_clients(deadline)
@@ -376,7 +376,7 @@ class ClusterInThread:
     def advance(self, duration: Duration) -> Self:
         """Advance the clock by a duration such as ``"5m"``. Clients receive their watch events in time order."""
         served = self._served
-        served.wait(served._process.guest.advance(duration_ns("duration", duration)))
+        served.wait(served._process.driver.advance(duration_ns("duration", duration)))
         return self
 
     run_for = advance

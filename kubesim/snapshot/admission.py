@@ -17,7 +17,7 @@ from kubesim.apiserver.admission import DEFAULT_PROFILE
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot.model import Snapshot
-from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, PodMutations, owners_of, shared_labels, workload_name
+from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, PodMutations, dumped_workloads, shared_labels, workload_name
 from kubesim.types import Object
 
 ADMIT_AS = "kubesim.dev/admit-like"  # annotation on a new Pod: the Kind/name of the dumped workload whose mutations it gets
@@ -42,7 +42,7 @@ class LearnedAdmission:
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
-        self._owners = owners_of(snapshot)
+        self._owners = dumped_workloads(snapshot)
         self._workloads: defaultdict[str, dict[str, DumpedWorkload]] = defaultdict(dict)  # by namespace
         for owner in sorted(self._owners.values(), key=lambda owner: owner.newest["metadata"]["creationTimestamp"]):
             self._workloads[namespace_of(owner.object)][workload_name(owner.object)] = owner
@@ -101,13 +101,13 @@ def _pod_being_replaced(owner: DumpedWorkload, new: Object, cluster: ClusterRead
     In a StatefulSet this is the Pod of the same name. Otherwise it is a Pod whose set of labels is now rarer than in the dump. The fallback
     is the newest Pod with the most common labels.
     """
-    fallback = owner.by_labels[0][-1]  # the largest group comes first, and the newest Pod of a group comes last
+    fallback = owner.pods_by_label_set[0][-1]  # the largest group comes first, and the newest Pod of a group comes last
     if owner.object["kind"] == "StatefulSet":
         return next((pod for pod in owner.pods if name_of(pod) == name_of(new)), fallback)
-    if len(owner.by_labels) > 1 and controller_of(new) == controller_of(owner.newest):
+    if len(owner.pods_by_label_set) > 1 and controller_of(new) == controller_of(owner.newest):
         pods = (pod for pod in cluster.peek_all("pods", namespace_of(owner.object)) if controller_of(pod) == controller_of(new))
         live = Counter(shared_labels(pod) for pod in pods if not is_terminal(pod) and not is_terminating(pod))
-        return next((group[-1] for group in owner.by_labels if live[shared_labels(group[0])] < len(group)), fallback)
+        return next((group[-1] for group in owner.pods_by_label_set if live[shared_labels(group[0])] < len(group)), fallback)
     return fallback
 
 

@@ -33,7 +33,7 @@ FIELDS = frozenset(
     """.split()  # noqa: SIM905
 )
 # Fields that are kept only in certain types, as (type name without its package, field).
-ONLY_IN = frozenset(
+KEPT_TYPE_FIELDS = frozenset(
     (
         ("Taint", "value"),
         ("Toleration", "value"),
@@ -46,7 +46,7 @@ ONLY_IN = frozenset(
     )
 )
 # Exceptions to FIELDS, as (type, field): the path or service of a request may contain a token.
-NOT_IN = frozenset((("HTTPGetAction", "path"), ("ServiceReference", "path"), ("GRPCAction", "service")))
+REDACTED_TYPE_FIELDS = frozenset((("HTTPGetAction", "path"), ("ServiceReference", "path"), ("GRPCAction", "service")))
 # An annotation is kept if its key starts with one of these.
 ANNOTATION_PREFIXES = tuple(
     """
@@ -63,4 +63,4 @@ ANNOTATION_PREFIXES = tuple(
 )
 # The only fields of a custom resource that are kept, besides its metadata, conditions and Pod templates.
 CUSTOM_FIELDS = frozenset(("replicas", "minReplicas", "maxReplicas", "readyReplicas", "parallelism", "suspend", "paused", "matchLabels"))
-WHOLE_GROUPS = frozenset(("karpenter.sh", "kubesim.dev"))  # API groups whose objects are kept whole, because a simulation reads them
+UNREDACTED_GROUPS = frozenset(("karpenter.sh", "kubesim.dev"))  # API groups whose objects are kept whole, because a simulation reads them

@@ -7,7 +7,7 @@ object in its dumped state until a change in the simulation affects it. Each ass
 from collections.abc import Iterator
 
 from kubesim.api.conditions import is_true, status_of
-from kubesim.api.device_limits import CLASSES, SLICES, unmodelled
+from kubesim.api.device_limits import CLASSES, SLICES, unsimulated_feature_warnings
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import controller_of, is_terminating, key_of, name_of, uid_of, with_annotations, with_field
 from kubesim.apiserver.lazy_leases import ANNOTATION as AUTO_RENEW_ANNOTATION
@@ -34,7 +34,7 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
     """
     snapshot.now_ns = max(map(parse_time, sorted(set(_timestamps(snapshot)) - {""})), default=snapshot.now_ns)
     _add_missing_identity(snapshot)
-    shortened.fill_in(snapshot)  # restore fields that were stripped from the dump
+    shortened.restore_stripped_fields(snapshot)  # restore fields that were stripped from the dump
     masks.unmask(snapshot)  # replace hidden IP addresses with made-up ones
     _remove_external_calls(snapshot)
     _prepare_nodes(snapshot)
@@ -42,7 +42,7 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
     owners.add_owners(snapshot, pods, replace_pods)
     templates.align(snapshot, pods, hold)  # adjust Pod templates, so that controllers start no spurious rollouts
     references.add_referenced(snapshot, pods)  # add placeholders for missing objects that Pods refer to
-    storage.learn_storage(snapshot)
+    storage.infer_storage(snapshot)
     networks.add_service_network(snapshot)
     checking.check(snapshot)
     _check_devices(snapshot)
@@ -58,7 +58,7 @@ def _check_devices(snapshot: Snapshot) -> None:
     names: dict[str, list[str]] = {}
     for resource in (CLASSES, SLICES):
         for obj in snapshot.all(resource):
-            for text in unmodelled(resource, obj):
+            for text in unsimulated_feature_warnings(resource, obj):
                 names.setdefault(text, []).append(name_of(obj))
     for text, found in names.items():
         snapshot.warn(text, found, general=True)
@@ -128,7 +128,7 @@ def _prepare_nodes(snapshot: Snapshot) -> None:
         if name not in snapshot.down_nodes:
             # The dumped heartbeat may be minutes old. The annotation makes the apiserver treat the Lease as renewed every 10 seconds.
             metadata = {"ownerReferences": [_owner_reference(node)]}
-            lease = snapshot.stand_in(LEASES, LEASE_NAMESPACE, name, metadata, spec={"holderIdentity": name})
+            lease = snapshot.get_or_add_placeholder(LEASES, LEASE_NAMESPACE, name, metadata, spec={"holderIdentity": name})
             snapshot.put(LEASES, with_annotations(lease, {AUTO_RENEW_ANNOTATION: "10s"}))
     unready = [name for name, node in nodes.items() if node["status"].get("conditions") and not is_true(node, "Ready")]
     snapshot.warn("nodes that are not Ready stay so", unready)

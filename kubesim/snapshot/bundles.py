@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from kubesim.api.kinds import KINDS
-from kubesim.snapshot.model import Snapshot, SnapshotError, some
+from kubesim.snapshot.model import Snapshot, SnapshotError, list_briefly
 from kubesim.snapshot.parsing import HEAD_BYTES, documents
 from kubesim.types import Object
 
@@ -73,7 +73,7 @@ class BundleReader:
     def explain_no_nodes(self) -> str:
         """Return a hint for the "no Nodes" error, if files that seem to contain the Nodes were skipped."""
         names = [name for name in (*self._untyped_files, *self._non_object_files) if _NODES.search(name)]
-        return f"; files that do not name the kind of their objects were skipped: {some(names)}" if names else ""
+        return f"; files that do not name the kind of their objects were skipped: {list_briefly(names)}" if names else ""
 
     def note(self, snapshot: Snapshot) -> None:
         """Add warnings to ``snapshot`` that name the skipped files."""

@@ -13,8 +13,8 @@ from kubesim.api.resources import pod_requests
 from kubesim.kubelet.admission import matches_node, tolerates
 from kubesim.scheduler.state import host_ports
 from kubesim.snapshot.model import Snapshot
-from kubesim.snapshot.owners import active
-from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, owners_of
+from kubesim.snapshot.owners import filter_active
+from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, dumped_workloads
 from kubesim.snapshot.replacer import without_label_key_terms
 from kubesim.types import Object
 
@@ -30,7 +30,7 @@ MISMATCH_WARNING = "Pods differ from their replacements in {}"
 def check(snapshot: Snapshot) -> None:
     """Warn about inferred mutations that affect scheduling, and about each Pod that the simulation does not reproduce."""
     names_by_warning: defaultdict[str, list[str]] = defaultdict(list)
-    for owner in owners_of(snapshot).values():
+    for owner in dumped_workloads(snapshot).values():
         for warning, name in _findings(owner):
             names_by_warning[warning].append(name)
     for warning, names in sorted(names_by_warning.items()):
@@ -87,7 +87,7 @@ def _differences(left: Object, right: Object) -> str:
 
 def _misplaced_pods(snapshot: Snapshot) -> Iterator[str]:
     """Yield the Pods whose node violates their selector, affinity or tolerations. Transient node.kubernetes.io taints are ignored."""
-    for pod in active(snapshot.all("pods")):
+    for pod in filter_active(snapshot.all("pods")):
         spec, node = pod["spec"], snapshot.get("nodes", "", pod["spec"].get("nodeName", ""))
         owner = controller_of(pod)
         if node is None or owner is None or owner["kind"] in ("Node", "DaemonSet"):  # never rescheduled onto another node

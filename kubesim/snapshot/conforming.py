@@ -10,7 +10,7 @@ from typing import Any
 from kubesim.api import quantity, schema
 from kubesim.api.documents import tokens
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.api.schema import Field
 from kubesim.types import Object
 
@@ -91,7 +91,7 @@ class Conformer:
     def _conform_cached(self, value: Any, field: Field) -> Any:
         cached = self._cache.get(id(value))
         if cached is None or cached[1] is not field:
-            make_room(self._cache, CACHE_SIZE_MAX)
+            evict_if_full(self._cache, CACHE_SIZE_MAX)
             conformed = self.struct(value, field.ref) if field.code == "@" else self._conform_non_struct(value, field)
             cached = self._cache[id(value)] = (value, field, conformed)
         _, _, result = cached

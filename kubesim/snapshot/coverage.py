@@ -1,9 +1,9 @@
 """Detect a cluster dump that may lack some namespaces. Its nodes would look emptier than they are, and no other check would notice."""
 
 from kubesim.api.meta import namespace_of
-from kubesim.snapshot.model import Snapshot, some
+from kubesim.snapshot.model import Snapshot, list_briefly
 
-PARTIAL = "the dump may lack namespaces, whose Pods would take room and be harmed too"
+PARTIAL_DUMP_WARNING = "the dump may lack namespaces, whose Pods would take room and be harmed too"
 FULL_DUMP_COMMAND = "kubectl get all,pdb,pvc,ns -A -o json"
 
 
@@ -17,8 +17,8 @@ def check_namespaces(snapshot: Snapshot, is_from_must_gather: bool) -> None:
     application_namespaces = [name for name in namespaces if name != "kube-system"]
     if is_from_must_gather:
         why = "a must-gather leaves out those of applications"
-    elif namespaces and len(application_namespaces) <= 1 and snapshot.lacks("Namespace"):
-        why = f"it has Pods only of {some(namespaces)}, as kubectl prints without -A"
+    elif namespaces and len(application_namespaces) <= 1 and snapshot.may_omit_kind("Namespace"):
+        why = f"it has Pods only of {list_briefly(namespaces)}, as kubectl prints without -A"
     else:
         return
-    snapshot.warnings.append(f"{PARTIAL}: {why}; add the output of {FULL_DUMP_COMMAND}")
+    snapshot.warnings.append(f"{PARTIAL_DUMP_WARNING}: {why}; add the output of {FULL_DUMP_COMMAND}")

@@ -16,7 +16,7 @@ from kubesim.kernel.time import EPOCH_NS, format_time
 from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
-STAND_IN = "kubesim.dev/stand-in"  # the annotation on placeholders for objects that the dump lacks
+PLACEHOLDER_ANNOTATION = "kubesim.dev/stand-in"  # the annotation on placeholders for objects that the dump lacks
 EXAMPLES_MAX = 3
 
 
@@ -33,7 +33,7 @@ class Snapshot:
         objects: By resource (``pods``, ``deployments.apps``), then by ``namespace/name``.
         now_ns: The time at which the clock starts.
         warnings: One sentence for each assumption that was made where the dump lacks information.
-        subjects: Maps a warning about specific objects to (assumption, object names). Other warnings apply to the whole cluster.
+        warning_subjects: Maps a warning about specific objects to (assumption, object names). Other warnings apply to the whole cluster.
         kinds: The kinds that were dumped, even if only as an empty list. None if the snapshot is known to be complete.
         held: Uids of the objects that stay as they were dumped. Their controller or kubelet ignores them until a change affects them.
         absent_owners: Uids of owners that the dump lacks but that are treated as existing, so their dependents are not collected.
@@ -60,14 +60,16 @@ class Snapshot:
     revision: int = 0
     options: Object = field(default_factory=dict)
     unsaved_options: list[str] = field(default_factory=list)
-    subjects: dict[str, tuple[str, list[str]]] = field(default_factory=dict)
+    warning_subjects: dict[str, tuple[str, list[str]]] = field(default_factory=dict)
 
     def __repr__(self) -> str:
         return f"<Snapshot {self.source}: {len(self.all('nodes')):,} nodes, {len(self.all('pods')):,} Pods>"
 
     @property
     def arguments(self) -> Object:
-        """The saved ``options`` as arguments of ``Cluster``. The watch latency is saved as an integer, so it is marked as nanoseconds here.
+        """The saved ``options`` as arguments of ``Cluster``.
+
+        The watch latency is saved as an integer, so it is marked as nanoseconds here.
         """
         return {name: Nanoseconds(value) if name == "watch_latency" else value for name, value in self.options.items()}
 
@@ -83,17 +85,17 @@ class Snapshot:
         """Add or replace an object."""
         self.objects.setdefault(resource, {})[key_of(obj)] = obj
 
-    def lacks(self, kind: str) -> bool:
+    def may_omit_kind(self, kind: str) -> bool:
         """Whether the dump may have left out the objects of a kind."""
         return self.kinds is not None and kind not in self.kinds
 
-    def stand_in(self, resource: str, namespace: str, name: str, metadata: Object | None = None, **fields: object) -> Object:
+    def get_or_add_placeholder(self, resource: str, namespace: str, name: str, metadata: Object | None = None, **fields: object) -> Object:
         """Return the named object. If the dump lacks it, first add a placeholder with ``fields``."""
         found = self.get(resource, namespace, name)
         if found is None:
             kind = KINDS.by_resource(resource)
             new_metadata: Object = {"name": name, **({"namespace": namespace} if namespace else {}), **(metadata or {})}
-            new_metadata["annotations"] = {**new_metadata.get("annotations", {}), STAND_IN: "true"}
+            new_metadata["annotations"] = {**new_metadata.get("annotations", {}), PLACEHOLDER_ANNOTATION: "true"}
             placeholder = kind.default({"kind": kind.kind, "apiVersion": kind.api_version, "metadata": new_metadata, **fields})
             found = self.with_identity(resource, placeholder)
             self.put(resource, found)
@@ -110,12 +112,12 @@ class Snapshot:
         A what-if analysis shows the warning if it involves these objects. It always shows a ``general`` warning, and never a ``minor`` one.
         """
         if distinct := sorted(set(names)):
-            self.warnings.append(f"{assumption}: {some(distinct)}")
+            self.warnings.append(f"{assumption}: {list_briefly(distinct)}")
             if not general:
-                self.subjects[self.warnings[-1]] = assumption, [] if minor else distinct
+                self.warning_subjects[self.warnings[-1]] = assumption, [] if minor else distinct
 
 
-def some(names: Collection[str]) -> str:
+def list_briefly(names: Collection[str]) -> str:
     """Format the first few names and the number of remaining ones, as in "a, b, c and 4 more"."""
     more = len(names) - EXAMPLES_MAX
     return ", ".join(list(names)[:EXAMPLES_MAX]) + (f" and {more:,} more" if more > 0 else "")

@@ -38,11 +38,11 @@ def add_service_network(snapshot: Snapshot) -> None:
         "ipFamilies": ["IPv4"],
         "ipFamilyPolicy": "SingleStack",
     }
-    snapshot.stand_in("services", "default", "kubernetes", spec=spec)
+    snapshot.get_or_add_placeholder("services", "default", "kubernetes", spec=spec)
     for service in snapshot.all("services"):
         parent = {"resource": "services", "namespace": namespace_of(service), "name": name_of(service)}
         for ip in filter(is_plain_ipv4, service["spec"].get("clusterIPs", ())):
-            snapshot.stand_in(IP_ADDRESSES, "", ip, spec={"parentRef": parent})
+            snapshot.get_or_add_placeholder(IP_ADDRESSES, "", ip, spec={"parentRef": parent})
 
 
 def _covering_cidr(addresses: list[int]) -> str:

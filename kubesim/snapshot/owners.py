@@ -10,9 +10,9 @@ from kubesim.api import selectors
 from kubesim.api.meta import controller_of, controller_reference, is_terminating, key_of, labels_of, name_of, namespace_of, uid_of
 from kubesim.controllers.daemonset.template import REQUIRED, TEMPLATE_GENERATION_LABEL, Template, target_node
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, HASH_LABEL, REPLICA_SETS, equal_ignoring_hash
-from kubesim.controllers.revision_history import POD_LABEL
+from kubesim.controllers.revision_history import REVISION_HASH_LABEL
 from kubesim.scheduler.state import is_terminal
-from kubesim.snapshot.model import STAND_IN, Snapshot
+from kubesim.snapshot.model import PLACEHOLDER_ANNOTATION, Snapshot
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
 
@@ -42,7 +42,7 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
         owner = controller_of(owned_pods[0])
         if owner is None or owner_uid in simulated_uids or owner["kind"] == "Node":
             continue
-        active_pods = active(owned_pods)
+        active_pods = filter_active(owned_pods)
         if not active_pods:
             continue
         description = f"{owner['kind']} {namespace_of(owned_pods[0])}/{owner['name']}"
@@ -63,7 +63,7 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
     snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _expected_pods(each))}
 
 
-def active(pods: list[Object]) -> list[Object]:
+def filter_active(pods: list[Object]) -> list[Object]:
     """The Pods that have neither ended nor been deleted."""
     return [pod for pod in pods if not is_terminal(pod) and not is_terminating(pod)]
 
@@ -90,7 +90,7 @@ def _record_absent_owners(snapshot: Snapshot) -> None:
 def _common_labels(objects: list[Object]) -> dict[str, str]:
     """Return the labels that all of the objects have, except those that identify the revision of a Pod template."""
     shared = (pair for pair in labels_of(objects[0]).items() if all(pair in labels_of(obj).items() for obj in objects))
-    return {key: value for key, value in shared if key not in (POD_LABEL, TEMPLATE_GENERATION_LABEL)}
+    return {key: value for key, value in shared if key not in (REVISION_HASH_LABEL, TEMPLATE_GENERATION_LABEL)}
 
 
 def _add_placeholder_owner(snapshot: Snapshot, resource: str, owner: Object, pods: list[Object], template: Object, **spec: object) -> None:
@@ -98,7 +98,7 @@ def _add_placeholder_owner(snapshot: Snapshot, resource: str, owner: Object, pod
     labels = _common_labels(pods)
     metadata = {"uid": owner["uid"], "generation": 1, "creationTimestamp": pods[0]["metadata"]["creationTimestamp"], "labels": labels}
     spec |= {"selector": {"matchLabels": labels}, "template": template}
-    snapshot.stand_in(resource, namespace_of(pods[0]), owner["name"], metadata, spec=spec)
+    snapshot.get_or_add_placeholder(resource, namespace_of(pods[0]), owner["name"], metadata, spec=spec)
 
 
 def _rebuild_replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], active_pods: list[Object]) -> None:
@@ -144,7 +144,9 @@ def _link_to_deployments(snapshot: Snapshot) -> None:
     up_to_date = set()  # the uids of the Deployments that have a ReplicaSet with their current template
     for replica_set in sorted(newest_first, key=lambda each: controller_of(each) is None):  # those that have a controller come first
         metadata, template_hash = replica_set["metadata"], labels_of(replica_set).get(HASH_LABEL)
-        is_rebuilt = template_hash is not None and STAND_IN in metadata.get("annotations", ()) and "ownerReferences" not in metadata
+        is_rebuilt = (
+            template_hash is not None and PLACEHOLDER_ANNOTATION in metadata.get("annotations", ()) and "ownerReferences" not in metadata
+        )
         deployment_name = metadata["name"].removesuffix(f"-{template_hash}")
         deployment = snapshot.get(DEPLOYMENTS, metadata["namespace"], deployment_name)
         if not is_rebuilt:

@@ -12,17 +12,17 @@ from kubesim.api.documents import value_at
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.api.meta import annotations_of, controller_of, labels_of, name_of, namespace_of, uid_of, with_field, without_field
 from kubesim.controllers.daemonset.template import REQUIRED, TEMPLATE_GENERATION, TEMPLATE_GENERATION_LABEL
-from kubesim.controllers.revision_history import POD_LABEL, template_of
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
+from kubesim.controllers.revision_history import REVISION_HASH_LABEL, template_of
 from kubesim.snapshot.merging import merged
-from kubesim.snapshot.model import STAND_IN, Snapshot
-from kubesim.snapshot.owners import POD_OWNERS, active, pods_by_owner
+from kubesim.snapshot.model import PLACEHOLDER_ANNOTATION, Snapshot
+from kubesim.snapshot.owners import POD_OWNERS, filter_active, pods_by_owner
 from kubesim.snapshot.replacer import ASSIGNED_FIELDS, without_label_key_terms
 from kubesim.types import Object
 
 # Labels and annotations that a Pod's controller or its binding sets for that Pod alone.
 PER_POD_KEYS = frozenset((
-    POD_LABEL, TEMPLATE_GENERATION_LABEL, "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index",
+    REVISION_HASH_LABEL, TEMPLATE_GENERATION_LABEL, "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index",
     "topology.kubernetes.io/zone", "topology.kubernetes.io/region", "batch.kubernetes.io/job-completion-index",
     "batch.kubernetes.io/job-index-failure-count", "batch.kubernetes.io/job-index-ignored-failure-count",
 ))  # fmt: skip
@@ -69,12 +69,12 @@ class DumpedWorkload:
         """Whether a Pod was created from the current template. StatefulSets and DaemonSets may have Pods of older revisions."""
         status, labels = self.object.get("status", {}), labels_of(pod)
         generation = annotations_of(self.object).get(TEMPLATE_GENERATION)
-        if "updateRevision" in status and POD_LABEL in labels:
-            return bool(status["updateRevision"] == labels[POD_LABEL])
+        if "updateRevision" in status and REVISION_HASH_LABEL in labels:
+            return bool(status["updateRevision"] == labels[REVISION_HASH_LABEL])
         return generation is None or labels.get(TEMPLATE_GENERATION_LABEL, generation) == generation
 
     @cached_property
-    def by_labels(self) -> list[list[Object]]:
+    def pods_by_label_set(self) -> list[list[Object]]:
         """The Pods grouped by their labels, the largest group first. A leader, for example, may have a label that the others lack."""
         groups = defaultdict(list)
         for pod in self.pods:
@@ -107,10 +107,10 @@ class DumpedWorkload:
         """
         template = self.object["spec"]["template"]
         if not self._is_current(pod):
-            hash_ = labels_of(pod).get(POD_LABEL, "")
+            hash_ = labels_of(pod).get(REVISION_HASH_LABEL, "")
             revision = self._revisions.get(f"{namespace_of(pod)}/{name_of(self.object)}-{hash_.rpartition('-')[2]}")
             # The annotation STAND_IN marks a placeholder that kubesim has made up for a missing revision.
-            if revision is None or STAND_IN in annotations_of(revision) or not value_at(revision, "data.spec.template.spec"):
+            if revision is None or PLACEHOLDER_ANNOTATION in annotations_of(revision) or not value_at(revision, "data.spec.template.spec"):
                 return NO_TEMPLATE
             template = template_of(revision)
         return {"metadata": template.get("metadata") or {}, "spec": default_pod_spec(template["spec"])}
@@ -132,10 +132,10 @@ class DumpedWorkload:
         return {**spec, "volumes": volumes} if volumes else spec
 
 
-def owners_of(snapshot: Snapshot) -> dict[str, DumpedWorkload]:
+def dumped_workloads(snapshot: Snapshot) -> dict[str, DumpedWorkload]:
     """The workloads that have active Pods, by uid."""
     pods, revisions = pods_by_owner(snapshot), snapshot.objects.get(REVISIONS, {})
-    found = ((obj, active(pods.get(uid_of(obj), []))) for obj in snapshot.all(*POD_OWNERS))
+    found = ((obj, filter_active(pods.get(uid_of(obj), []))) for obj in snapshot.all(*POD_OWNERS))
     return {uid_of(obj): DumpedWorkload(obj, active_pods, revisions) for obj, active_pods in found if active_pods}
 
 

@@ -35,7 +35,7 @@ def redact(obj: Object, keep_values: bool = False) -> None:
         kept = {**obj, "spec": _redact_crd_spec(obj.get("spec") or {})}
     elif kind is not None:
         kept = _redact_struct(obj, kind.schema)
-    elif group in allowed.WHOLE_GROUPS:  # custom resources that are kept whole, except for their metadata and annotations
+    elif group in allowed.UNREDACTED_GROUPS:  # custom resources that are kept whole, except for their metadata and annotations
         kept = {key: _with_allowed_annotations(value) for key, value in obj.items()}
     else:
         kept = {**_redact_untyped(obj), "apiVersion": obj["apiVersion"], "kind": obj["kind"]}
@@ -91,7 +91,7 @@ def _redact_field(value: Any, field: Field, type_name: str, key: str) -> Any:
 
 def _is_allowed(type_name: str, key: str) -> bool:
     """Whether a string field is on the allowlist: either for this type alone, or for all types with no exception for this one."""
-    return (type_name, key) in allowed.ONLY_IN or (key in allowed.FIELDS and (type_name, key) not in allowed.NOT_IN)
+    return (type_name, key) in allowed.KEPT_TYPE_FIELDS or (key in allowed.FIELDS and (type_name, key) not in allowed.REDACTED_TYPE_FIELDS)
 
 
 def _placeholder(value: Any, key: str) -> Any:

@@ -9,9 +9,9 @@ from kubesim.api.meta import annotations_of, key_of, name_of, namespace_of, uid_
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS
 from kubesim.controllers.root_ca_publisher import NAME as ROOT_CA
 from kubesim.controllers.volume import CLAIMS, CLASSES, VOLUMES, claims_of_pod
-from kubesim.kubelet.facts import required_refs
+from kubesim.kubelet.facts import required_config_refs
 from kubesim.scheduler.state import is_terminal
-from kubesim.snapshot.model import STAND_IN, Snapshot
+from kubesim.snapshot.model import PLACEHOLDER_ANNOTATION, Snapshot
 from kubesim.snapshot.owners import DAEMON_SETS, JOBS, STATEFUL_SETS, PodsByOwner
 from kubesim.types import Object
 
@@ -43,9 +43,9 @@ def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
     _add_volumes(snapshot)
     _rename_attachments(snapshot)
     for name in sorted(set(map(namespace_of, snapshot.all(*snapshot.objects))) - {""}):
-        snapshot.stand_in("namespaces", "", name, spec={"finalizers": ["kubernetes"]}, status={"phase": "Active"})
+        snapshot.get_or_add_placeholder("namespaces", "", name, spec={"finalizers": ["kubernetes"]}, status={"phase": "Active"})
     for resource, assumption in WARNINGS_BY_RESOURCE.items():
-        names = (key_of(obj) for obj in snapshot.all(resource) if STAND_IN in annotations_of(obj))
+        names = (key_of(obj) for obj in snapshot.all(resource) if PLACEHOLDER_ANNOTATION in annotations_of(obj))
         snapshot.warn(assumption, names, minor=resource not in (CLASSES, CLAIMS, VOLUMES))
 
 
@@ -53,16 +53,16 @@ def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:
     """Add the missing ServiceAccount, PriorityClass, RuntimeClass, Secrets and ConfigMaps of one Pod spec."""
     name = spec.get("serviceAccountName")
     if name and name != "default":
-        snapshot.stand_in("serviceaccounts", namespace, name)
+        snapshot.get_or_add_placeholder("serviceaccounts", namespace, name)
     name = spec.get("priorityClassName")
     if name and name not in SYSTEM_CLASSES:
         policy = spec.get("preemptionPolicy", "PreemptLowerPriority")
-        snapshot.stand_in(PRIORITIES, "", name, value=spec.get("priority", 0), preemptionPolicy=policy)
+        snapshot.get_or_add_placeholder(PRIORITIES, "", name, value=spec.get("priority", 0), preemptionPolicy=policy)
     if name := spec.get("runtimeClassName"):
-        snapshot.stand_in(RUNTIMES, "", name, handler="stand-in", overhead={"podFixed": spec.get("overhead", {})})
-    for ref in required_refs(spec):
+        snapshot.get_or_add_placeholder(RUNTIMES, "", name, handler="stand-in", overhead={"podFixed": spec.get("overhead", {})})
+    for ref in required_config_refs(spec):
         if ref.name != ROOT_CA:  # a controller publishes it
-            found = snapshot.stand_in(ref.resource, namespace, ref.name)
+            found = snapshot.get_or_add_placeholder(ref.resource, namespace, ref.name)
             if ref.key and ref.key not in found.get("data", ()) and ref.key not in found.get("binaryData", ()):
                 snapshot.put(ref.resource, {**found, "data": {**found.get("data", {}), ref.key: ""}})
 
@@ -76,16 +76,16 @@ def _add_volumes(snapshot: Snapshot) -> None:
     pods_with_claims = [pod for pod in snapshot.all("pods") if claims_of_pod(pod) and not is_terminal(pod)]
     for pod in sorted(pods_with_claims, key=lambda pod: "nodeName" not in pod["spec"]):  # bound Pods first, so that a shared claim is bound
         for key in claims_of_pod(pod):
-            if "nodeName" in pod["spec"] or snapshot.lacks("PersistentVolumeClaim"):
+            if "nodeName" in pod["spec"] or snapshot.may_omit_kind("PersistentVolumeClaim"):
                 _add_claim(snapshot, pod, key.partition("/")[2])
     for claim in snapshot.all(CLAIMS):
         if claim["status"].get("phase") == "Bound":
             _add_volume(snapshot, claim)
-    if snapshot.lacks("StorageClass"):
+    if snapshot.may_omit_kind("StorageClass"):
         templates = [each for owner in snapshot.all(STATEFUL_SETS) for each in owner["spec"].get("volumeClaimTemplates", ())]
         bound = [claim for claim in snapshot.all(CLAIMS) if claim["spec"].get("volumeName")]
         for name in filter(None, (claim["spec"].get("storageClassName") for claim in [*templates, *bound])):
-            snapshot.stand_in(CLASSES, "", name, provisioner="csi.kubesim.dev", volumeBindingMode="WaitForFirstConsumer")
+            snapshot.get_or_add_placeholder(CLASSES, "", name, provisioner="csi.kubesim.dev", volumeBindingMode="WaitForFirstConsumer")
 
 
 def _add_claim(snapshot: Snapshot, pod: Object, name: str) -> None:
@@ -99,14 +99,14 @@ def _add_claim(snapshot: Snapshot, pod: Object, name: str) -> None:
         status = {"phase": "Bound", "accessModes": DEFAULT_ACCESS_MODES, "capacity": DEFAULT_SIZE}
     if any("ephemeral" in volume and name == f"{name_of(pod)}-{volume['name']}" for volume in pod["spec"]["volumes"]):
         metadata["ownerReferences"] = [{"apiVersion": "v1", "kind": "Pod", "name": name_of(pod), "uid": uid_of(pod), "controller": True}]
-    snapshot.stand_in(CLAIMS, namespace_of(pod), name, metadata, spec=spec, status=status)
+    snapshot.get_or_add_placeholder(CLAIMS, namespace_of(pod), name, metadata, spec=spec, status=status)
 
 
 def _add_volume(snapshot: Snapshot, claim: Object) -> None:
     reference = {"apiVersion": "v1", "kind": claim["kind"], "namespace": namespace_of(claim), "name": name_of(claim), "uid": uid_of(claim)}
     spec = {name: claim["spec"][name] for name in ("accessModes", "storageClassName", "volumeMode") if name in claim["spec"]}
     spec |= {"capacity": claim["status"].get("capacity", DEFAULT_SIZE), "claimRef": reference, "hostPath": {"path": "/stand-in"}}
-    snapshot.stand_in(VOLUMES, "", claim["spec"]["volumeName"], spec=spec, status={"phase": "Bound"})
+    snapshot.get_or_add_placeholder(VOLUMES, "", claim["spec"]["volumeName"], spec=spec, status={"phase": "Bound"})
 
 
 def _rename_attachments(snapshot: Snapshot) -> None:

@@ -8,10 +8,10 @@ from typing import Any
 
 from kubesim.api.meta import controller_of, is_terminating, key, key_of, labels_of, name_of, namespace_of, uid_of
 from kubesim.apiserver.requests import create
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
 from kubesim.controllers.discovery import Discovery
-from kubesim.kubelet.adoption import ENDLESS
+from kubesim.kubelet.adoption import RUN_FOREVER_ANNOTATION
 from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
 
@@ -25,7 +25,7 @@ def template_from(pod: Object) -> Object:
     for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
         spec[name] = without_label_key_terms(spec[name])
     # The run time of a run-to-completion Pod is unknown, so its copy runs forever.
-    defaults = {} if spec.get("restartPolicy", "Always") == "Always" else ENDLESS
+    defaults = {} if spec.get("restartPolicy", "Always") == "Always" else RUN_FOREVER_ANNOTATION
     annotations = {**defaults, **pod["metadata"].get("annotations", {})}
     return {"metadata": {"labels": dict(labels_of(pod)), **({"annotations": annotations} if annotations else {})}, "spec": spec}
 
@@ -63,7 +63,7 @@ class PodReplacer(ControllerBase):
         self._deleted_pods: dict[str, Object] = {}
         self.watches: Mapping[str, Mapper] = {"pods": self._on_pod}
 
-    @looks_at("metadata.deletionTimestamp")
+    @reads_fields("metadata.deletionTimestamp")
     def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         """Remember a Pod whose deletion has just begun, and return its key so that it is reconciled."""
         if old is None or (controller_of(old) or {}).get("uid") not in self._owners:

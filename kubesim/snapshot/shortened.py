@@ -20,7 +20,7 @@ SERVED_CRD_CONDITIONS = {
 }
 
 
-def fill_in(snapshot: Snapshot) -> None:
+def restore_stripped_fields(snapshot: Snapshot) -> None:
     """Complete Pods, Jobs, PriorityClasses and CustomResourceDefinitions. Raises SnapshotError if a value cannot be derived."""
     for pod in snapshot.all("pods"):
         if "qosClass" not in pod["status"] or "phase" not in pod["status"]:

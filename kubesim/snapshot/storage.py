@@ -9,14 +9,14 @@ from kubesim.api import quantity
 from kubesim.api.documents import value_at
 from kubesim.api.meta import annotations_of, labels_of, name_of, with_annotations
 from kubesim.api.node_labels import affinity_keys
-from kubesim.api.storage_driver import CAPACITIES, CSI_NODES, SHARED_BY, TOPOLOGY_KEY, TOTAL, finest_key
+from kubesim.api.storage_driver import CAPACITIES, CSI_NODES, SHARED_BY_ANNOTATION, TOPOLOGY_KEY, TOTAL, most_specific_topology_key
 from kubesim.controllers.volume import CLASSES, NO_PROVISIONER, PROVISIONED_BY, VOLUMES
 from kubesim.controllers.volume.drivers import Usage
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 
 
-def learn_storage(snapshot: Snapshot) -> None:
+def infer_storage(snapshot: Snapshot) -> None:
     """Annotate StorageClasses with their topology, and CSIStorageCapacities with their total size, which is free plus used space."""
     _infer_topology(snapshot)
     usage = Usage()  # the space that existing volumes occupy
@@ -32,7 +32,7 @@ def learn_storage(snapshot: Snapshot) -> None:
     for disk_capacities in capacities_by_disk.values():
         class_names = ",".join(sorted({each["storageClassName"] for each in disk_capacities}))
         for capacity in disk_capacities:
-            annotated = with_annotations(capacity, {SHARED_BY: class_names})
+            annotated = with_annotations(capacity, {SHARED_BY_ANNOTATION: class_names})
             total_bytes = quantity.value(annotated["capacity"]) + usage.used_bytes_of(annotated)
             snapshot.put(CAPACITIES, with_annotations(annotated, {TOTAL: quantity.from_value(total_bytes, quantity.BINARY)}))
 
@@ -60,7 +60,10 @@ def _infer_topology(snapshot: Snapshot) -> None:
         else:
             keys = keys_by_driver.get(driver) or _allowed_keys(storage_class)
         if keys or volumes:
-            snapshot.put(CLASSES, with_annotations(storage_class, {TOPOLOGY_KEY: finest_key(keys & value_counts.keys(), value_counts)}))
+            snapshot.put(
+                CLASSES,
+                with_annotations(storage_class, {TOPOLOGY_KEY: most_specific_topology_key(keys & value_counts.keys(), value_counts)}),
+            )
         elif driver not in keys_by_driver and driver != NO_PROVISIONER:
             classes_without_topology.append(name_of(storage_class))
     assumption = "neither CSINodes nor volumes show the topology of StorageClasses, so every node can use their new volumes"

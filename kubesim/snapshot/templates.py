@@ -8,9 +8,9 @@ from collections import defaultdict
 from kubesim.api.meta import annotations_of, controller_of, key_of, labels_of, name_of, namespace_of, uid_of, with_annotations, with_field
 from kubesim.controllers.deployment.revisions import revision_of
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS, equal_ignoring_hash
-from kubesim.controllers.revision_history import POD_LABEL, by_revision, new_revision, next_number, patch_of
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
-from kubesim.kubelet.adoption import ENDLESS
+from kubesim.controllers.revision_history import REVISION_HASH_LABEL, by_revision, new_revision, next_number, patch_of
+from kubesim.kubelet.adoption import RUN_FOREVER_ANNOTATION
 from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.owners import DAEMON_SETS, JOBS, STATEFUL_SETS, PodsByOwner
 from kubesim.types import Object
@@ -21,15 +21,17 @@ TEMPLATE = ("spec", "template")
 def align(snapshot: Snapshot, pods: PodsByOwner, hold: bool) -> None:
     """Adjust the ReplicaSets and ControllerRevisions that controllers compare a workload's template with.
 
-    ``hold`` asks that the cluster stay as it was dumped. The templates of active Jobs then get the annotation ``ENDLESS``, so that their
-    new Pods never finish.
+    ``hold`` asks that the cluster stay as it was dumped. The templates of active Jobs then get the annotation ``RUN_FOREVER_ANNOTATION``,
+    so that their new Pods never finish.
     """
     _mark_old_replica_sets(snapshot)
     _align_revisions(snapshot, pods)
     for job in snapshot.all(JOBS) if hold else ():
         if job.get("status", {}).get("active"):  # if replacement Pods ended in seconds, a simulated drain would seem to need less capacity
             template = {"metadata": {}, **job["spec"]["template"]}
-            snapshot.put(JOBS, with_field(job, TEMPLATE, with_annotations(template, {**ENDLESS, **annotations_of(template)})))
+            snapshot.put(
+                JOBS, with_field(job, TEMPLATE, with_annotations(template, {**RUN_FOREVER_ANNOTATION, **annotations_of(template)}))
+            )
 
 
 def _by_owner(objects: list[Object]) -> dict[str, list[Object]]:
@@ -66,13 +68,13 @@ def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
                 snapshot.put(REVISIONS, {**history[-1], "data": patch_of(owner)})
             continue
         # The dump has no revisions for this owner, so rebuild those that its status or its newest Pod names.
-        newest_pod_hashes = [labels_of(pod).get(POD_LABEL) for pod in pods.get(uid_of(owner), [])[-1:]]
+        newest_pod_hashes = [labels_of(pod).get(REVISION_HASH_LABEL) for pod in pods.get(uid_of(owner), [])[-1:]]
         hashes = [status.get("currentRevision"), status["updateRevision"]] if "updateRevision" in status else newest_pod_hashes
         for hash_ in filter(None, dict.fromkeys(hashes)):
             rebuilt_revision = new_revision(owner, next_number(history), None)
             name = hash_ if owner["kind"] == "StatefulSet" else f"{name_of(owner)}-{hash_}"
-            metadata = {**rebuilt_revision["metadata"], "name": name, "labels": {**labels_of(rebuilt_revision), POD_LABEL: hash_}}
+            metadata = {**rebuilt_revision["metadata"], "name": name, "labels": {**labels_of(rebuilt_revision), REVISION_HASH_LABEL: hash_}}
             data, number = rebuilt_revision["data"], rebuilt_revision["revision"]
-            history.append(snapshot.stand_in(REVISIONS, namespace_of(owner), name, metadata, data=data, revision=number))
+            history.append(snapshot.get_or_add_placeholder(REVISIONS, namespace_of(owner), name, metadata, data=data, revision=number))
             rebuilt.append(key_of(owner))
     snapshot.warn("absent ControllerRevisions are rebuilt from the present templates", rebuilt)

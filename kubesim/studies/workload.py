@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from kubesim.api.meta import name_of
 from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
 from kubesim.cluster.durations import unit_warning
-from kubesim.collector import POSTPONEMENT
+from kubesim.collector import GC_POSTPONEMENT
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
@@ -72,7 +72,7 @@ class Run(NamedTuple):
         except NotConverged as error:
             warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
         if "faults" in vars(self.cluster):  # ``cluster.faults`` is created on first use
-            warnings += map(str, self.cluster.faults.without_effect())
+            warnings += map(str, self.cluster.faults.no_effect_warnings())
         return self.results(warnings)
 
     def results(self, warnings: Sequence[str] = ()) -> Results:
@@ -128,7 +128,7 @@ class Workload(ClusterContents):
             state["manifest"] = replace(self.manifest, items=items)
         return state
 
-    @POSTPONEMENT.during_call()  # postpones the slow passes of Python's garbage collector
+    @GC_POSTPONEMENT.during_call()  # postpones the slow passes of Python's garbage collector
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
         """Return the configuration for running this workload with these ``Cluster`` and replay options. Raises ValueError if invalid."""
         replay_options = {name: options[name] for name in dispatch.OPTIONS if name in options}

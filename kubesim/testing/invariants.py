@@ -6,7 +6,7 @@ Each check returns one message per violation. Calling a rule, such as ``REPLICAS
 from collections.abc import Callable, Iterable
 
 from kubesim.testing.rules import CAPACITY, ENDPOINTS, OWNERS, REPLICAS
-from kubesim.testing.watchdog import is_over, is_owned, overcommitted
+from kubesim.testing.watchdog import is_owned, is_terminal, overcommitted
 from kubesim.types import Object
 
 Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces
@@ -21,7 +21,7 @@ def replica_sets(objects: Lister) -> list[str]:
     """Check that a ReplicaSet's active Pods, status and spec agree, and all its Pods are available."""
     active_counts: dict[str, int] = {}
     for pod in objects("pods"):
-        if not is_over(pod) and "deletionTimestamp" not in pod["metadata"]:
+        if not is_terminal(pod) and "deletionTimestamp" not in pod["metadata"]:
             for reference in pod["metadata"].get("ownerReferences") or ():
                 active_counts[reference["uid"]] = active_counts.get(reference["uid"], 0) + 1
     result = []
@@ -94,14 +94,14 @@ def overcommits(objects: Lister) -> list[str]:
     """Check that the Pods on a node request no more than it can allocate."""
     by_node: dict[str, list[Object]] = {}
     for pod in objects("pods"):
-        if pod["spec"].get("nodeName") and not is_over(pod):
+        if pod["spec"].get("nodeName") and not is_terminal(pod):
             by_node.setdefault(pod["spec"]["nodeName"], []).append(pod)
     results = ((node, overcommitted(node, by_node.get(node["metadata"]["name"], []))) for node in objects("nodes"))
     return [CAPACITY(f"{_name(node)} is overcommitted: {excess}") for node, excess in results if excess]
 
 
 def _is_ready(pod: Object) -> bool:
-    if is_over(pod) or "deletionTimestamp" in pod["metadata"]:
+    if is_terminal(pod) or "deletionTimestamp" in pod["metadata"]:
         return False
     conditions = (pod.get("status") or {}).get("conditions") or ()
     return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)

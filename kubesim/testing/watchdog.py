@@ -85,7 +85,7 @@ class Watchdog:
         assert not before or before == after, BINDING(f"Pod {key} went from {before} to {after}")
         old_phase, phase = ((each.get("status") or {}).get("phase", "Pending") for each in (old, pod))
         assert PHASE_ORDER[old_phase] <= PHASE_ORDER[phase], PHASES(f"the phase of Pod {key} went from {old_phase} to {phase}")
-        assert not is_over(old) or old_phase == phase, PHASES(f"Pod {key} left {old_phase}")
+        assert not is_terminal(old) or old_phase == phase, PHASES(f"Pod {key} left {old_phase}")
         restarts = _restarts(old)
         for name, count in _restarts(pod).items():
             assert count >= restarts.get(name, 0), PHASES(f"the restart count of {name} in Pod {key} fell to {count}")
@@ -95,7 +95,7 @@ class Watchdog:
         if not name:
             return
         node_pods = self._pods_by_node[name]
-        if is_over(pod):
+        if is_terminal(pod):
             node_pods.pop(key, None)
             return
         is_new = key not in node_pods
@@ -108,7 +108,7 @@ class Watchdog:
 
     def _check_unique_ips(self, key: str, pod: Object) -> None:
         for address in _addresses(pod):
-            if is_over(pod):
+            if is_terminal(pod):
                 if self._pod_by_ip.get(address) == key:
                     del self._pod_by_ip[address]
             elif not pod["spec"].get("hostNetwork"):
@@ -171,7 +171,7 @@ def is_owned(obj: Object, owner: Object) -> bool:
     return any(each.get("controller") and each["uid"] == owner["metadata"]["uid"] for each in references)
 
 
-def is_over(pod: Object) -> bool:
+def is_terminal(pod: Object) -> bool:
     """Whether a Pod has finished and holds no more resources."""
     return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
 

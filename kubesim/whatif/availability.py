@@ -27,7 +27,7 @@ class Availability:
         self._replicas = replicas
         self._start_ns = now_ns
         self._needed = {key: min(count, replicas.groups[key].ready) for key, count in needs.items()}
-        replicas.indexed()  # build the indexes once now, instead of in each forked copy of the cluster
+        replicas.ensure_indexes()  # build the indexes once now, instead of in each forked copy of the cluster
 
     def selecting(self, pod: Object) -> tuple[str, ...]:
         """The ``namespace/name`` of the groups that select a Pod."""
@@ -53,7 +53,7 @@ def _name(key: Key) -> str:
     return f"{namespace}/{name}"
 
 
-def of_services(cluster: Cluster) -> Availability:
+def track_services(cluster: Cluster) -> Availability:
     """Track Services, each of which needs one serving Pod."""
     replicas = cluster._replicas
     # ``desired`` is 0 for a Service that is deleted or has no selector.
@@ -61,7 +61,7 @@ def of_services(cluster: Cluster) -> Availability:
     return Availability(replicas, needs, cluster.kernel.now_ns)
 
 
-def of_budgets(cluster: Cluster) -> Availability:
+def track_disruption_budgets(cluster: Cluster) -> Availability:
     """Track PodDisruptionBudgets, each of which needs ``desiredHealthy`` Pods."""
     needs = {}
     for budget in cluster.objects(BUDGETS):

@@ -11,10 +11,10 @@ from kubesim.api.meta import controller_of, key, key_of, namespace_of
 from kubesim.cluster.autoscaling import SUGGESTION_SOURCE, suggestions
 from kubesim.cluster.cluster import Cluster
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
-from kubesim.report.units import counted
+from kubesim.report.units import format_count
 from kubesim.snapshot.assumptions import AUTOSCALERS
-from kubesim.snapshot.coverage import PARTIAL
-from kubesim.snapshot.model import Snapshot, some
+from kubesim.snapshot.coverage import PARTIAL_DUMP_WARNING
+from kubesim.snapshot.model import Snapshot, list_briefly
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
 from kubesim.whatif.pods import has_scheduler, is_active, node_of, workload_of
@@ -40,24 +40,26 @@ def add_warnings(
     specific, general = [], []  # the warnings about the involved objects, and those about the whole cluster
     for problem in (each for each in cluster.warnings if each.source != SUGGESTION_SOURCE):
         text = problem.message if problem.source == snapshot.source else str(problem)
-        if text not in snapshot.subjects:
+        if text not in snapshot.warning_subjects:
             general.append(text)
             continue
-        assumption, subjects = snapshot.subjects[text]
+        assumption, subjects = snapshot.warning_subjects[text]
         relevant = [each for each in subjects if each.rpartition(" ")[2] in involved]  # a subject is "KEY" or "KIND KEY"
         if relevant:
-            specific.append(f"{assumption}: {some(relevant)}")
+            specific.append(f"{assumption}: {list_briefly(relevant)}")
         else:
             answer.assumptions.append(text)
     unsimulated_schedulers = sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)})
     if unsimulated_schedulers:
         effect = "Pods of other schedulers stay pending unless the scheduler configuration has such a profile"
-        specific.insert(0, f"{effect}: {some(unsimulated_schedulers)}")
-    lacking = [f"the dump has no {kind}s; if the cluster has, {MISSING_KIND_EFFECTS[kind]}" for kind in kinds if snapshot.lacks(kind)]
-    partial_dump_warnings = [text for text in general if text.startswith(PARTIAL)]
+        specific.insert(0, f"{effect}: {list_briefly(unsimulated_schedulers)}")
+    lacking = [
+        f"the dump has no {kind}s; if the cluster has, {MISSING_KIND_EFFECTS[kind]}" for kind in kinds if snapshot.may_omit_kind(kind)
+    ]
+    partial_dump_warnings = [text for text in general if text.startswith(PARTIAL_DUMP_WARNING)]
     answer.warnings = list(dict.fromkeys([*answer.warnings, *partial_dump_warnings, *lacking, *specific, *general]))
     if answer.assumptions:
-        others = counted(len(answer.assumptions), "other assumption")
+        others = format_count(len(answer.assumptions), "other assumption")
         answer.warnings.append(f"{others} about the dump should not affect this answer; --json and --report have them")
 
 

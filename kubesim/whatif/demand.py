@@ -14,9 +14,9 @@ from kubesim.api.documents import value_at
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import annotations_of, name_of, namespace_of, with_annotations, with_field
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import stays_with_node
+from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.cluster.workload_checks import TEMPLATES
-from kubesim.kubelet.adoption import ENDLESS
+from kubesim.kubelet.adoption import RUN_FOREVER_ANNOTATION
 from kubesim.snapshot.assumptions import AUTOSCALERS
 from kubesim.types import Object
 from kubesim.whatif.pods import has_scheduler, is_active, node_of, workload_of
@@ -44,7 +44,7 @@ class Demand:
         return [*(f"{name} is not counted: {why}" for name, why in self.uncounted.items()), *self.rewritten]
 
 
-def as_simulated(cluster: Cluster, manifest: Manifest, is_applied: bool = False) -> Demand:
+def schedulable_demand(cluster: Cluster, manifest: Manifest, is_applied: bool = False) -> Demand:
     """Rewrite a manifest so that all its Pods are created and scheduled.
 
     Set ``is_applied`` if the manifest will be applied to the cluster, as ``plan`` does. Jobs and bare Pods then never finish, because they
@@ -80,11 +80,11 @@ def scale_to_minimums(cluster: Cluster) -> None:
             cluster.scale(kind, object_name, minimum, namespace)
 
 
-def waiting_demand(cluster: Cluster) -> dict[str, str]:
+def deferred_workloads(cluster: Cluster) -> dict[str, str]:
     """Return the workloads that will need capacity later, with the reason: suspended, gated, or waiting for another scheduler."""
     found = {_workload_key(job): "the Job is suspended" for job in cluster.objects("jobs.batch") if job["spec"].get("suspend")}
     for pod in cluster.objects("pods"):
-        if is_active(pod) and not node_of(pod) and not stays_with_node(pod):
+        if is_active(pod) and not node_of(pod) and not is_daemon_or_mirror(pod):
             if "schedulingGates" in pod["spec"]:
                 found[workload_of(cluster, pod)] = "its Pods have scheduling gates"
             elif not has_scheduler(cluster, pod):
@@ -184,4 +184,6 @@ def _without(values: Object, name: str) -> Object:
 def _never_finishing(pod: Object) -> Object:
     """Annotate a Pod or template so that its simulated containers never exit. Malformed metadata is left as it is."""
     pod = {**pod, "metadata": pod.get("metadata") or {}}
-    return with_annotations(pod, ENDLESS) if isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys") else pod
+    return (
+        with_annotations(pod, RUN_FOREVER_ANNOTATION) if isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys") else pod
+    )

@@ -13,18 +13,18 @@ from kubesim.cluster.draining import Drained, empty_nodes
 from kubesim.cluster.selecting import select_nodes
 from kubesim.kernel.time import HOUR, SECOND, format_duration
 from kubesim.report import Section
-from kubesim.report.units import counted
-from kubesim.snapshot.model import some
+from kubesim.report.units import format_count
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing_pod_keys
 from kubesim.whatif.impact import Impact, ImpactTracker, downtime
-from kubesim.whatif.isolation import Progress, on_copy, run_until_idle
+from kubesim.whatif.isolation import Progress, run_on_copy, run_until_idle
 from kubesim.whatif.new_nodes import join, replacement_templates
 from kubesim.whatif.pods import pods_on
 from kubesim.whatif.self_check import placement_warnings
 
-PATIENCE_NS = 2 * HOUR  # how long to wait without progress in a cluster that never becomes idle
+STALL_TIMEOUT_NS = 2 * HOUR  # how long to wait without progress in a cluster that never becomes idle
 
 
 @dataclass(kw_only=True)
@@ -60,7 +60,7 @@ class Drain(Impact, Answer):
         return bool(self.blocked or self.pending or self.refused or None in self.services.values() or (self.strict and is_lossy))
 
     def __str__(self) -> str:
-        what = f"{'Replacing' if self.steps else 'Draining'} {counted(len(self.nodes), 'node')}"
+        what = f"{'Replacing' if self.steps else 'Draining'} {format_count(len(self.nodes), 'node')}"
         end = f"is blocked by {', '.join(self.blocked_by or self.blocked)}" if self.blocked else "is not blocked"
         unrecovered_count = list(self.services.values()).count(None)
         effects = [
@@ -72,7 +72,10 @@ class Drain(Impact, Answer):
             (len(self.services) - unrecovered_count, "Service", "interrupted"),
             (len(self.slow), "node", "slower than the timeout"),
         ]
-        parts = [f"{counted(len(self.moved), 'Pod')} moved", *(f"{counted(count, noun)} {how}" for count, noun, how in effects if count)]
+        parts = [
+            f"{format_count(len(self.moved), 'Pod')} moved",
+            *(f"{format_count(count, noun)} {how}" for count, noun, how in effects if count),
+        ]
         return f"{what} {end}: {', '.join(parts)}.{self.scaling_sentence()}"
 
     def sections(self) -> Sequence[Section]:
@@ -110,7 +113,7 @@ class Drains(Answer):
         harmless = len(self.scenarios) - len(self.harmful_nodes)
         blocked = sum(bool(each.blocked) for each in self.scenarios)
         harm_summary = f"; {blocked:,} blocked, and {len(self.harmful_nodes) - blocked:,} harmful in another way" if self.harmful else ""
-        return f"{harmless:,} of {counted(len(self.scenarios), 'node')} can be drained{harm_summary}."
+        return f"{harmless:,} of {format_count(len(self.scenarios), 'node')} can be drained{harm_summary}."
 
     def sections(self) -> Sequence[Section]:
         """The tables of what makes each node's drain harmful."""
@@ -185,13 +188,13 @@ def drain(
         )
         return answer
 
-    return on_copy(cluster, experiment, progress, autoscales=True)
+    return run_on_copy(cluster, experiment, progress, autoscales=True)
 
 
-def drain_patiently(cluster: Cluster, names: Sequence[str]) -> Drained:
+def drain_until_stalled(cluster: Cluster, names: Sequence[str]) -> Drained:
     """Drain nodes until they are empty or the drain makes no more progress."""
     cluster.cordon(*names)
-    return empty_nodes(cluster, names, PATIENCE_NS, extends_timeout=True)
+    return empty_nodes(cluster, names, STALL_TIMEOUT_NS, extends_timeout=True)
 
 
 def _drain_each(cluster: Cluster, run: partial[Drain], names: list[str], show_progress: Progress) -> Drains:
@@ -210,7 +213,7 @@ def _drain(
     cluster: Cluster, tracker: ImpactTracker, rolling: int | None, timeout_ns: int, strict: bool, names: list[str], show_progress: Progress
 ) -> Drain:
     """Drain or replace the nodes ``names``, let the cluster become idle, and collect the result."""
-    show_progress(f"draining {counted(len(names), 'node')}")
+    show_progress(f"draining {format_count(len(names), 'node')}")
     templates = replacement_templates(cluster, names) if rolling else {}
     old_and_new_labels = ((labels_of(cluster.get("Node", name)), labels_of(template.named(name))) for name, template in templates.items())
     dropped_labels = sorted({key for old, new in old_and_new_labels for key in old if key not in new})
@@ -218,8 +221,8 @@ def _drain(
     if rolling:
         drained, steps = _rolling_upgrade(cluster, templates, rolling, show_progress)
     else:
-        drained = drain_patiently(cluster, names)
-    run_until_idle(cluster, PATIENCE_NS)
+        drained = drain_until_stalled(cluster, names)
+    run_until_idle(cluster, STALL_TIMEOUT_NS)
     unfinished = {*drained.blocked, *drained.terminating}
     remaining_pods = {key_of(pod): pod for pod in cluster.objects("pods") if key_of(pod) in unfinished}
     stuck = [key for key in drained.terminating if key in remaining_pods and "deletionTimestamp" in remaining_pods[key]["metadata"]]
@@ -232,9 +235,11 @@ def _drain(
     subjects_by_warning = {
         f"the drain is not blocked, but takes longer than the timeout of {format_duration(timeout_ns)}": list(slow),
         "replacement nodes lack the labels that only some nodes of their pool have": dropped_labels if answer.pending else [],
-        f"the cluster was still busy {format_duration(PATIENCE_NS)} after the drain": [] if cluster.converged else list(answer.degraded),
+        f"the cluster was still busy {format_duration(STALL_TIMEOUT_NS)} after the drain": []
+        if cluster.converged
+        else list(answer.degraded),
     }
-    answer.warnings = [f"{text}: {some(subjects)}" for text, subjects in subjects_by_warning.items() if subjects]
+    answer.warnings = [f"{text}: {list_briefly(subjects)}" for text, subjects in subjects_by_warning.items() if subjects]
     return answer
 
 
@@ -247,7 +252,7 @@ def _rolling_upgrade(
         show_progress(f"replacing node {start + 1} of {len(names)}")
         batch = names[start : start + size]
         replacements = join(cluster, [(templates[name], "replacement-", 1) for name in batch])  # (template, name prefix, count)
-        drained = drain_patiently(cluster, batch)
+        drained = drain_until_stalled(cluster, batch)
         total = Drained(drained.evicted, drained.blocked, drained.terminating, total.seconds | drained.seconds)
         outcome = {"evicted": len(drained.evicted), "seconds": round(sum(drained.seconds.values())), "completed": not drained.blocked}
         steps.append({"nodes": batch, "replacements": replacements, **outcome})

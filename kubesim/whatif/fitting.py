@@ -18,12 +18,12 @@ from kubesim.cluster.cluster import Cluster, Source
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.kernel.time import MINUTE
 from kubesim.report import Section
-from kubesim.report.units import counted
+from kubesim.report.units import format_count
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing_pod_keys
-from kubesim.whatif.demand import as_simulated
-from kubesim.whatif.isolation import LEAD_IN, Progress, on_copy, run_until_idle
+from kubesim.whatif.demand import schedulable_demand
+from kubesim.whatif.isolation import SETTLE_TIMEOUT, Progress, run_on_copy, run_until_idle
 from kubesim.whatif.pods import is_active, node_of, why_pending, workload_of
 from kubesim.whatif.shapes import WorkloadTemplate, prepare_templates, read_manifest
 
@@ -66,9 +66,9 @@ class Capacity(Answer):
         return self.fits < self.required
 
     def __str__(self) -> str:
-        text = f"There is room for {'' if self.message else 'at least '}{counted(self.fits, f'more {self.unit}')}"
+        text = f"There is room for {'' if self.message else 'at least '}{format_count(self.fits, f'more {self.unit}')}"
         if self.preempted:
-            text += f" by preempting {counted(len(self.preempted), 'Pod')}, and for {self.fits_without_preemption:,} without"
+            text += f" by preempting {format_count(len(self.preempted), 'Pod')}, and for {self.fits_without_preemption:,} without"
         return text + (f"; {self.required:,} required." if self.harmful else ".")
 
     def sections(self) -> Sequence[Section]:
@@ -102,9 +102,9 @@ def capacity(
     manifest = read_manifest(*sources)
 
     def experiment(show_progress: Progress) -> Capacity:
-        demand = as_simulated(cluster, manifest)  # the manifest, rewritten so that all its Pods get created and scheduled
+        demand = schedulable_demand(cluster, manifest)  # the manifest, rewritten so that all its Pods get created and scheduled
         templates = prepare_templates(cluster, demand.manifest)
-        run_until_idle(cluster, LEAD_IN)  # let the work in progress finish first
+        run_until_idle(cluster, SETTLE_TIMEOUT)  # let the work in progress finish first
         unit, required = ("set", 1) if len(templates) > 1 else ("Pod", templates[0].replicas)
         answer = Capacity(unit=unit, required=required if at_least is None else at_least)
         # ``involved_keys`` names the objects that affect the result. The cluster's warnings about them are added to the answer.
@@ -122,7 +122,7 @@ def capacity(
         )
         return answer
 
-    return on_copy(cluster, experiment, progress)
+    return run_on_copy(cluster, experiment, progress)
 
 
 class _Filler:

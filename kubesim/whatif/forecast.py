@@ -9,13 +9,13 @@ from collections.abc import Iterable, Iterator
 from kubesim.api.meta import name_of, namespace_of, uid_of, with_field
 from kubesim.api.node_template import NodeTemplate
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import stays_with_node
+from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.scheduler import PodInfo, Trial
 from kubesim.types import Object
 from kubesim.whatif.pods import is_active, without_preemption
 
 CLAIMS, DEVICE_CLAIMS = "persistentvolumeclaims", "resourceclaims"
-Stuck = list[tuple[Object, str]]  # Pods that fit nowhere, with the scheduler's message
+UnplacedPods = list[tuple[Object, str]]  # Pods that fit nowhere, with the scheduler's message
 
 
 class Forecast:
@@ -50,7 +50,7 @@ class Forecast:
 
     def movable(self, node: str) -> list[Object]:
         """Return the Pods that a drain of a node evicts."""
-        return [pod for pod in self._engine.pods(node) if is_active(pod) and not stays_with_node(pod)]
+        return [pod for pod in self._engine.pods(node) if is_active(pod) and not is_daemon_or_mirror(pod)]
 
     def cordon(self, name: str, is_cordoned: bool = True) -> None:
         """Cordon or uncordon a node."""
@@ -60,7 +60,7 @@ class Forecast:
         """Add a new node with copies of its DaemonSet Pods, ``daemons``."""
         node = template.named(name)
         self._engine.add_node(node)
-        for resource, obj in template.companions(node):  # such as the node's CSINode
+        for resource, obj in template.companion_objects(node):  # such as the node's CSINode
             self._engine.set_object(resource.partition(".")[0], obj)
         for pod in daemons:
             self.add_pod(with_field(pod, ("metadata", "uid"), f"{name}/{uid_of(pod)}"), name)
@@ -85,7 +85,7 @@ class Forecast:
         for resource, claim in self._generated_claims(pod):
             self._engine.set_object(resource, _unbound(claim))
 
-    def place(self, pods: Iterable[Object], stop_at_first_failure: bool = False) -> Stuck:
+    def place(self, pods: Iterable[Object], stop_at_first_failure: bool = False) -> UnplacedPods:
         """Schedule Pods in order, and return those that fit nowhere, each with the scheduler's message."""
         unplaced = []
         for pod in pods:
@@ -98,7 +98,7 @@ class Forecast:
                 break
         return unplaced
 
-    def drain(self, name: str) -> Stuck:
+    def drain(self, name: str) -> UnplacedPods:
         """Cordon a node and move its Pods. If one fits nowhere, return it and change nothing."""
         pods = self.movable(name)
         with self.trial() as trial:
@@ -110,7 +110,7 @@ class Forecast:
                 trial.keep()
         return unplaced
 
-    def sibling(self, pod: Object, name: str) -> Object:
+    def make_replica(self, pod: Object, name: str) -> Object:
         """Return another replica of a StatefulSet's Pod, with the given name. Add its PersistentVolumeClaims to the engine."""
         volumes = []
         for volume in pod["spec"].get("volumes", ()):

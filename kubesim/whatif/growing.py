@@ -17,16 +17,16 @@ from functools import cache, cached_property
 
 from kubesim.api.meta import controller_of, key_of, name_of, namespace_of, uid_of
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import stays_with_node
+from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.types import Object
 from kubesim.whatif.demand import scale_to_minimums
 from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.isolation import SimulationRunner, run_until_idle
-from kubesim.whatif.needs import Supply, needs_of
+from kubesim.whatif.needs import NodeSupply, needs_of
 from kubesim.whatif.new_nodes import join
 from kubesim.whatif.offers import GreedyNodeChooser, Outcome, offers_of, outcome_of
 from kubesim.whatif.pods import free_resources, has_scheduler, is_active, is_replaceable, node_of, why_pending, workload_of
-from kubesim.whatif.search import Counts, Need, Search, forecast_budget
+from kubesim.whatif.search import Counts, Need, Search, prediction_budget
 from kubesim.whatif.spare import SpareCapacity
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.pools import Pool
@@ -39,7 +39,7 @@ class NodeAdditionSearch:
 
     def __init__(self, cluster: Cluster, manifest: Manifest, pools: Sequence[Pool], spare: SpareCapacity, runner: SimulationRunner) -> None:
         self._cluster, self._manifest, self._spare, self._runner = cluster, manifest, spare, runner
-        self._pool_sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.has(node))
+        self._pool_sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.contains_node(node))
         self._initially_bound = {uid_of(pod): pod for pod in cluster.objects("pods") if node_of(pod)}
         self._initially_pending = {uid_of(pod) for pod in cluster.objects("pods") if not node_of(pod)}
         self.offers = offers_of(cluster, pools)
@@ -47,7 +47,7 @@ class NodeAdditionSearch:
         self.outcome = cache(lambda counts: runner.run(f"adding {sum(counts):,} nodes", lambda: self._simulate(counts)))
 
     @cached_property
-    def supplies(self) -> list[Supply]:
+    def supplies(self) -> list[NodeSupply]:
         """One new node of each offer, with its DaemonSet Pods and the resources that remain free."""
         return self._runner.run("measuring DaemonSets", self._measure_supplies)
 
@@ -101,14 +101,14 @@ class NodeAdditionSearch:
         pods = (pod for pod in self._relevant_pods() if uid_of(pod) not in self._initially_bound)
         by_age = sorted(pods, key=lambda pod: pod["metadata"]["creationTimestamp"])
         # DaemonSet and mirror Pods come first, then higher priorities, then older Pods.
-        return sorted(by_age, key=lambda pod: (not stays_with_node(pod), -pod["spec"].get("priority", 0)))
+        return sorted(by_age, key=lambda pod: (not is_daemon_or_mirror(pod), -pod["spec"].get("priority", 0)))
 
     def _relevant_pods(self) -> list[Object]:
         return [pod for pod in self._cluster.objects("pods") if is_active(pod) and self._must_be_placed(pod)]
 
     def _must_be_placed(self, pod: Object) -> bool:
         """Return whether the plan is responsible for a Pod having a node."""
-        is_tied_to_node = stays_with_node(pod)  # a DaemonSet Pod or a mirror Pod
+        is_tied_to_node = is_daemon_or_mirror(pod)  # a DaemonSet Pod or a mirror Pod
         if node_of(pod):
             return not is_tied_to_node
         if is_tied_to_node and uid_of(pod) in self._initially_pending:
@@ -160,7 +160,7 @@ class NodeAdditionSearch:
             forecast.add_pod(pod, node_of(pod))
         # A pending StatefulSet Pod blocks the creation of its successors, which will need nodes too.
         pending = [pod for pod in pods if not node_of(pod)]
-        successors = [forecast.sibling(pod, name) for pod in pending for name in _later_stateful_pods(cluster, pod)]
+        successors = [forecast.make_replica(pod, name) for pod in pending for name in _later_stateful_pods(cluster, pod)]
         return forecast, pods + successors
 
     def _prediction_budget(self, forecast: Forecast, new_pod_count: int) -> int:
@@ -168,7 +168,7 @@ class NodeAdditionSearch:
         placement_count = new_pod_count
         if self._spare.survive:  # predicting node or zone failures moves the existing Pods too
             placement_count += sum(len(forecast.pods(name)) for name in forecast.nodes)
-        return forecast_budget(placement_count, len(self._spare.losses(forecast)))
+        return prediction_budget(placement_count, len(self._spare.losses(forecast)))
 
     def _predict_outcome(self, forecast: Forecast, pods: list[Object], workloads: dict[str, str], counts: Counts) -> Outcome:
         """Add the chosen nodes to the forecast, place ``pods``, and undo both. ``workloads`` maps each Pod's uid to its workload."""
@@ -180,15 +180,15 @@ class NodeAdditionSearch:
             placed = [(workloads[uid_of(pod)], pod) for pod in pods if uid_of(pod) not in stuck]
             return outcome_of(placed, list(stuck.values()), self._spare.predicted(forecast))
 
-    def _measure_supplies(self) -> list[Supply]:
+    def _measure_supplies(self) -> list[NodeSupply]:
         """Add one cordoned node of each offer, to see which DaemonSet Pods it gets and what they leave free."""
         names = self.apply((1,) * len(self.offers), cordoned=True)
-        daemons = [pod for pod in self._cluster.objects("pods") if stays_with_node(pod)]
+        daemons = [pod for pod in self._cluster.objects("pods") if is_daemon_or_mirror(pod)]
         free = free_resources(self._cluster, daemons)
         supplies = []
         for name, offer in zip(names, self.offers):
             uncordoned_node = {**self._cluster.get("Node", name), "spec": offer.template.node["spec"]}
-            supplies.append(Supply(uncordoned_node, free[name], [pod for pod in daemons if node_of(pod) == name]))
+            supplies.append(NodeSupply(uncordoned_node, free[name], [pod for pod in daemons if node_of(pod) == name]))
         return supplies
 
     def _needs_after_applying(self, goal: Outcome) -> list[Need]:
@@ -200,11 +200,11 @@ class NodeAdditionSearch:
         """Return the resources that new nodes must supply. Bound Pods keep theirs, unless a rollout replaces them."""
         cluster = self._cluster
         new_controllers = {workload_of(cluster, pod): controller_of(pod) for pod in self.new_pods()}
-        old_pods = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._initially_bound or stays_with_node(pod))
+        old_pods = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._initially_bound or is_daemon_or_mirror(pod))
         # A workload whose new Pods have another controller, such as a new ReplicaSet, is rolling out. Its old Pods will go.
         staying = (pod for pod in old_pods if new_controllers.get(workload_of(cluster, pod)) in (None, controller_of(pod)))
         free = free_resources(cluster, staying)
-        return needs_of(wanted, self.supplies, [Supply(node, free[name_of(node)]) for node in cluster.objects("nodes")])
+        return needs_of(wanted, self.supplies, [NodeSupply(node, free[name_of(node)]) for node in cluster.objects("nodes")])
 
 
 def _later_stateful_pods(cluster: Cluster, pod: Object) -> Iterator[str]:

@@ -13,11 +13,11 @@ from kubesim.apiserver.requests import Request
 from kubesim.autoscaler.history import LAUNCHED
 from kubesim.autoscaler.summary import as_dict, changes_section
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import stays_with_node
+from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.kernel.time import SECOND, format_duration
 from kubesim.observe.recorder import is_removal
 from kubesim.report import Section
-from kubesim.report.units import counted
+from kubesim.report.units import format_count
 from kubesim.types import Object
 from kubesim.whatif import availability
 from kubesim.whatif.pods import is_active, node_of, why_pending, without_preemption, workload_of
@@ -54,7 +54,7 @@ class Impact:
     def scaling_sentence(self) -> str:
         """Return a sentence with a leading space about the nodes that the autoscaler added, or "" if it added none."""
         count = sum(each["action"] == LAUNCHED for each in self.node_changes)
-        return f" The autoscaler adds {counted(count, 'node')}." if count else ""
+        return f" The autoscaler adds {format_count(count, 'node')}." if count else ""
 
     def harm_sections(self) -> Sequence[Section]:
         """Return the report tables that list what went wrong."""
@@ -78,7 +78,7 @@ class ImpactTracker:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._start_ns = cluster, cluster.kernel.now_ns
-        self.services, self._budgets = availability.of_services(cluster), availability.of_budgets(cluster)
+        self.services, self._budgets = availability.track_services(cluster), availability.track_disruption_budgets(cluster)
         self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
         self._initial_pods = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
         self._initial_pods_by_node: defaultdict[str, list[Object]] = defaultdict(list)
@@ -134,9 +134,9 @@ class ImpactTracker:
         for uid, pod in self._changed_pods.items():
             old = self._initial_pods.get(uid)
             is_alive = pod is not None and self._is_alive(pod)
-            if old is not None and not is_alive and not stays_with_node(old):
+            if old is not None and not is_alive and not is_daemon_or_mirror(old):
                 gone[workload_of(self._cluster, old)].append(old)
-            elif old is None and pod is not None and is_alive and not stays_with_node(pod):
+            elif old is None and pod is not None and is_alive and not is_daemon_or_mirror(pod):
                 new[workload_of(self._cluster, pod)].append(pod)
         for workload in sorted(gone.keys() | new.keys()):
             self._add_workload(impact, workload, sorted(gone[workload], key=key_of), sorted(new[workload], key=key_of))

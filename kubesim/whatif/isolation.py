@@ -14,12 +14,12 @@ from kubesim.cluster.config import Duration
 from kubesim.drive.child_process import Progress, Result, report
 from kubesim.kernel.durations import Nanoseconds
 
-LEAD_IN = "1m"  # how long work in progress may take to finish before an experiment
+SETTLE_TIMEOUT = "1m"  # how long work in progress may take to finish before an experiment
 ENDPOINT_CONTROLLERS = ("endpoints-controller", "endpointslice-controller")
 WEBHOOKS = ("mutatingwebhookconfigurations.admissionregistration.k8s.io", "validatingwebhookconfigurations.admissionregistration.k8s.io")
 
 
-def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress: Progress | None, autoscales: bool = False) -> Result:
+def run_on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress: Progress | None, autoscales: bool = False) -> Result:
     """Run ``experiment`` on a copy of the cluster, and return its result.
 
     On the copy, the user's callbacks are removed, CronJobs are suspended, and work in progress gets a minute to finish. A node autoscaler
@@ -37,7 +37,7 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
             with suppress(ApiError):  # a CronJob from a dump may be invalid in v1.36
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
         _stop_endpoint_controllers(cluster)
-        run_until_idle(cluster, LEAD_IN)
+        run_until_idle(cluster, SETTLE_TIMEOUT)
         return experiment(report)
 
     return cluster.branch(prepare_and_run, progress=progress)

@@ -25,7 +25,7 @@ DRAIN_RULES = DrainOptions(
 )
 
 
-def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict[str, str]:
+def reasons_to_keep_nodes(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict[str, str]:
     """Return the reason for each node that must stay. ``movable`` has the Pods that a drain of each node would evict."""
     reasons = dict(_nodes_with_volumes(cluster))
     view = View()

@@ -18,7 +18,7 @@ from kubesim.whatif.pods import node_of, total_requests
 from kubesim.whatif.search import Need
 
 
-class Supply(NamedTuple):
+class NodeSupply(NamedTuple):
     """A node with its free resources. ``daemons`` are its DaemonSet Pods, whose requests are already subtracted."""
 
     node: Object
@@ -32,7 +32,7 @@ class Supply(NamedTuple):
         return matches_node(spec, dict(labels_of(self.node)), name_of(self.node)) and all(tolerates(spec, taint) for taint in taints)
 
 
-def needs_of(pods: Iterable[Object], options: Sequence[Supply], fixed: Sequence[Supply]) -> list[Need]:
+def needs_of(pods: Iterable[Object], options: Sequence[NodeSupply], fixed: Sequence[NodeSupply]) -> list[Need]:
     """Return the resources that the chosen ``options`` must supply in addition to the ``fixed`` nodes.
 
     Totals are computed for all Pods, and for each group of Pods that selectors, affinity or taints confine to a subset of nodes.

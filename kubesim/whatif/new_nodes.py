@@ -55,7 +55,7 @@ def join(cluster: Cluster, node_groups: Iterable[tuple[NodeTemplate, str, int]],
     cluster.add_nodes([{**node, "spec": {**node.get("spec", {}), "unschedulable": True}} for node in nodes])
     for name, template in planned.items():
         # Create the node's CSINode, ResourceSlices and CSIStorageCapacities.
-        for resource, obj in template.companions(cluster.get("Node", name)):
+        for resource, obj in template.companion_objects(cluster.get("Node", name)):
             cluster.parts.send(create(resource, namespace_of(obj), obj))  # a simulated driver may have created it already
         for pod in template.static_pods:
             cluster.add_static_pod(name, pod)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from kubesim.api.node_template import NodeTemplate, NodeTemplates
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
-from kubesim.whatif.needs import Supply
+from kubesim.whatif.needs import NodeSupply
 from kubesim.whatif.pods import total_requests
 from kubesim.whatif.search import Counts
 from kubesim.whatif.spare import EPSILON, Shortage
@@ -79,8 +79,8 @@ def offers_of(cluster: Cluster, pools: Sequence[Pool]) -> list[Offer]:
     templates = NodeTemplates(cluster.objects)
     offers = []
     for pool in sorted(pools, key=lambda pool: -pool.price):
-        existing_nodes = list(filter(pool.has, templates.nodes))
-        offers += [Offer(pool, zone, template) for zone, template in pool.fresh_nodes(existing_nodes, templates).items()]
+        existing_nodes = list(filter(pool.contains_node, templates.nodes))
+        offers += [Offer(pool, zone, template) for zone, template in pool.new_node_templates(existing_nodes, templates).items()]
     return offers
 
 
@@ -92,7 +92,7 @@ class GreedyNodeChooser:
     """
 
     def __init__(
-        self, offers: Sequence[Offer], supplies: Sequence[Supply], sizes: Counter[str], outcome: Callable[[Counts], Outcome]
+        self, offers: Sequence[Offer], supplies: Sequence[NodeSupply], sizes: Counter[str], outcome: Callable[[Counts], Outcome]
     ) -> None:
         self._offers, self._supplies, self._pool_sizes, self._outcome = offers, supplies, sizes, outcome
 

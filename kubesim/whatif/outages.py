@@ -14,12 +14,12 @@ from kubesim.cluster.config import Duration, duration_ns
 from kubesim.cluster.selecting import select_nodes
 from kubesim.kernel.time import format_duration
 from kubesim.report import Section
-from kubesim.report.units import counted
-from kubesim.snapshot.model import some
+from kubesim.report.units import format_count
+from kubesim.snapshot.model import list_briefly
 from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing_pod_keys
 from kubesim.whatif.impact import Impact, ImpactTracker, downtime
-from kubesim.whatif.isolation import Progress, on_copy, run_until_idle
+from kubesim.whatif.isolation import Progress, run_on_copy, run_until_idle
 from kubesim.whatif.pods import pods_on
 from kubesim.whatif.quorum import stops_control_plane
 from kubesim.whatif.self_check import placement_warnings
@@ -83,14 +83,17 @@ class Outage(Answer):
     def __str__(self) -> str:
         worst = self.scenarios[0]
         never_recovered, interrupted, pods = map(int, worst.severity[:3])
-        effect = f"interrupts {counted(interrupted, 'Service')} ({never_recovered} for good) and leaves {counted(pods, 'Pod')} unrecovered."
-        effect += f" It takes {counted(len(worst.budgets), 'workload')} below a PodDisruptionBudget." if worst.budgets else ""
+        services_text, pods_text = format_count(interrupted, "Service"), format_count(pods, "Pod")
+        effect = f"interrupts {services_text} ({never_recovered} for good) and leaves {pods_text} unrecovered."
+        effect += f" It takes {format_count(len(worst.budgets), 'workload')} below a PodDisruptionBudget." if worst.budgets else ""
         effect += worst.scaling_sentence()
         stopping = [each.name for each in self.scenarios if each.stops_control_plane]
-        control_plane_note = f" The control plane stops without {some(stopping)}, and then no Pod is really replaced." if stopping else ""
+        control_plane_note = (
+            f" The control plane stops without {list_briefly(stopping)}, and then no Pod is really replaced." if stopping else ""
+        )
         if len(self.scenarios) == 1:
-            return f"Losing {worst.name} ({counted(len(worst.nodes), 'node')}) {effect}{control_plane_note}"
-        points = f"{counted(len(self.single_points_of_failure), 'single point')} of failure in {len(self.scenarios):,} outages."
+            return f"Losing {worst.name} ({format_count(len(worst.nodes), 'node')}) {effect}{control_plane_note}"
+        points = f"{format_count(len(self.single_points_of_failure), 'single point')} of failure in {len(self.scenarios):,} outages."
         if self.harmful:
             return f"{points} The worst, {worst.name}, {effect}{control_plane_note}"
         return f"{points}{control_plane_note or ' Everything recovers.'}"
@@ -131,7 +134,7 @@ def outage(
     def run_scenario(tracker: ImpactTracker, name: str, cluster: Cluster) -> Scenario:
         if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # no node can launch in a lost zone
             zones, cloud = {zone_of(cluster.get("Node", node)) for node in groups[name]}, cluster.autoscaler.cloud
-            cloud.sell_out([offering for offering in cloud.offerings if offering.zone in zones])
+            cloud.exhaust_capacity([offering for offering in cloud.offerings if offering.zone in zones])
         stops = stops_control_plane(cluster, groups[name])
         for node in groups[name]:
             cluster.fail_node(node)
@@ -158,7 +161,7 @@ def outage(
         add_warnings(answer, cluster, pods, ("Service", "PersistentVolume", "PodDisruptionBudget"), names)
         return answer
 
-    return on_copy(cluster, experiment, progress, autoscales=True)
+    return run_on_copy(cluster, experiment, progress, autoscales=True)
 
 
 def _scenario_nodes(cluster: Cluster, nodes: Sequence[str], selector: str, each: str | None) -> dict[str, list[str]]:
@@ -168,7 +171,7 @@ def _scenario_nodes(cluster: Cluster, nodes: Sequence[str], selector: str, each:
     zones = {name_of(node): zone_of(node) for node in cluster.objects("nodes")}
     names = select_nodes(cluster.apiserver, nodes if nodes or selector or not each else list(zones), selector)
     if each is None:
-        return {selector or some(names): names}
+        return {selector or list_briefly(names): names}
     groups: dict[str, list[str]] = {}
     for name in names:
         if group := name if each == "node" else zones[name]:
@@ -186,4 +189,4 @@ def _scenario_warnings(cluster: Cluster, scenarios: list[Scenario], horizon_ns: 
             name_of(node) for node in cluster.objects("nodes") if name_of(node) in lost and is_control_plane(node)
         ],
     }
-    return [f"{text}: {some(names)}" for text, names in names_by_warning.items() if names]
+    return [f"{text}: {list_briefly(names)}" for text, names in names_by_warning.items() if names]

@@ -17,23 +17,23 @@ from kubesim.api.resources import node_amounts
 from kubesim.autoscaler.drain_rules import local_volume
 from kubesim.cluster.cluster import Cluster, Source
 from kubesim.report import Section
-from kubesim.report.units import counted
-from kubesim.snapshot.model import some
+from kubesim.report.units import format_count
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import add_warnings, competing_pod_keys
-from kubesim.whatif.demand import Demand, as_simulated, waiting_demand
-from kubesim.whatif.drains import drain_patiently
+from kubesim.whatif.demand import Demand, deferred_workloads, schedulable_demand
+from kubesim.whatif.drains import drain_until_stalled
 from kubesim.whatif.growing import NodeAdditionSearch
-from kubesim.whatif.isolation import LEAD_IN, Progress, SimulationRunner, on_copy, run_until_idle
-from kubesim.whatif.needs import Supply
+from kubesim.whatif.isolation import SETTLE_TIMEOUT, Progress, SimulationRunner, run_on_copy, run_until_idle
+from kubesim.whatif.needs import NodeSupply
 from kubesim.whatif.offers import Offer
 from kubesim.whatif.pods import workload_of
 from kubesim.whatif.search import Search
 from kubesim.whatif.self_check import placement_warnings
 from kubesim.whatif.shapes import add_namespaces, read_manifest
 from kubesim.whatif.shrinking import NodeRemovalSearch
-from kubesim.whatif.spare import SpareCapacity, read_spare
+from kubesim.whatif.spare import SpareCapacity, parse_spare_capacity
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.pools import Pool, PoolSource, read_pools
 
@@ -84,11 +84,11 @@ class Plan(Answer):
 
     def __str__(self) -> str:
         added = sum(each["count"] for each in self.add)
-        action = f"Add {counted(added, 'node')}" if added else f"Remove {counted(len(self.remove), 'node')}"
+        action = f"Add {format_count(added, 'node')}" if added else f"Remove {format_count(len(self.remove), 'node')}"
         change = f"{action}: the cost goes from {self.cost_before:g} to" if added or self.remove else "Keep the nodes: the cost stays at"
-        gaps = f" {counted(len(self.unplaceable), 'workload')} cannot run completely on these pools." if self.unplaceable else ""
+        gaps = f" {format_count(len(self.unplaceable), 'workload')} cannot run completely on these pools." if self.unplaceable else ""
         gaps += " The pools cannot give all the spare capacity." if self.spare_lacking else ""
-        gaps += f" The plan has no room for {counted(len(self.uncounted), 'uncounted workload')}." if self.uncounted else ""
+        gaps += f" The plan has no room for {format_count(len(self.uncounted), 'uncounted workload')}." if self.uncounted else ""
         quality = "every cheaper plan was ruled out" if self.exhaustive else "a cheaper plan may exist"
         return f"{change} {self.cost:g} (lower bound {self.lower_bound:g}).{gaps} Found by a heuristic, verified by simulation; {quality}."
 
@@ -131,18 +131,20 @@ def plan(
         ValueError: The manifests, the pools or an option are invalid.
     """
     parsed_pools, manifest = read_pools(pools), read_manifest(*sources)
-    spare = read_spare(cluster, headroom, survive, any(pool.zones for pool in parsed_pools))
-    memberships = {name_of(node): [pool.name for pool in parsed_pools if pool.has(node)] for node in cluster.objects("nodes")}
+    spare = parse_spare_capacity(cluster, headroom, survive, any(pool.zones for pool in parsed_pools))
+    memberships = {name_of(node): [pool.name for pool in parsed_pools if pool.contains_node(node)] for node in cluster.objects("nodes")}
     for name, pool_names in memberships.items():
         if len(pool_names) > 1:
             raise ValueError(f"node {name} is in the pools {' and '.join(pool_names)}; expected selectors that do not overlap")
-    answer = on_copy(
+    answer = run_on_copy(
         cluster, lambda show: _Planner(cluster, parsed_pools, spare, simulations, SimulationRunner(cluster, show)).plan(manifest), progress
     )
     if unpooled := [name for name, pool_names in memberships.items() if not pool_names]:
-        answer.warnings.insert(0, f"nodes that are in no pool stay, and are not in the cost: {some(unpooled)}")
+        answer.warnings.insert(0, f"nodes that are in no pool stay, and are not in the cost: {list_briefly(unpooled)}")
     if spot := [pool.name for pool in parsed_pools if pool.spot_price is not None]:
-        answer.warnings.append(f"spot_price has no effect on a plan, which counts spot nodes at their pool's price too: {some(spot)}")
+        answer.warnings.append(
+            f"spot_price has no effect on a plan, which counts spot nodes at their pool's price too: {list_briefly(spot)}"
+        )
     return answer
 
 
@@ -151,7 +153,7 @@ class _Planner:
 
     def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: SpareCapacity, simulations: int, runner: SimulationRunner) -> None:
         self._cluster, self._pools, self._spare, self._simulations, self._runner = cluster, pools, spare, simulations, runner
-        cost = round(sum(pool.price for pool in pools for node in cluster.objects("nodes") if pool.has(node)), COST_DECIMALS)
+        cost = round(sum(pool.price for pool in pools for node in cluster.objects("nodes") if pool.contains_node(node)), COST_DECIMALS)
         self._answer = Plan(unplaceable={}, cost_before=cost, cost=cost, lower_bound=cost, exhaustive=False, simulations=0)
 
     @property
@@ -161,11 +163,11 @@ class _Planner:
     def plan(self, manifest: Manifest) -> Plan:
         cluster, answer = self._cluster, self._answer
         involved_keys = competing_pod_keys(cluster)  # the objects that the plan depends on; they determine which warnings are relevant
-        demand = as_simulated(cluster, manifest, is_applied=True)
+        demand = schedulable_demand(cluster, manifest, is_applied=True)
         add_namespaces(cluster, demand.manifest)
         pods = self._plan_additions(demand)
         involved_keys += sorted({namespace_of(pod) for pod in pods})
-        answer.uncounted = demand.uncounted | waiting_demand(cluster)
+        answer.uncounted = demand.uncounted | deferred_workloads(cluster)
         answer.warnings += Demand(manifest, answer.uncounted, demand.rewritten).warnings
         if not answer.add:
             if reason := self._why_no_removals(demand):
@@ -217,7 +219,7 @@ class _Planner:
         if leaving := [pod for name in names for pod in shrinkage.movable[name] if local_volume(pod)]:
             answer.lost_data = list(map(key_of, leaving))
             workloads = sorted({workload_of(cluster, pod) for pod in leaving})
-            answer.warnings.append(f"Pods on the removed nodes leave their emptyDir and hostPath data behind: {some(workloads)}")
+            answer.warnings.append(f"Pods on the removed nodes leave their emptyDir and hostPath data behind: {list_briefly(workloads)}")
         answer.warnings += placement_warnings(cluster, pods)
         return pods
 
@@ -234,16 +236,18 @@ class _Planner:
         """Carry out the plan, and report the spare capacity that is still missing."""
         cluster, answer = self._cluster, self._answer
         if names := [each["node"] for each in answer.remove]:
-            drain_patiently(cluster, names)
+            drain_until_stalled(cluster, names)
             for name in names:
                 cluster.remove_node(name)
-            run_until_idle(cluster, LEAD_IN)
+            run_until_idle(cluster, SETTLE_TIMEOUT)
         answer.spare_lacking, answer.tied = self._spare.unmet(cluster)
         if answer.tied:
-            answer.warnings.append(f"no spare capacity lets workloads survive the loss of their {self._spare.survive}: {some(answer.tied)}")
+            answer.warnings.append(
+                f"no spare capacity lets workloads survive the loss of their {self._spare.survive}: {list_briefly(answer.tied)}"
+            )
 
 
-def _addition_row(offer: Offer, supply: Supply, count: int) -> Object:
+def _addition_row(offer: Offer, supply: NodeSupply, count: int) -> Object:
     """Return an entry of ``Plan.add``. Its overhead is what the DaemonSets take of one new node."""
     taken = Counter(node_amounts(supply.node["status"]["allocatable"])) - supply.free
     memory = quantity.from_value(taken["memory"], quantity.BINARY)

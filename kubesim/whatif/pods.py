@@ -11,7 +11,7 @@ from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_o
 from kubesim.api.resizes import effective_pod_spec
 from kubesim.api.resources import node_amounts, pod_requests
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import stays_with_node
+from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, is_terminal
 from kubesim.types import Object
 
@@ -36,7 +36,7 @@ def has_scheduler(cluster: Cluster, pod: Object) -> bool:
 def pods_on(cluster: Cluster, nodes: Iterable[str]) -> list[Object]:
     """Return the active Pods on the named nodes, except DaemonSet Pods and mirror Pods."""
     names = set(nodes)
-    return [pod for pod in cluster.objects("pods") if node_of(pod) in names and is_active(pod) and not stays_with_node(pod)]
+    return [pod for pod in cluster.objects("pods") if node_of(pod) in names and is_active(pod) and not is_daemon_or_mirror(pod)]
 
 
 def is_replaceable(pod: Object) -> bool:

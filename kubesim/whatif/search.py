@@ -34,7 +34,7 @@ class Need(NamedTuple):
     supplies: tuple[float, ...]
 
 
-def forecast_budget(pod_count: int, failure_count: int) -> int:
+def prediction_budget(pod_count: int, failure_count: int) -> int:
     """Return how many predictions a search may make, if each places ``pod_count`` Pods and tests ``failure_count`` failures."""
     work = pod_count + (pod_count + PLACEMENTS_PER_FAILURE * failure_count if failure_count else 0)
     return min(max(PREDICTED_PLACEMENTS_MAX // max(work, 1), PREDICTION_COUNT_RANGE[0]), PREDICTION_COUNT_RANGE[-1])

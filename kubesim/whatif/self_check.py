@@ -10,10 +10,10 @@ from kubesim.api.conditions import is_true
 from kubesim.api.documents import value_at
 from kubesim.api.meta import key_of, uid_of, with_field
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import stays_with_node
+from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.controllers.daemonset.template import pinned_to
 from kubesim.scheduler import SchedulingEngine
-from kubesim.snapshot.model import some
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif.pods import has_scheduler, is_active, node_of
 
@@ -29,12 +29,12 @@ def placement_warnings(cluster: Cluster, pods: Iterable[Object]) -> list[str]:
     for pod in pods:
         is_running = is_active(pod) and node_of(pod) in usable_nodes
         # DaemonSet and mirror Pods stay with their node, and are never rescheduled.
-        if is_running and not stays_with_node(pod) and has_scheduler(cluster, pod):
+        if is_running and not is_daemon_or_mirror(pod) and has_scheduler(cluster, pod):
             reason = _rejection(cluster.parts.scheduler.engine, pod)
             if reason:
                 pod_keys_by_reason[reason].append(key_of(pod))
     text = "the simulated scheduler would refuse Pods the node where they run ({}), so it may misjudge their replacements: {}"
-    return [text.format(reason, some(keys)) for reason, keys in pod_keys_by_reason.items()]
+    return [text.format(reason, list_briefly(keys)) for reason, keys in pod_keys_by_reason.items()]
 
 
 def _rejection(engine: SchedulingEngine, pod: Object) -> str:
@@ -52,7 +52,7 @@ def _rejection(engine: SchedulingEngine, pod: Object) -> str:
     with engine.table.trial(cached.row):
         engine.table.remove_pod(cached)
         framework = engine.frameworks[parsed_pod.facts.scheduler_name]
-        passes_filters = framework.only_row(parsed_pod) >= 0  # the index of the pinned node, or -1 if a filter rejects it
+        passes_filters = framework.pinned_row(parsed_pod) >= 0  # the index of the pinned node, or -1 if a filter rejects it
         if passes_filters:
             return ""
     rejections = [(plugin, rejection) for name, plugin, rejection in engine.explanation(pinned).rejected() if name == node]

@@ -14,7 +14,7 @@ from kubesim.cluster.cluster import Cluster, Source
 from kubesim.cluster.decode import Decoded, Decoder
 from kubesim.controllers.daemonset.template import pinned_to
 from kubesim.drive.render import render
-from kubesim.kubelet.adoption import ENDLESS
+from kubesim.kubelet.adoption import RUN_FOREVER_ANNOTATION
 from kubesim.snapshot.admission import ADMIT_AS
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
@@ -78,7 +78,7 @@ def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
     name = name or obj["metadata"]["generateName"]
     # ``ADMIT_AS`` gives the Pod the changes that admission made to this workload's Pods in the cluster dump.
-    annotations = {**ENDLESS, ADMIT_AS: f"{obj['kind']}/{name}"}
+    annotations = {**RUN_FOREVER_ANNOTATION, ADMIT_AS: f"{obj['kind']}/{name}"}
     pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, annotations)
     pod = with_metadata(pod, name=name, namespace=namespace, ownerReferences=[PROBE_OWNER])
     if node := template["spec"].get("nodeName"):  # as a node affinity, so that the scheduler checks whether the Pod fits

@@ -20,14 +20,14 @@ from kubesim.api.meta import key_of
 from kubesim.api.node_labels import zone_of
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
-from kubesim.whatif.drains import PATIENCE_NS, drain_patiently
+from kubesim.whatif.drains import STALL_TIMEOUT_NS, drain_until_stalled
 from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.impact import ImpactTracker
 from kubesim.whatif.isolation import SimulationRunner, run_until_idle
-from kubesim.whatif.keeping import must_stay
-from kubesim.whatif.needs import Supply, needs_of
+from kubesim.whatif.keeping import reasons_to_keep_nodes
+from kubesim.whatif.needs import NodeSupply, needs_of
 from kubesim.whatif.pods import free_resources, is_replaceable, node_of, total_requests, workload_of
-from kubesim.whatif.search import Counts, Need, Search, forecast_budget
+from kubesim.whatif.search import Counts, Need, Search, prediction_budget
 from kubesim.whatif.spare import SpareCapacity
 from kubesim.workload.pools import Pool
 
@@ -53,7 +53,7 @@ class NodeRemovalSearch:
         self.movable = {name: self._forecast.movable(name) for name in self._nodes}  # node -> the Pods that a drain evicts
         members = self._pool_members()
         without_pool = self._nodes.keys() - dict(members).keys()
-        self._unremovable = dict.fromkeys(without_pool, "it is in no pool") | must_stay(cluster, self.movable)  # node -> reason
+        self._unremovable = dict.fromkeys(without_pool, "it is in no pool") | reasons_to_keep_nodes(cluster, self.movable)  # node -> reason
         self.candidates = {name: pool for name, pool in self._balanced_over_zones(members) if name not in self._unremovable}
         self._unremovable_by_pool = Counter(pool.name for name, pool in members if name in self._unremovable)
         self._needs = self._resource_needs() + self._pool_minimum_needs()  # the totals that the kept nodes must supply
@@ -69,7 +69,7 @@ class NodeRemovalSearch:
             name, pool = member
             return (total_requests(self.movable[name])["cpu"] + 1) / pool.price  # the 1 lets the price order the empty nodes
 
-        members = [(name, pool) for pool in self._pools for name, node in self._nodes.items() if pool.has(node)]
+        members = [(name, pool) for pool in self._pools for name, node in self._nodes.items() if pool.contains_node(node)]
         return sorted(members, key=requested_cpu_per_price)
 
     def _balanced_over_zones(self, members: list[tuple[str, Pool]]) -> list[tuple[str, Pool]]:
@@ -103,7 +103,7 @@ class NodeRemovalSearch:
         self._runner.show("searching for nodes to remove")
         pod_count = sum(map(len, self.movable.values()))
         losses = self._spare.losses(self._forecast)  # the node or zone failures that the cluster must survive
-        by_prediction = self._make_search(self._is_predicted_to_fit, forecast_budget(pod_count, len(losses)))
+        by_prediction = self._make_search(self._is_predicted_to_fit, prediction_budget(pod_count, len(losses)))
         first_guess = self._initial_removal(by_prediction)
         by_prediction.run(self._choice_without(first_guess))
 
@@ -198,11 +198,11 @@ class NodeRemovalSearch:
     def _remove_and_check(self, names: list[str]) -> Failure | None:
         """Drain and delete the nodes in the simulated cluster. Return the harm that this does, or None if there is none."""
         cluster = self._cluster
-        blocked = drain_patiently(cluster, names).blocked  # Pod key -> the PodDisruptionBudgets that refuse its eviction
+        blocked = drain_until_stalled(cluster, names).blocked  # Pod key -> the PodDisruptionBudgets that refuse its eviction
         if not blocked:
             for name in names:
                 cluster.remove_node(name)
-            run_until_idle(cluster, PATIENCE_NS)
+            run_until_idle(cluster, STALL_TIMEOUT_NS)
         impact = self._impact_tracker.impact()
         pods = [pod for name in names for pod in self.movable[name]]
         if blocked and not impact.pending:
@@ -246,8 +246,8 @@ class NodeRemovalSearch:
         """Return the resource totals that the kept candidates must supply, so that the Pods of all candidates can still run."""
         free = free_resources(self._cluster, self._cluster.objects("pods"))
         # A candidate supplies what it would have free after a drain. Any other node supplies what it has free now.
-        options = [Supply(self._nodes[name], free[name] + total_requests(self.movable[name])) for name in self.candidates]
-        fixed = [Supply(node, free[name]) for name, node in self._nodes.items() if name not in self.candidates]
+        options = [NodeSupply(self._nodes[name], free[name] + total_requests(self.movable[name])) for name in self.candidates]
+        fixed = [NodeSupply(node, free[name]) for name, node in self._nodes.items() if name not in self.candidates]
         return needs_of((pod for name in self.candidates for pod in self.movable[name]), options, fixed)
 
     def _pool_minimum_needs(self) -> list[Need]:

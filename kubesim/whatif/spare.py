@@ -16,8 +16,8 @@ from kubesim.api.node_labels import ZONE, is_control_plane, permanent_taints, zo
 from kubesim.api.resources import CPU, MEMORY, node_amounts
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
-from kubesim.whatif.drains import PATIENCE_NS
-from kubesim.whatif.forecast import Forecast, Stuck
+from kubesim.whatif.drains import STALL_TIMEOUT_NS
+from kubesim.whatif.forecast import Forecast, UnplacedPods
 from kubesim.whatif.impact import ImpactTracker
 from kubesim.whatif.isolation import run_until_idle
 from kubesim.whatif.pods import workload_of
@@ -119,7 +119,7 @@ class SpareCapacity:
         return missing
 
 
-def read_spare(cluster: Cluster, headroom: float | str, survive: str | None, has_zones: bool) -> SpareCapacity:
+def parse_spare_capacity(cluster: Cluster, headroom: float | str, survive: str | None, has_zones: bool) -> SpareCapacity:
     """Validate and parse the ``headroom`` and ``survive`` options of a plan. Raises ValueError."""
     text = str(headroom).strip()
     try:
@@ -141,7 +141,7 @@ def _requested_on(forecast: Forecast, nodes: list[str]) -> Counter[str]:
     return Counter({resource: sum(each.get(resource, 0) for each in requests) for resource in HEADROOM_UNITS})
 
 
-def _unplaceable_without(forecast: Forecast, nodes: list[str]) -> Stuck:
+def _unplaceable_without(forecast: Forecast, nodes: list[str]) -> UnplacedPods:
     """Predict which Pods of ``nodes`` would fit nowhere else, as (Pod, message). Pods without a controller are ignored."""
     with forecast.trial():
         return forecast.place(filter(controller_of, forecast.remove_nodes(nodes)))
@@ -161,5 +161,5 @@ def _pending_without(cluster: Cluster, nodes: list[str]) -> int:
     for name in nodes:
         cluster.remove_node(name)
     cluster.run_for("2m")  # until the Pod garbage collector has deleted the nodes' Pods
-    run_until_idle(cluster, PATIENCE_NS)
+    run_until_idle(cluster, STALL_TIMEOUT_NS)
     return sum(observer.impact().pending.values())

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.callables import check_plain
+from kubesim.callables import check_sync_function
 from kubesim.workload.amounts import Function, StepSeries, read_amount
 from kubesim.workload.demand_exports import columns_of
 from kubesim.workload.demand_times import CELL, cell_rows, is_time_of_day, read_times_ns
@@ -29,7 +29,7 @@ def read_demand(metric: str, source: Any) -> StepSeries | Function:
     if isinstance(source, StepSeries):
         return source
     if callable(source):
-        check_plain(metric, source)
+        check_sync_function(metric, source)
         function: Function = source
         return function
     if isinstance(source, Path | Iterable) and not (isinstance(source, str) and quantity.is_quantity(source)):

@@ -11,7 +11,7 @@ from kubesim.api.limits import PODS_MAX
 from kubesim.kernel.rng import Stream
 from kubesim.types import Object
 
-REPLICAS = 100  # Pods of one Deployment; the last one takes the rest
+REPLICAS_PER_DEPLOYMENT = 100  # Pods of one Deployment; the last one takes the rest
 REQUESTED_FRACTION_MAX = 0.7  # the fraction of the nodes' resources that all Pods together may request
 CPU_MILLI = (5, 10, 20, 25, 50, 100, 200, 250, 500)
 MEMORY_MIB = (8, 16, 32, 64, 128, 256, 512)
@@ -33,11 +33,11 @@ def deployments(pod_count: int, nodes: Sequence[Object], stream: Stream, namespa
         raise ValueError(f"the number of Pods is {pod_count}; expected a number from 0 to {PODS_MAX}")
     cpus = _request_choices(CPU_MILLI, _request_limit(nodes, "cpu", pod_count) * 1000)
     memories = _request_choices(MEMORY_MIB, _request_limit(nodes, "memory", pod_count) / 2**20)
-    count = -(-pod_count // REPLICAS)
+    count = -(-pod_count // REPLICAS_PER_DEPLOYMENT)
     width = len(str(count))
     result = []
     for index in range(count):
-        replicas = min(REPLICAS, pod_count - index * REPLICAS)
+        replicas = min(REPLICAS_PER_DEPLOYMENT, pod_count - index * REPLICAS_PER_DEPLOYMENT)
         name = f"load-{index + 1:0{width}}"
         requests = {"cpu": f"{stream.choice(cpus)}m", "memory": f"{stream.choice(memories)}Mi"}
         result.append(deployment(name, replicas, stream.choice(IMAGES), requests, namespace))

@@ -18,7 +18,7 @@ from kubesim.api.plain import Interner, is_object
 from kubesim.api.problems import ManifestError, refusal
 from kubesim.types import Object
 from kubesim.workload.manifests import Item
-from kubesim.workload.nodes import GROUP, NODES_MAX, entry_nodes, from_count
+from kubesim.workload.nodes import GROUP, NODES_MAX, from_count, nodes_of_entry
 from kubesim.workload.pools import check_pools, pool_groups
 from kubesim.workload.traces.csv_rows import Warn
 from kubesim.workload.traces.reading import is_trace, read_node_csv
@@ -93,7 +93,7 @@ def _nodes_of_items(items: Sequence[Item], source: str, warn: Warn) -> list[Obje
             continue
         # Pools are first converted to groups. Each item is then a Node or a group of Nodes.
         for item in _pool_items(list(entries), source) if form == "pools" else entries:
-            nodes += entry_nodes(item.interned(intern), len(nodes))
+            nodes += nodes_of_entry(item.interned(intern), len(nodes))
             if len(nodes) > NODES_MAX:
                 break
     if len(nodes) > NODES_MAX:

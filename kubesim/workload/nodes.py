@@ -118,7 +118,7 @@ def _cleared_problems(node: Object) -> Iterable[str]:
             yield taint["key"]
 
 
-def entry_nodes(item: Item, before: int) -> list[Object]:
+def nodes_of_entry(item: Item, before: int) -> list[Object]:
     """Return the Nodes of one entry: a Node, a List or a group. Default names are numbered after the ``before`` earlier nodes."""
     value: Any = item.object
     if isinstance(value, dict) and "kind" not in value and not value.keys().isdisjoint(GROUP.fields):

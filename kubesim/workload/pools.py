@@ -55,7 +55,7 @@ class Pool:
     capacity_type: str = ON_DEMAND
     spot_price: float | None = None
 
-    def has(self, node: Object) -> bool:
+    def contains_node(self, node: Object) -> bool:
         """Whether an existing node belongs to the pool: by the selector, or else by a provider's pool label."""
         return selectors.parse(self.selector).matches(labels_of(node)) if self.selector else pool_of(node) == self.name
 
@@ -76,7 +76,7 @@ class Pool:
         spec = base_node.get("spec", {}) if self.taints is None else {"taints": list(self.taints)}
         return {"metadata": metadata, "spec": spec, "status": {"allocatable": allocatable}}
 
-    def fresh_nodes(self, members: Sequence[Object], templates: NodeTemplates) -> dict[str, NodeTemplate]:
+    def new_node_templates(self, members: Sequence[Object], templates: NodeTemplates) -> dict[str, NodeTemplate]:
         """Return the template of a new node for each of the pool's zones, modelled on the pool's existing nodes, ``members``.
 
         ``templates`` derives templates from the cluster's Nodes. If there are no members, the new nodes get the storage drivers that are
@@ -107,7 +107,7 @@ def pool_groups(pools: Sequence[Pool]) -> list[Object]:
 
 def pools_without_nodes(pools: Sequence[Pool], nodes: Sequence[Object]) -> list[Pool]:
     """Return the pools that none of ``nodes`` belongs to."""
-    return [pool for pool in pools if not any(map(pool.has, nodes))]
+    return [pool for pool in pools if not any(map(pool.contains_node, nodes))]
 
 
 def describes_pools(source: Any) -> bool:

@@ -6,7 +6,7 @@ import pytest
 
 from kubesim.api import cel
 from kubesim.api.cel.checker import check
-from kubesim.api.cel.cost import LIMIT, Range, estimate
+from kubesim.api.cel.cost import UINT64_MAX, Range, estimate
 from kubesim.api.cel.types import Type, parse_type
 from kubesim.api.crd.rule_checks import schema_rule_errors
 
@@ -85,7 +85,7 @@ def test_every_error_is_told_in_the_order_of_places() -> None:
         ("m.key", {}, (2, 2)),
         ("xs.all(x, true)", {"xs": 100}, (2, 302)),
         ("nested.all(x, x.all(y, true))", {"nested": 50, "nested.@items": 10}, (2, 1752)),
-        ("xs.all(x, true)", {}, (2, LIMIT)),
+        ("xs.all(x, true)", {}, (2, UINT64_MAX)),
         ("s.contains(s)", {"s": 500}, (2, 2502)),
         (r"s.matches('\\d+a\\d+b')", {"s": 500}, (3, 103)),
         ("s.startsWith(s)", {"s": 500}, (2, 52)),

@@ -53,7 +53,7 @@ def test_the_first_time_is_that_of_a_scan(started: list[tuple[int, Curve]], from
         return sum(curve.at(max(time_ns - start_ns, 0)) for start_ns, curve in started)
 
     from_ns += 10  # all have started
-    breaks = sorted({start_ns + offset for start_ns, curve in started for offset in curve.breaks_after(from_ns - start_ns)})
+    breaks = sorted({start_ns + offset for start_ns, curve in started for offset in curve.breakpoints_after(from_ns - start_ns)})
     expected = next((time_ns for time_ns in range(from_ns, 200) if total(time_ns) >= level), NEVER_NS)
     found = first_at_least(total, breaks, from_ns, level)
     if found != expected:  # the rounding of several lines may dip below the level once more

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim.api.memo import IdentityMemo, retained
+from kubesim.api.memo import IdentityMemo, eviction_suspended
 from tests.api.reference_memo import IdentityMemo as Twin
 
 KEYS = tuple({"n": number} for number in range(20))
@@ -42,7 +42,7 @@ def test_it_remembers_at_least_one() -> None:
 
 def test_nothing_is_evicted_while_retained_and_the_bound_returns_afterwards():
     memo, keys = IdentityMemo(len, 8), [[] for _ in range(100)]
-    with retained():
+    with eviction_suspended():
         assert [memo(key) for key in keys] == [0] * len(memo)
     memo([])
     assert len(memo) <= 8

@@ -50,7 +50,7 @@ def test_companions_belong_to_the_new_node():
     stale = {**spec, "pool": {"name": "a", "generation": 1}}
     csi_node = {"metadata": {"name": "a"}, "spec": {"drivers": [{"name": "disks", "nodeID": "i-1", "allocatable": {"count": 3}}]}}
     made = template([node("a")], **{SLICES: [{"spec": stale}, {"spec": spec}], CSI_NODES: [csi_node]})
-    assert [(resource, obj["spec"]) for resource, obj in made.companions(made.named("new"))] == [
+    assert [(resource, obj["spec"]) for resource, obj in made.companion_objects(made.named("new"))] == [
         (CSI_NODES, {"drivers": [{"name": "disks", "nodeID": "new", "allocatable": {"count": 3}}]}),
         (SLICES, {**spec, "nodeName": "new", "pool": {"name": "new", "generation": 2}}),
     ]

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kubesim._core.support.texts import is_label, is_plain_metadata, is_plain_network
+from kubesim._core.support.texts import is_dns_label, is_plain_metadata, is_plain_network
 from kubesim.api import names
 from kubesim.api.kinds.parts.metadata import finalizer_errors, owner_reference_errors
 from kubesim.api.names import annotation_errors, check_dns_label, check_dns_subdomain, label_errors
@@ -29,7 +29,7 @@ def plain(**metadata: Any) -> bool:
 @example("a-")
 def test_texts_are_judged_as_the_rules_do(text: str) -> None:
     assert plain(name=text) == (not check_dns_subdomain(text))
-    assert is_label(text) == is_plain_metadata({"name": "a", "namespace": text}, True) == (not check_dns_label(text))
+    assert is_dns_label(text) == is_plain_metadata({"name": "a", "namespace": text}, True) == (not check_dns_label(text))
     masked = text[:-1] + "a" if len(text) > 1 and text.endswith("-") else text
     assert plain(generateName=text) == (not text or not check_dns_subdomain(masked))
     assert plain(labels={text: ""}) == (not label_errors({text: ""}, ""))

@@ -23,7 +23,7 @@ class Reference:
         kernel.trace.record(kernel.now_ns, request.user, request.verb, resource.name, key.decode(), revision)
         if resource.name == "events" and not is_gone:
             kernel.trace.add(obj)
-        if resource.is_policy:
+        if resource.affects_admission:
             server.pipeline.policy_changed(resource, revision)
         server.compactor.on_write()
         for hook in server.audit:

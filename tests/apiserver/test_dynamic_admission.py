@@ -258,7 +258,7 @@ def test_a_policy_is_asked_again_when_others_have_changed_the_object(api) -> Non
 
 def test_a_hook_is_told_everything(api) -> None:
     reviews: list[Object] = []
-    api.server.outside.register("https://hook.example/", lambda review: reviews.append(review) or allowed(review))
+    api.server.outbound_client.register("https://hook.example/", lambda review: reviews.append(review) or allowed(review))
     webhook(api)
     made = api(Request("create", "configmaps", "default", "a", config_map("a"), options={"fieldManager": "m"}, user="ann"))
     api(update("configmaps", {**made, "data": {"k": "w"}}))
@@ -301,7 +301,7 @@ NO = {"code": 418, "reason": "Teapot", "message": "short and stout"}
 )  # fmt: skip
 def test_answers_of_a_validating_hook(api, answer: Any, code: int, message: str) -> None:
     uids: list[str] = []
-    api.server.outside.register(URL, lambda review: uids.append(review["request"]["uid"]) or answer(review))
+    api.server.outbound_client.register(URL, lambda review: uids.append(review["request"]["uid"]) or answer(review))
     webhook(api)
     found, text = api.outcome(create("configmaps", "default", config_map("a")))
     assert (found, text.replace(uids[0], "<uid>").startswith(message)) == (code, True), text
@@ -324,7 +324,7 @@ def test_replies_that_are_rubbish(api, reply: Reply, message: str) -> None:
         def ask(self, question: Any) -> Reply:
             return reply
 
-    api.server.outside = Broken()
+    api.server.outbound_client = Broken()
     webhook(api)
     error = api.error(create("configmaps", "default", config_map("a")))
     assert (error.code, error.message) == (500, CALLING + message)
@@ -343,7 +343,7 @@ def test_replies_that_are_rubbish(api, reply: Reply, message: str) -> None:
     ],
 )  # fmt: skip
 def test_a_hook_that_is_down_or_slow(api, client: Object, latency: int, failure: str) -> None:
-    api.server.outside.register(URL, allowed, latency)
+    api.server.outbound_client.register(URL, allowed, latency)
     webhook(api, clientConfig=client)
     made = create("configmaps", "default", config_map("a"))
     assert api.outcome(made) == (500, f"{CALLING}failed to call webhook: {failure}")
@@ -354,7 +354,7 @@ def test_a_hook_that_is_down_or_slow(api, client: Object, latency: int, failure:
 
 
 def test_a_service_is_a_hook_too(api) -> None:
-    api.server.outside.register("n/s", lambda review: allowed(review, warnings=["mind the gap"]))
+    api.server.outbound_client.register("n/s", lambda review: allowed(review, warnings=["mind the gap"]))
     webhook(api, clientConfig={"service": {"namespace": "n", "name": "s"}})
     warnings: list[str] = []
     api(create("configmaps", "default", config_map("a"), warnings=warnings))
@@ -373,8 +373,8 @@ def test_hooks_patch_one_after_the_other_and_again_if_they_ask_for_it(api) -> No
         calls.append("second")
         return patched(review, {"op": "add", "path": "/data/second", "value": "x"})
 
-    api.server.outside.register("https://hook.example/first", first)
-    api.server.outside.register("https://hook.example/second", second)
+    api.server.outbound_client.register("https://hook.example/first", first)
+    api.server.outbound_client.register("https://hook.example/second", second)
     for name, policy_ in (("first", "IfNeeded"), ("second", "Never")):
         webhook(api, "Mutating", name, clientConfig={"url": f"https://hook.example/{name}"}, reinvocationPolicy=policy_)
     made = api(create("configmaps", "default", config_map("a")))
@@ -383,7 +383,7 @@ def test_hooks_patch_one_after_the_other_and_again_if_they_ask_for_it(api) -> No
 
 def test_what_a_hook_adds_goes_through_the_plugins_and_the_defaults(api) -> None:
     sidecar = {"name": "side", "image": "side:1"}
-    api.server.outside.register(URL, lambda review: patched(review, {"op": "add", "path": "/spec/containers/-", "value": sidecar}))
+    api.server.outbound_client.register(URL, lambda review: patched(review, {"op": "add", "path": "/spec/containers/-", "value": sidecar}))
     webhook(api, "Mutating", rules=[{**MAPS, "resources": ["pods"]}])
     made = [api(create("pods", "default", pod(name)))["spec"]["containers"] for name in ("a", "b")]
     assert [[container["name"] for container in containers] for containers in made] == [["app", "side"], ["app", "side"]]
@@ -413,7 +413,7 @@ def test_a_condition_with_an_error_refuses(api) -> None:
 
 def test_a_hook_is_asked_about_deletes_bindings_and_namespaces(api) -> None:
     asked: list[str] = []
-    api.server.outside.register(URL, lambda review: asked.append(_shown(review["request"])) or allowed(review))
+    api.server.outbound_client.register(URL, lambda review: asked.append(_shown(review["request"])) or allowed(review))
     rule = {**MAPS, "operations": ["*"], "resources": ["pods", "pods/binding", "pods/eviction", "namespaces"]}
     webhook(api, rules=[rule])
     api(create("namespaces", "", namespace("x")))
@@ -436,7 +436,7 @@ def test_a_hook_that_takes_time_suspends_the_request(api) -> None:
         def ask_later(self, question: Any, done: Any) -> None:
             self.done = done
 
-    slow = api.server.outside = Slow()
+    slow = api.server.outbound_client = Slow()
     webhook(api, "Mutating")
     made: list[Any] = []
     with pytest.raises(Suspended) as pause:
@@ -516,8 +516,8 @@ def test_validating_hooks_are_asked_at_once_and_heard_out(api) -> None:
     for name, latency in (("first", 3 * SECOND), ("second", 2 * SECOND)):
         webhook(api, name=name, clientConfig={"url": f"https://{name}.example/"})
         refuse = partial(_refused, seen, name)
-        api.server.outside.register(f"https://{name}.example/", refuse, latency)
-    functions, answers = api.server.outside, []
+        api.server.outbound_client.register(f"https://{name}.example/", refuse, latency)
+    functions, answers = api.server.outbound_client, []
 
     class OverTime:
         """Answers after the latencies, as a cluster of several masters does."""
@@ -527,7 +527,7 @@ def test_validating_hooks_are_asked_at_once_and_heard_out(api) -> None:
 
         ask_later = functions.ask_later
 
-    api.server.outside = OverTime()
+    api.server.outbound_client = OverTime()
     start = api.kernel.now_ns
     with pytest.raises(Suspended) as pause:
         api(create("configmaps", "default", config_map("a")))
@@ -554,7 +554,7 @@ def test_a_hook_changes_scales_bindings_and_evictions(api) -> None:
 
     api(create("deployments.apps", "default", deployment("web", 2)))
     api(create("pods", "default", pod("p")))
-    api.server.outside.register(URL, change)
+    api.server.outbound_client.register(URL, change)
     rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": ["*/scale", "*/binding", "*/eviction"]}
     webhook(api, "Mutating", rules=[rule])
     scaled = patch("deployments.apps", "default", "web", {"spec": {"replicas": 3}}, "merge")

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kubesim.api.fields import entries
-from kubesim.api.fields.entries import Managed
+from kubesim.api.fields.entries import ManagedFields
 from kubesim.api.kinds import KINDS
 from kubesim.apiserver.decode_cache import ENTRIES_MAX, DecodeCache
 from kubesim.apiserver.decoding import decode_object
@@ -85,5 +85,5 @@ def test_remembered_managers_are_those_of_the_full_comparison(pods: list[dict[st
     fields, resource = SERVER.fields, SERVER.registry.resource("pods")
     for pod in pods:
         request = Request("create", "pods", "default", obj=pod, options={"fieldManager": "me"})
-        managed = fields._updated(resource, request, pod, None, Managed({}, {}))
+        managed = fields._updated(resource, request, pod, None, ManagedFields({}, {}))
         assert fields.track_create(resource, request, pod)["metadata"]["managedFields"] == entries.encode(managed)

@@ -187,7 +187,7 @@ def test_a_mutating_webhook_sees_an_update_after_the_built_in_plugins():
         seen.append(review["request"]["object"]["spec"].get("preemptionPolicy"))
         return {**review, "response": {"uid": review["request"]["uid"], "allowed": True}}
 
-    server.outside.functions.register("https://hook/", hook)
+    server.outbound_client.functions.register("https://hook/", hook)
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["pods"]}
     webhook = {"name": "a.b.c", "clientConfig": {"url": "https://hook/"}, "rules": [rule], "sideEffects": "None"}
     configuration = {"metadata": {"name": "h"}, "webhooks": [{**webhook, "admissionReviewVersions": ["v1"]}]}

@@ -101,7 +101,7 @@ class Stage:
         if self.is_karpenter:
             self.autoscaler.disruption._alarm.cancel()
             self.autoscaler.disruption._alarm.set = lambda *_: None
-            self.autoscaler.state.unavailable_until_ns = {each: 2**62 for each in offerings if each.stock_outs}
+            self.autoscaler.state.unavailable_until_ns = {each: 2**62 for each in offerings if each.stock_out_count}
             for item in case["pools"]:
                 self.autoscaler.node_pool_changed(None, node_pool(item))
         for number, item in enumerate(case.get("daemonsets", ())):
@@ -132,7 +132,7 @@ class Stage:
             for each in item.get("offerings", usual):
                 labels = {LABELS["type"]: pool.name, LABELS["zone"]: each["zone"], CAPACITY_TYPE: each["capacity_type"]}
                 template, is_sold_out = NodeTemplate(shape(item, labels, file["reserved"])), not each.get("available", True)
-                yield Offering(pool, each["zone"], each["capacity_type"], each["price"], template, stock_outs=int(is_sold_out))
+                yield Offering(pool, each["zone"], each["capacity_type"], each["price"], template, stock_out_count=int(is_sold_out))
 
     def _add_nodes(self, item, offerings):
         like = next((each.template.node for each in offerings if each.pool.name == item.get("type", item.get("pool"))), shape(item, {}))
@@ -191,7 +191,7 @@ class Stage:
         del self.nodes[node.name]
         self.kernel.after(MILLISECOND, self.autoscaler.node_removed, node.name)
 
-    def evict(self, pod, grace_seconds_max, done, forces=False):
+    def evict(self, pod, grace_seconds_max, done, force_delete=False):
         self.kernel.after(MILLISECOND, self.autoscaler.pod_removed, pod.uid)
         done(True)
 

@@ -19,7 +19,7 @@ def converged(autoscaler, *objects):
 
 
 def reason(autoscaler, *objects):
-    return converged(autoscaler, *objects).autoscaler.why_stays("a").reason
+    return converged(autoscaler, *objects).autoscaler.keep_reason_of("a").reason
 
 
 @pytest.mark.parametrize(("policy", "expected"), [("AlwaysAllow", "Removed"), ("IfHealthyBudget", "NotEnoughPdb")])
@@ -56,10 +56,10 @@ def test_a_drain_that_a_budget_refuses_is_repeated_only_when_it_can_succeed():
     *owners, evictable = app("web", ["a"], spec())
     evictable["metadata"]["annotations"] = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "true"}
     cluster = converged(CA, *owners, evictable, budget("web", minAvailable=1))
-    stay = cluster.autoscaler.why_stays("a")
+    stay = cluster.autoscaler.keep_reason_of("a")
     assert stay.reason == "ScaleDownFailed" and "PodDisruptionBudget shop/web" in stay.message
     cluster.delete("PodDisruptionBudget", "web", "shop")
-    assert cluster.run_until_converged().autoscaler.why_stays("a").reason == "Removed"
+    assert cluster.run_until_converged().autoscaler.keep_reason_of("a").reason == "Removed"
 
 
 def test_an_evicted_pod_without_a_controller_is_named_as_lost():
@@ -72,5 +72,5 @@ def test_a_stateful_pod_that_is_stuck_on_a_dead_node_does_not_keep_it():
     cluster = run(CA, [pool("main", 4, count=2)], namespace(), database, manifest("web", 1, spec("3")), budget("db", minAvailable=1))
     dead = cluster.get("Pod", "db-0", "shop")["spec"]["nodeName"]
     cluster.fail_node(dead)
-    assert cluster.run_until_converged("2h").autoscaler.why_stays(dead).reason == "Removed"
+    assert cluster.run_until_converged("2h").autoscaler.keep_reason_of(dead).reason == "Removed"
     assert cluster.get("Pod", "db-0", "shop")["status"]["phase"] == "Running"

@@ -85,7 +85,7 @@ def test_endless_launching_ends_with_a_diagnosis(autoscaler):
     with pytest.raises(NotConverged, match=r"launched and removed without end.*for Pod default/web"):
         cluster.run_until_converged()
     assert len(changes(cluster.run_for("1h"), "launched")) < 15 and "without end" in warnings(cluster)
-    assert {cluster.autoscaler.why_stays(name).reason for name in node_names(cluster)} == {"Flapping"}
+    assert {cluster.autoscaler.keep_reason_of(name).reason for name in node_names(cluster)} == {"Flapping"}
 
 
 def test_a_spot_node_goes_after_its_notice_under_cluster_autoscaler():

@@ -82,7 +82,7 @@ def test_a_search_keeps_each_share_on_one_gpu_as_the_plugin_does(seed):
         for number in range(25):
             record = view.make_pod(gpu_pod(rng, f"p{number}"))
             row = trial.find(record, trial.search(rows))
-            assert record.is_simple and (rng.random() < 0.7 or row == first_fit(trial.feasible_N(record), rows, 0))
+            assert record.has_simple_constraints and (rng.random() < 0.7 or row == first_fit(trial.feasible_N(record), rows, 0))
             if row >= 0:
                 trial.place(record, row)
             marks.append(trial.mark())
@@ -105,7 +105,7 @@ def test_the_columns_follow_the_pods_of_each_node():
         for node in view.nodes.values():
             pods = [each for each in view.pods.values() if each.obj["spec"]["nodeName"] == node.name]
             assert view.columns.movable_count_N[node.row] == view.columns.cost_N[node.row] == view.table.pod_count_N[node.row] == len(pods)
-            assert view.columns.non_simple_count_N[node.row] == sum(not each.is_simple for each in pods)
+            assert view.columns.non_simple_count_N[node.row] == sum(not each.has_simple_constraints for each in pods)
     view.table.check()
 
 

@@ -17,7 +17,9 @@ def plain_survey(state, now_ns):
     for row in view.rows(READY, UNREADY):
         if columns.group_N[row] >= 0 and view.at[row] not in planned:
             after_ns = state.catalogues[columns.group_N[row]].pool.consolidate_after_ns
-            free_ns[row] = NEVER_NS if after_ns == NEVER_NS else max(columns.changed_ns_N[row] + after_ns, columns.held_ns_N[row])
+            free_ns[row] = (
+                NEVER_NS if after_ns == NEVER_NS else max(columns.changed_ns_N[row] + after_ns, columns.removal_blocked_until_ns_N[row])
+            )
     free = [row for row, time_ns in free_ns.items() if time_ns <= now_ns]
     free.sort(key=lambda row: (-columns.price_N[row] / (1 + columns.cost_N[row]), row))
     phases = [columns.phase_N[columns.group_N == each.index].tolist() for each in state.catalogues]

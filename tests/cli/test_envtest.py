@@ -50,7 +50,7 @@ def is_gone(send, path):
 def control_plane(folder, options=(), flags=()):
     """Yield a function that sends a request as the administrator."""
     assert main(["envtest", "--dir", str(folder / "assets"), *options]) == 0
-    pki = certificates.Directory(folder / "pki")
+    pki = certificates.CertificateDirectory(folder / "pki")
     context = ssl.create_default_context(cafile=pki.file("ca.crt"))
     context.load_cert_chain(*pki.pair_files("admin"))
     opener = build_opener(ProxyHandler({}), HTTPSHandler(context=context))
@@ -182,7 +182,7 @@ def test_an_api_that_cannot_be_switched_is_named():
 
 
 def test_tokens_are_signed_with_the_given_key_and_those_of_further_keys_are_accepted(tmp_path):
-    pki = certificates.Directory(tmp_path)
+    pki = certificates.CertificateDirectory(tmp_path)
     keys = {"service_account_signing_key_file": str(pki.file("admin.key")), "service_account_key_file": (str(pki.file("ca.crt")),)}
     with Live(nodes=0, **keys) as served:
         token = served.ok("POST", f"{CORE}/serviceaccounts/default/token", {"spec": {}})["status"]["token"]

@@ -44,7 +44,10 @@ def test_a_reader_gets_a_blanked_dump_that_loads_and_warns_of_forbidden_kinds(se
     assert "PASSWORD" in text and "hunter2" not in text and "aHVudGVy" not in text and printed["objects"]["Secret"] == 1
     loaded = Cluster.from_snapshot(output).run_for("10m")
     assert placements(Cluster.from_snapshot(DUMP)).items() < placements(loaded).items() == placements(served.cluster).items()
-    assert (loaded.config.snapshot.lacks("PodDisruptionBudget"), loaded.config.snapshot.lacks("LimitRange")) == (True, False)
+    assert (loaded.config.snapshot.may_omit_kind("PodDisruptionBudget"), loaded.config.snapshot.may_omit_kind("LimitRange")) == (
+        True,
+        False,
+    )
 
 
 @pytest.mark.parametrize(("flag", "words"), [("--context", "absent"), ("--kubectl", "cannot be run"), ("--include", "resource type")])

@@ -10,7 +10,7 @@ from kubesim._core.store.revision_store import RevisionStore
 from kubesim._core.support.delivery import distribute, key_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.apiserver.watch_cache import TYPE_FIELDS, _event_of
-from kubesim.client.informer import ADDED, CHANGED, DELETED, FIRST_FIELD_BIT, Informer, looks_at
+from kubesim.client.informer import ADDED, CHANGED, DELETED, FIRST_FIELD_BIT, Informer, reads_fields
 
 TYPES = ("ADDED", "MODIFIED", "DELETED", "BOOKMARK")
 steps = st.tuples(st.sampled_from(TYPES), st.integers(0, 2), st.integers(0, 1), st.sampled_from(("known", "none", "stale")))
@@ -105,8 +105,8 @@ def watched(log: list[Any]) -> Informer:
             informer.add_handler(late.pop())
 
     informer.add_handler(plain)
-    informer.add_handler(looks_at("data")(lambda old, new: log.append(("data", informer.changed, old, new))))
-    informer.add_keyed_handler(looks_at("metadata.labels")(lambda key, old, new: log.append(("labels", informer.changed, old, new))))
+    informer.add_handler(reads_fields("data")(lambda old, new: log.append(("data", informer.changed, old, new))))
+    informer.add_keyed_handler(reads_fields("metadata.labels")(lambda key, old, new: log.append(("labels", informer.changed, old, new))))
     informer.add_index("name", lambda obj: (obj["metadata"]["name"],))
     return informer
 
@@ -200,8 +200,8 @@ def test_who_hears_of_a_change_second_may_look_at_more() -> None:
     second.tracked_fields = first.tracked_fields
     old = {"kind": "ConfigMap", "metadata": {"name": "a", "namespace": "b", "uid": "1"}, "data": DATA[0], "immutable": False}
     events = [WatchEvent("ADDED", old, None, 1), WatchEvent("MODIFIED", {**old, "data": DATA[1]}, old, 2)]
-    first.add_handler(looks_at("immutable")(lambda before, after: calls.append(("first", before is None))))
+    first.add_handler(reads_fields("immutable")(lambda before, after: calls.append(("first", before is None))))
     first.on_events(events)
-    second.add_handler(looks_at("data")(lambda before, after: calls.append(("second", before is None))))
+    second.add_handler(reads_fields("data")(lambda before, after: calls.append(("second", before is None))))
     second.on_events(events)
     assert calls == [("first", True), ("second", True), ("second", False)]

@@ -13,10 +13,10 @@ def pod(revision: int, uid: str = "u", dying: bool = False) -> Object:
     return {"kind": "Pod", "metadata": metadata}
 
 
-def make(waits_forever: bool = True) -> tuple[Expectations, Informer]:
+def make(revisions_never_expire: bool = True) -> tuple[Expectations, Informer]:
     informer = Informer(None, "pods")
     informer.on_list([pod(3)], 3)
-    return Expectations({"pods": informer}.get, waits_forever), informer
+    return Expectations({"pods": informer}.get, revisions_never_expire), informer
 
 
 def test_a_written_revision_is_awaited() -> None:
@@ -52,7 +52,7 @@ def test_a_deletion_is_awaited_until_the_object_is_dying_gone_or_another() -> No
 
 
 def test_one_who_is_not_patient_waits_five_minutes_for_his_own_writes() -> None:
-    expectations, _ = make(waits_forever=False)
+    expectations, _ = make(revisions_never_expire=False)
     expectations.expect_revision("k", "pods", 5, 1000)
     assert expectations.waits_for("k", 1000 + EXPECTATIONS_TIMEOUT_NS) == "pods"
     assert expectations.waits_for("k", 1001 + EXPECTATIONS_TIMEOUT_NS) is None

@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim.apiserver.requests import WatchEvent
-from kubesim.client.informer import CHANGED, TRACKED_FIELDS_MAX, Informer, looks_at
+from kubesim.client.informer import CHANGED, TRACKED_FIELDS_MAX, Informer, reads_fields
 from kubesim.types import Object
 
 Seen = list[tuple[str | None, str | None]]
@@ -145,7 +145,7 @@ def test_a_change_calls_those_who_look_at_it(change: Object, called: list[str]) 
     calls: list[str] = []
 
     def handler(name: str, *parts: str) -> None:
-        informer.add_handler(looks_at(*parts)(lambda old, new: calls.append(name)))
+        informer.add_handler(reads_fields(*parts)(lambda old, new: calls.append(name)))
 
     handler("spec", "spec")
     handler("node", "spec.nodeName")

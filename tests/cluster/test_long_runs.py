@@ -23,7 +23,7 @@ def test_expectations_and_event_history_do_not_pile_up():
 
 def test_archived_pods_give_the_same_results(monkeypatch):
     whole = hourly().run_for("20h").results()
-    monkeypatch.setattr("kubesim.observe.recorder.ARCHIVED_TOGETHER", 2)
+    monkeypatch.setattr("kubesim.observe.recorder.ARCHIVE_BATCH_SIZE", 2)
     cluster = hourly().run_for("20h")
     assert len(cluster.recorder.pods) < 10
     assert list(cluster.results().pods) == list(whole.pods) and len(whole.pods) >= 19

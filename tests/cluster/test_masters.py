@@ -22,7 +22,7 @@ def running(cluster: Cluster) -> int:
 
 
 def leaders(cluster: Cluster) -> dict[str, str]:
-    return {each.name: each.master for each in cluster.parts.candidates if each.is_leader}
+    return {each.name: each.host_name for each in cluster.parts.candidates if each.is_leader}
 
 
 def test_three_masters_run_a_deployment(cluster: Cluster) -> None:
@@ -141,7 +141,7 @@ def test_a_fault_of_one_host_loses_nothing(cluster: Cluster, fault: str, host: s
     assert row.lost == 0
     assert row.acknowledged > 100
     assert row.recovery_ns < 10 * SECOND
-    assert row.return_ns < 5 * SECOND
+    assert row.recovery_after_return_ns < 5 * SECOND
     cluster.apply(deployment("after", 3))
     cluster.run_until_converged()
     assert running(cluster) == 3
@@ -185,7 +185,7 @@ def test_a_holder_that_cannot_renew_steps_down_before_another_takes_over(cluster
     seen = []
     for _ in range(250):
         cluster.run_for("100ms")
-        now = tuple(each.master for each in cluster.parts.candidates if each.is_leader and each.name == name)
+        now = tuple(each.host_name for each in cluster.parts.candidates if each.is_leader and each.name == name)
         assert len(now) <= 1, "two lead at once"
         if not seen or seen[-1] != now:
             seen.append(now)
@@ -335,7 +335,7 @@ def test_a_lease_changes_hands_to_the_millisecond(cluster: Cluster, name: str) -
     old = leaders(cluster)[name]
     cluster.hosts[old].kill(name)
     cluster.run_for("5s")  # all others have seen the last renewal by now
-    others = [each.elector for each in cluster.parts.candidates if each.name == name and each.master != old]
+    others = [each.elector for each in cluster.parts.candidates if each.name == name and each.host_name != old]
     settings = others[0].settings
     looks = []
     for elector in others:

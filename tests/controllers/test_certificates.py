@@ -17,7 +17,7 @@ from kubesim.controllers.certificate_requests import (
     LEGACY,
     REQUESTS,
     CsrSubject,
-    kubelet_problem,
+    kubelet_csr_error,
 )
 from kubesim.controllers.certificate_signer import CertificateSigner
 from kubesim.controllers.contract import Result
@@ -95,7 +95,7 @@ KUBELETS = [
 @pytest.mark.parametrize(("requested", "usages", "purpose", "problem"), KUBELETS)
 def test_what_a_kubelet_may_ask_for(requested: CsrSubject, usages: list[str], purpose: str, problem: str) -> None:
     """ValidateKubeletClientCSR, ValidateKubeletServingCSR."""
-    assert kubelet_problem(requested, usages, purpose) == problem
+    assert kubelet_csr_error(requested, usages, purpose) == problem
 
 
 @pytest.mark.parametrize(

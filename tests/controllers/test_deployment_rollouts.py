@@ -6,7 +6,7 @@ import pytest
 from world import DEPLOYMENTS, REPLICA_SETS, World, deployment
 
 from kubesim.controllers.deployment import DeploymentController
-from kubesim.controllers.deployment.revisions import former_revision, rolled_back
+from kubesim.controllers.deployment.revisions import replica_set_of_revision, rolled_back
 from kubesim.controllers.deployment.rollout import replicas_of, status_of
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.kernel import SECOND
@@ -145,9 +145,7 @@ def test_recreate_never_overlaps() -> None:
     world.create(DEPLOYMENTS, deployment("web", 3, strategy={"type": "Recreate"}))
     rolled_out(world)
     images: list[set[str]] = []
-    world.server.audit.append(
-        lambda *_: images.append({pod["spec"]["containers"][0]["image"] for pod in world.server.peek_all("pods")})
-    )
+    world.server.audit.append(lambda *_: images.append({pod["spec"]["containers"][0]["image"] for pod in world.server.peek_all("pods")}))
     set_image(world, "web", NEW)
     rolled_out(world)
     assert {len(found) for found in images} == {0, 1}
@@ -240,9 +238,9 @@ def test_rollback_restores_the_former_template() -> None:
         rolled_out(world)
     obj, replica_sets = world.get(DEPLOYMENTS, "web"), world.all(REPLICA_SETS)
     for to_revision, image in ((0, NEW), (2, NEW), (1, "registry.example/app:1")):
-        value = rolled_back(obj, former_revision(replica_sets, to_revision))["spec"]["template"]
+        value = rolled_back(obj, replica_set_of_revision(replica_sets, to_revision))["spec"]["template"]
         assert value["spec"]["containers"][0]["image"] == image and value["metadata"]["labels"] == {"app": "web"}
-    assert former_revision(replica_sets, 9) is None
+    assert replica_set_of_revision(replica_sets, 9) is None
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import pytest
 
 from kubesim._core.support.delivery import KeyHandler
 from kubesim.apiserver.requests import WatchEvent
-from kubesim.client.informer import DELETED, FIRST_SIGNAL, Informer, looks_at, only_for, triggered_by
+from kubesim.client.informer import DELETED, FIRST_SIGNAL, Informer, reads_fields, requires_spec_field, triggered_by
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.view import OWNED_PODS, Caches
 
@@ -94,7 +94,7 @@ def test_a_mapper_is_asked_about_what_it_looks_at(name: str, old: Any, new: Any,
 
     informer.add_keyed_handler(signal)
     for declared in (
-        looks_at("metadata.labels")(mapper("labels")), looks_at()(mapper("nothing")),
+        reads_fields("metadata.labels")(mapper("labels")), reads_fields()(mapper("nothing")),
         triggered_by(FIRST_SIGNAL)(mapper("told")), mapper("all"),
     ):  # fmt: skip
         informer.add_handler(KeyHandler(declared, Caches(lambda resource: informer), calls.append), declared=declared)
@@ -105,8 +105,8 @@ def test_a_mapper_is_asked_about_what_it_looks_at(name: str, old: Any, new: Any,
 def test_a_handler_without_business_is_not_asked() -> None:
     informer, calls, quotas = Informer(None, "pods"), [], {}
     handlers = {name: lambda *change, name=name: calls.append(name) for name in ("volumes", "claims", "quotas")}
-    informer.add_keyed_handler(only_for("volumes")(handlers["volumes"]))
-    informer.add_handler(only_for("claims")(handlers["claims"]))
+    informer.add_keyed_handler(requires_spec_field("volumes")(handlers["volumes"]))
+    informer.add_handler(requires_spec_field("claims")(handlers["claims"]))
     informer.add_handler(handlers["quotas"], while_any=quotas)
 
     def asked(**spec: Any) -> list[str]:
@@ -119,5 +119,5 @@ def test_a_handler_without_business_is_not_asked() -> None:
     assert (asked(), asked(volumes=[], claims=[])) == (["quotas"], ["volumes", "claims", "quotas"])
     quotas.clear()
     assert asked() == []
-    informer.add_handler(only_for("claims")(handlers["claims"]))  # the replay, too, leaves out what it has no business with
+    informer.add_handler(requires_spec_field("claims")(handlers["claims"]))  # the replay, too, leaves out what it has no business with
     assert calls == []

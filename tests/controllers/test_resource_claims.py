@@ -67,8 +67,8 @@ def test_a_template_that_is_missing_is_said_and_waited_for() -> None:
 
 
 def test_pods_that_wait_for_their_claims_are_not_asked_about_each_other_claim(monkeypatch) -> None:
-    asked, hint = [], DynamicResources._may_serve
-    monkeypatch.setattr(DynamicResources, "_may_serve", lambda *arguments: asked.append(1) or hint(*arguments))
+    asked, hint = [], DynamicResources._claim_change_may_help
+    monkeypatch.setattr(DynamicResources, "_claim_change_may_help", lambda *arguments: asked.append(1) or hint(*arguments))
     definition, template, slices = manifests()
     slices["spec"]["devices"] = [{"name": f"gpu-{index}"} for index in range(40)]
     cluster = Cluster(nodes=1)

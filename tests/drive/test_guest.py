@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from kubesim.drive import virtual
-from kubesim.drive.guest import Guest
+from kubesim.drive.guest import RealTimeDriver
 from kubesim.kernel import SECOND, Kernel
 
 
@@ -29,7 +29,7 @@ class Loop:
             call[1]()
 
     def guest(self, kernel, factor=1.0, **options):
-        return Guest(kernel, self, factor, lambda: self.now_ns, **options)
+        return RealTimeDriver(kernel, self, factor, lambda: self.now_ns, **options)
 
 
 def populated():

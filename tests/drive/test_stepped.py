@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 import pytest
 
-from kubesim.drive.guest import Guest
-from kubesim.drive.stepped import Stepped
+from kubesim.drive.guest import RealTimeDriver
+from kubesim.drive.stepped import SteppedDriver
 from kubesim.kernel import SECOND, Kernel
 
 
@@ -18,16 +18,16 @@ def with_timers(*seconds: int) -> tuple[Kernel, list[int]]:
     return kernel, seen
 
 
-def make_stepped(kernel: Kernel, loop: asyncio.AbstractEventLoop) -> Stepped:
-    return Stepped(kernel, loop)
+def make_stepped(kernel: Kernel, loop: asyncio.AbstractEventLoop) -> SteppedDriver:
+    return SteppedDriver(kernel, loop)
 
 
-def make_guest(kernel: Kernel, loop: asyncio.AbstractEventLoop) -> Guest:
-    return Guest(kernel, loop, clock_ns=lambda: 0)  # a clock that stands, too
+def make_guest(kernel: Kernel, loop: asyncio.AbstractEventLoop) -> RealTimeDriver:
+    return RealTimeDriver(kernel, loop, clock_ns=lambda: 0)  # a clock that stands, too
 
 
 @pytest.mark.parametrize("make", [make_stepped, make_guest])
-def test_time_stands_until_it_is_moved(make: Callable[..., Stepped | Guest]) -> None:
+def test_time_stands_until_it_is_moved(make: Callable[..., SteppedDriver | RealTimeDriver]) -> None:
     kernel, seen = with_timers(1, 2, 5)
 
     async def main() -> None:
@@ -51,7 +51,7 @@ def test_who_watches_is_told_after_each_instant() -> None:
 
     async def main() -> None:
         loop = asyncio.get_running_loop()
-        driver = Stepped(kernel, loop, is_watched=lambda: True)
+        driver = SteppedDriver(kernel, loop, is_watched=lambda: True)
         is_over = False
 
         def look() -> None:
@@ -72,7 +72,7 @@ def test_what_is_due_now_runs_without_a_move() -> None:
     kernel, seen = Kernel(start_ns=0), []
 
     async def main() -> None:
-        driver = Stepped(kernel, asyncio.get_running_loop())
+        driver = SteppedDriver(kernel, asyncio.get_running_loop())
         kernel.soon(lambda: kernel.soon(seen.append, "then"))
         driver.wake()
         await asyncio.sleep(0)
@@ -90,7 +90,7 @@ def test_two_moves_at_once_do_not_take_time_back() -> None:
     kernel, seen = with_timers(*range(1, 8))
 
     async def main() -> None:
-        driver = Stepped(kernel, asyncio.get_running_loop(), is_watched=lambda: True)
+        driver = SteppedDriver(kernel, asyncio.get_running_loop(), is_watched=lambda: True)
         await asyncio.gather(driver.advance(7 * SECOND), driver.advance(3 * SECOND))
         assert (seen, kernel.now_ns) == ([1, 2, 3, 4, 5, 6, 7], 7 * SECOND)
 

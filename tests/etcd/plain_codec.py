@@ -27,7 +27,7 @@ def encode(message: Message, value: Fields) -> bytes:
         if field.is_repeated:
             _encode_repeated(out, field, item)
         elif kind == "bytes":
-            if item or field.in_union:
+            if item or field.in_oneof:
                 out += (field.tag, varint(len(item)), item)
         elif kind == "message":
             _encode_one(out, field, item)
@@ -35,7 +35,7 @@ def encode(message: Message, value: Fields) -> bytes:
             number = _number(field, item)
             if number:
                 out += (field.tag, varint(number))
-        elif item or field.in_union:
+        elif item or field.in_oneof:
             if kind == "string":
                 _encode_one(out, field, item)
             else:
@@ -123,7 +123,7 @@ def _decode(message: Message, data: bytes, at: int, stop: int, depth: int) -> Fi
     while at < stop:
         tag, at = _varint_at(data, at)
         field = by_tag.get(tag)
-        if field is not None and field.in_union:
+        if field is not None and field.in_oneof:
             for other in message.union:  # the last one counts
                 if other != field.name:
                     value.pop(other, None)
@@ -166,7 +166,7 @@ def _put(value: Fields, field: Field, item: Any) -> None:
     if field.is_repeated:
         value.setdefault(field.name, []).append(item)
         return
-    if item or field.in_union or field.kind == "message":
+    if item or field.in_oneof or field.kind == "message":
         value[field.name] = item
     else:
         value.pop(field.name, None)

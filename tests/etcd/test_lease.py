@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim.etcd.errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge, status_of
-from kubesim.etcd.lease import KEYS_SWEPT_MIN
+from kubesim.etcd.lease import KEY_SWEEP_THRESHOLD_MIN
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
@@ -117,13 +117,13 @@ def test_which_lease_a_key_hangs_on(kernel: Kernel, etcd: LocalEtcd, name, reque
 
 def test_keys_that_moved_on_are_swept(etcd: LocalEtcd) -> None:
     lease = etcd.execute(("grant", 60))
-    for i in range(20 * KEYS_SWEPT_MIN):
+    for i in range(20 * KEY_SWEEP_THRESHOLD_MIN):
         key = b"event-%06d" % i
         revision = etcd.execute(("put", key, i, lease))
         if i % 4:
             etcd.execute(("delete_if", key, revision))
-    assert len(etcd.leases.keys(lease)) == 5 * KEYS_SWEPT_MIN
-    assert len(etcd.leases.by_id[lease].keys) <= 2 * 5 * KEYS_SWEPT_MIN
+    assert len(etcd.leases.keys(lease)) == 5 * KEY_SWEEP_THRESHOLD_MIN
+    assert len(etcd.leases.by_id[lease].keys) <= 2 * 5 * KEY_SWEEP_THRESHOLD_MIN
 
 
 @pytest.mark.parametrize(

@@ -47,9 +47,9 @@ def values_of(message: Message, depth: int = 0) -> st.SearchStrategy[dict[str, A
                 continue
             one: st.SearchStrategy[Any] = values_of(field.message, depth + 1)
         elif field.kind == "enum":
-            one = st.sampled_from(field.enum[0 if field.in_union or field.is_repeated else 1 :] or field.enum)
+            one = st.sampled_from(field.enum[0 if field.in_oneof or field.is_repeated else 1 :] or field.enum)
         else:
-            one = SCALARS[field.kind] if field.in_union or field.is_repeated else SCALARS[field.kind].filter(bool)
+            one = SCALARS[field.kind] if field.in_oneof or field.is_repeated else SCALARS[field.kind].filter(bool)
         fields[field.name] = st.lists(one, min_size=1, max_size=3) if field.is_repeated else one
     union = set(message.union)
     return st.fixed_dictionaries({}, optional=fields).map(lambda value: _with_one_of(value, union))

@@ -10,7 +10,7 @@ import pytest
 CHURN = """
 import sys
 
-from kubesim._core.support.arenas import use_large_pages
+from kubesim._core.support.arenas import use_huge_pages
 
 
 def deep(count):
@@ -19,7 +19,7 @@ def deep(count):
 
 sys.setrecursionlimit(3000)
 early = [str(number) for number in range(200_000)]  # from arenas of the usual kind, freed later
-first, second = use_large_pages(), use_large_pages()
+first, second = use_huge_pages(), use_huge_pages()
 assert first == second
 for turn in range(3):  # arenas are given back and taken again
     late = [{"number": number, "text": str(number)} for number in range(300_000)]
@@ -40,9 +40,9 @@ LARGER = """
 import re
 from pathlib import Path
 
-from kubesim._core.support.arenas import use_large_pages
+from kubesim._core.support.arenas import use_huge_pages
 
-use_large_pages()
+use_huge_pages()
 blocks = [bytearray(4000) for _ in range(10_000)]
 areas = re.split(r"(?m)^(?=[0-9a-f]+-[0-9a-f]+ )", Path("/proc/self/smaps").read_text())
 print([int(re.search(r"Rss: +([0-9]+)", area)[1]) for area in areas if "[heap]" in area and " hg" in area])

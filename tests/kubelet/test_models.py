@@ -10,7 +10,7 @@ from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kubelet.interfaces.simulated import SimulatedImages, repository_of
 from kubesim.kubelet.interfaces.volumes import NEVER_NS
 from kubesim.kubelet.models.annotations import DEFAULT_BEHAVIOUR, behaviour_of
-from kubesim.kubelet.models.contract import Crashes, Image, Writes
+from kubesim.kubelet.models.contract import CrashLoop, Image, PeriodicWrite
 from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.kubelet.models.distribution import Distribution, parse_distribution, sample_value
 from kubesim.kubelet.models.recorded import RecordedModel
@@ -28,11 +28,11 @@ from tests.kubelet.world import STEADY, World, pod
         ("ready-after", "never", "ready_after_ns", None),
         ("stop-delay", "never", "stop_delay_ns", NEVER_NS),
         ("stop-exit-code", "143", "stop_exit_code", 143),
-        ("writes", "/log/a 1s hello world", "writes", (Writes("/log/a", SECOND, "hello world"),)),
+        ("writes", "/log/a 1s hello world", "writes", (PeriodicWrite("/log/a", SECOND, "hello world"),)),
         ("tails", "/log/a", "tails", ("/log/a",)),
-        ("log", "2s line %d", "writes", (Writes("/dev/stdout", 2 * SECOND, "line %d"),)),
-        ("crash-loop", "3 2s", "crashes", Crashes(3, 2 * SECOND, 1)),
-        ("crash-loop", "always 500ms 7", "crashes", Crashes(1_000_000, 500 * MILLISECOND, 7)),
+        ("log", "2s line %d", "writes", (PeriodicWrite("/dev/stdout", 2 * SECOND, "line %d"),)),
+        ("crash-loop", "3 2s", "crashes", CrashLoop(3, 2 * SECOND, 1)),
+        ("crash-loop", "always 500ms 7", "crashes", CrashLoop(1_000_000, 500 * MILLISECOND, 7)),
         ("run-for", "uniform(1s, 5s)", "run_for_ns", Distribution("uniform", (SECOND, 5 * SECOND))),
         ("exit-code", "choice(90%: 0, 10%: 1)", "exit_codes", Distribution("choice", (0, 1), (900_000, 100_000))),
         ("usage-memory", "1Mi+1Ki/s", "usage", {"memory": Curve(((0, 1 << 20),), 1024)}),

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kubesim.kubelet.facts import ParsedSpecCache
-from kubesim.kubelet.image_names import why_invalid
+from kubesim.kubelet.image_names import image_reference_error
 from kubesim.kubelet.models.contract import Image
 from tests.kubelet.world import World, container, pod
 
@@ -302,7 +302,7 @@ def test_an_image_that_may_not_be_pulled() -> None:
     ],
 )
 def test_names_of_images(image: str, error: str) -> None:
-    assert why_invalid(image) == error
+    assert image_reference_error(image) == error
 
 
 def with_image(world: World, image: str) -> None:

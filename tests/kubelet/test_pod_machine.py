@@ -8,10 +8,10 @@ from kubesim.kernel.time import EPOCH_NS, SECOND
 from kubesim.kubelet import pod_state as s
 from kubesim.kubelet.facts import READINESS, ParsedPodSpec, ParsedSpecCache
 from kubesim.kubelet.pod_machine import step
-from kubesim.kubelet.status import Host, render
+from kubesim.kubelet.status import HostAddresses, render
 from tests.kubelet.world import container, pod
 
-HOST = Host("172.16.0.1")
+HOST = HostAddresses("172.16.0.1")
 NAMES = ("MOUNT", "SYNC_POD", "STOP", "TIMER", "ASK_PROBE", "BECOME_READY", "RECORD", "ABORT_SYNC", "TEARDOWN", "DELETE", "FORGET")
 
 

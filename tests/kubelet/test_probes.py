@@ -138,11 +138,11 @@ def test_a_sleeping_probe_is_woken() -> None:
     world.run(100)
     assert world.kernel.dispatched_count == dispatched, "nobody asks while nothing can change"
     model.mood = False
-    world.kubelets.poke("default", "web")
+    world.kubelets.reprobe("default", "web")
     world.run(40)
     assert world.conditions()["Ready"] == "False"
     model.mood = True
-    world.kubelets.poke("default", "web")
+    world.kubelets.reprobe("default", "web")
     world.run(40)
     assert world.conditions()["Ready"] == "True"
 

@@ -19,7 +19,7 @@ def at_once(server: ApiServer, requests: Sequence[Request], choose: Callable[[in
         place, verb, answer = verbs.pop(choose(len(verbs)))
         try:
             asked = verb.send(answer)
-            verbs.append((place, verb, server.outside.ask(asked[1]) if asked[0] == "ask" else server.etcd.execute(asked)))
+            verbs.append((place, verb, server.outbound_client.ask(asked[1]) if asked[0] == "ask" else server.etcd.execute(asked)))
         except StopIteration as stop:
             outcomes[place] = stop.value
         except ApiError as error:

@@ -40,7 +40,7 @@ class Disturbed:
         lab, faults = self.lab, self.lab.cluster.faults
         tally.fault(kind)
         if kind == "hold":
-            lab.hold(arguments[0])
+            lab.stall_watch(arguments[0])
         elif kind == "repeat":
             lab.link.repeated.add(arguments[0])
         elif kind == "requests":

@@ -54,7 +54,7 @@ class House:
         for number, hook in enumerate(hooks):
             url = f"https://hook.example/{number}"
             if hook.temper != "is down":
-                self.server.outside.register(url, lambda review, number=number: self.answer(number, review))
+                self.server.outbound_client.register(url, lambda review, number=number: self.answer(number, review))
             given = {
                 "name": f"h{number}.example.com", "clientConfig": {"url": url}, "rules": [EVERY], "sideEffects": "None",
                 "admissionReviewVersions": ["v1"], "failurePolicy": "Fail" if hook.fails else "Ignore",

@@ -13,7 +13,7 @@ from kubesim.selftest.lab import job, workload
 from kubesim.testing import ClusterMachine, strategies
 from kubesim.testing.builders import deployment, service
 from kubesim.testing.exploration.fields import Ignore
-from kubesim.testing.exploration.state import VOLATILE, State
+from kubesim.testing.exploration.state import VOLATILE_FIELDS, State
 from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.invariants import broken
 from kubesim.testing.scripts import set_image
@@ -106,9 +106,9 @@ def test_faults_of_components_leave_no_trace(seed, data):
             machine.inject({**fault, "at": f"{data.draw(st.integers(0, 90))}s"})
         machine.pass_time("10m")
         machine.teardown()
-        state = State({name: list(cluster.objects(name)) for name in (*COMPARED, "services")}, trace, Ignore(VOLATILE))
+        state = State({name: list(cluster.objects(name)) for name in (*COMPARED, "services")}, trace, Ignore(VOLATILE_FIELDS))
         state._written = COMPARED  # also what the built-in controllers write
-        made = [birth for birth in trace.births.values() if birth.resource in COMPARED]
+        made = [birth for birth in trace.creations.values() if birth.resource in COMPARED]
         return state, Counter((birth.resource, birth.obj["metadata"].get("generateName")) for birth in made)
 
     (state, counts), (expected, expected_counts) = run(data.draw(st.integers(1, 5))), run(0)

@@ -38,7 +38,7 @@ def test_cron_jobs_keep_their_word(seed: int, seconds: int, schedule: list[tuple
             lab.restart_controllers()
             rules.follow()
         elif resource:
-            lab.hold(resource)
+            lab.stall_watch(resource)
         elif what:  # once: upstream, too, makes a second Job when no response comes for longer than a period
             lab.inject(what, verb="update" if what == "conflict" else "create", resources=["jobs", "cronjobs"], times=1)
         lab.run(wait)

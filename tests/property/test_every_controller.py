@@ -143,7 +143,7 @@ class Trial(Disturbed):
     """A cluster that goes through the script."""
 
     def __init__(self, seed: int = 0) -> None:
-        super().__init__(seed=seed, has_all=True)
+        super().__init__(seed=seed, runs_optional_controllers=True)
         self.rules = Rules(self.lab)
         self.writers: Counter[str] = Counter()
         self.lab.server.audit.append(lambda now_ns, request, obj, revision: self.writers.update([request.user]))

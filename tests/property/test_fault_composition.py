@@ -65,6 +65,7 @@ def of_hosts(rng):
 
 def draw_faults(rng, hosts):
     """Faults begin and end at whole seconds. A few kinds are drawn often, so that they meet on one target."""
+
     def table():
         return of_nodes(rng) | of_components(rng, hosts) | (of_hosts(rng) if hosts else {})
 
@@ -123,8 +124,8 @@ def check_hosts(cluster, active):
             assert member.is_running != holds(("fail-host", "crash"), host, "etcd")
         assert not member.is_running or member.is_paused == holds(("pause-host", "pause"), host, "etcd")
     for each in parts.candidates:
-        assert not (each.link and holds(("fail-host", "crash"), each.master, each.name))
-        assert not each.link or (each.link._paused is not None) == holds(("pause-host", "pause"), each.master, each.name)
+        assert not (each.link and holds(("fail-host", "crash"), each.host_name, each.name))
+        assert not each.link or (each.link._paused is not None) == holds(("pause-host", "pause"), each.host_name, each.name)
     for source, destination in permutations([host for host in MASTERS if parts.hosts[host].is_up], 2):
         is_cut = any(separates(fault, source, destination) for fault in active)
         assert parts.network.reaches(f"{source}/kube-apiserver", f"{destination}/kube-apiserver") != is_cut

@@ -137,7 +137,7 @@ def check_pair(engine: SchedulingEngine, pod: Any) -> None:
         check_score(plugin, info, engine)
     explained = engine.explain(pod)
     assert explained["totals"] == plain_decision(framework, info, engine)
-    row = framework.only_row(info)  # the short cut of ``decide`` for Pods that name their node
+    row = framework.pinned_row(info)  # the short cut of ``decide`` for Pods that name their node
     assert row < 0 or list(explained["totals"]) == [engine.table.names[row]]
     engine.placers["default-scheduler"].check(info)
     decision = engine.decide(info)

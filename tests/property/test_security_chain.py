@@ -43,6 +43,7 @@ class Written(Audit):
 
 def noted(steps: list[Any], name: str, function: Callable[..., Any]) -> Callable[..., Any]:
     """A function that writes down that it was called, and then whether it raised."""
+
     def call(*arguments: Any) -> Any:
         steps.append((name, None))
         return function(*arguments)
@@ -70,7 +71,7 @@ def house() -> tuple[Door, list[Any]]:
             "admissionReviewVersions": ["v1"]}  # fmt: skip
     path = f"/apis/{GROUP}/v1/validatingwebhookconfigurations"
     assert door.ask("POST", path, {"metadata": {"name": "h"}, "webhooks": [hook]}).status == 201
-    door.server.outside.register(URL, admit)
+    door.server.outbound_client.register(URL, admit)
     door.app.authenticator.authenticate = noted(steps, "authenticated", door.app.authenticator.authenticate)
     door.app.authorizer.decide = noted(steps, "authorized", door.app.authorizer.decide)
     door.app.audit = Written(door, steps)

@@ -57,7 +57,7 @@ def test_categorize(name: str, of: ServicePort, endpoints: list[Endpoint], clust
     usable = categorize(endpoints, of, NODE, ZONE)
     assert [f"10.0.0.{number}" for number in cluster] == [each.ip for each in usable.cluster]
     assert [f"10.0.0.{number}" for number in local] == [each.ip for each in usable.local]
-    assert has_any == usable.has_any
+    assert has_any == usable.exists_on_any_node
 
 
 ENDPOINTS = st.builds(
@@ -80,4 +80,4 @@ def test_what_always_holds(endpoints: list[Endpoint], internal_local: bool, exte
     assert all(each.ready or (each.serving and each.terminating) for each in (*usable.cluster, *usable.local))
     assert not (any(each.ready for each in endpoints) and any(not each.ready for each in usable.cluster))
     if not internal_local and any(each.ready for each in endpoints):
-        assert usable.cluster and usable.has_any
+        assert usable.cluster and usable.exists_on_any_node

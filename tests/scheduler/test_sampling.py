@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from kubesim.scheduler import Profile, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.config.configuration import read_configuration
 from kubesim.scheduler.config.profile import FIRST
-from kubesim.scheduler.placement.sampling import NodeOrder, wanted_count
+from kubesim.scheduler.placement.sampling import NodeOrder, feasible_nodes_to_find
 from tests.scheduler.builders import node, pod
 
 ZONE = "topology.kubernetes.io/zone"
@@ -33,7 +33,7 @@ ZONE = "topology.kubernetes.io/zone"
 )
 def test_how_many_are_enough(nodes: int, percentage: int, wanted: int) -> None:
     """The table of upstream's Test_numFeasibleNodesToFind, as far as it is not about the same thing twice."""
-    assert wanted_count(nodes, percentage) == wanted
+    assert feasible_nodes_to_find(nodes, percentage) == wanted
 
 
 def test_zones_take_turns_in_the_order_of_their_first_node() -> None:
@@ -95,7 +95,7 @@ def test_the_best_of_the_sample_is_that_of_a_plain_search(nodes: Any, pods: Any,
         feasible = {engine.table.names[row] for row in engine.state(obj).diagnosis().feasible_rows()}
         sample: list[str] = []
         looked_at = 0
-        while looked_at < len(names) and len(sample) < wanted_count(len(names), percentage):
+        while looked_at < len(names) and len(sample) < feasible_nodes_to_find(len(names), percentage):
             sample += [names[looked_at]] if names[looked_at] in feasible else []
             looked_at += 1
         start = (start + looked_at) % len(names)

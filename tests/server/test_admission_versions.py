@@ -67,7 +67,7 @@ def zoo(door):
     CustomRoutes(door.app.routes, door.server.custom_resources)
     assert door.ask("POST", DEFINITIONS, crd).status == 201
     door.kernel.run_due(door.kernel.now_ns + MINUTE)
-    door.server.outside.register(URL, convert)
+    door.server.outbound_client.register(URL, convert)
     return door
 
 
@@ -75,7 +75,7 @@ def zoo(door):
 @pytest.mark.parametrize("matched", ["v1", "v2"])
 @pytest.mark.parametrize("match_policy", ["Equivalent", "Exact"])
 def test_every_write_reaches_a_webhook_in_the_version_that_it_matches(zoo, requested, matched, match_policy):
-    seen = recorder(zoo.server.outside)
+    seen = recorder(zoo.server.outbound_client)
     configure(zoo, webhook("Validating", rule(matched), matchPolicy=match_policy))
     assert zoo.ask("POST", lions(requested), lion(requested, **LEO[requested])).status == 201
     for path in ("leo", "leo/status"):
@@ -92,15 +92,15 @@ def test_every_write_reaches_a_webhook_in_the_version_that_it_matches(zoo, reque
 
 
 def test_the_version_of_the_request_is_preferred(zoo):
-    seen = recorder(zoo.server.outside)
+    seen = recorder(zoo.server.outbound_client)
     configure(zoo, webhook("Validating", rule("v1"), rule("v2")))
     zoo.ask("POST", lions("v2"), lion("v2", **LEO["v2"]))
     assert [each["object"]["spec"] for each in seen] == [LEO["v2"]]
 
 
 def test_a_webhook_for_the_stored_version_needs_no_conversion(zoo):
-    zoo.server.outside.forget(URL)
-    seen = recorder(zoo.server.outside)
+    zoo.server.outbound_client.forget(URL)
+    seen = recorder(zoo.server.outbound_client)
     configure(zoo, webhook("Validating", rule("*")), webhook("Mutating", rule("v2"), objectSelector={"matchLabels": {"a": "b"}}))
     assert (zoo.ask("POST", lions("v1"), lion("v1", **LEO["v1"])).status, len(seen)) == (201, 1)
 
@@ -118,7 +118,7 @@ MUTATORS = {
 
 @pytest.mark.parametrize("mutator", MUTATORS)
 def test_a_mutation_is_converted_back_and_then_validated(zoo, mutator):
-    recorder(zoo.server.outside, RENAME)
+    recorder(zoo.server.outbound_client, RENAME)
     configure(zoo, *MUTATORS[mutator], *policy("Validating", "v2", validations=[{"expression": "object.spec.full == 'Leo King'"}]))
     assert zoo.ask("POST", lions("v1"), lion("v1", **LEO["v1"])).json["spec"] == {"first": "Leo", "last": "King"}
     assert zoo.ask("PATCH", lions("v1", "leo"), {"spec": {"first": "Tom"}}, headers=MERGE).status == (200 if mutator == "apply" else 422)
@@ -133,14 +133,14 @@ def test_a_mutation_is_converted_back_and_then_validated(zoo, mutator):
     ],
 )
 def test_a_failed_conversion(zoo, objects, status, message):
-    zoo.server.outside.forget(URL)
+    zoo.server.outbound_client.forget(URL)
     configure(zoo, *objects)
     answer = zoo.ask("POST", lions("v1"), lion("v1", **LEO["v1"]))
     assert (answer.status, message in answer.json.get("message", "")) == (status, True), answer.json
 
 
 def test_an_hpa_is_mutated_in_autoscaling_v1(door):
-    seen = recorder(door.server.outside, {"op": "replace", "path": "/spec/targetCPUUtilizationPercentage", "value": 30})
+    seen = recorder(door.server.outbound_client, {"op": "replace", "path": "/spec/targetCPUUtilizationPercentage", "value": 30})
     configure(door, webhook("Mutating", rule("v1", "autoscaling", "horizontalpodautoscalers")))
     path = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers"
     spec = {"maxReplicas": 2, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}}
@@ -152,7 +152,7 @@ def test_an_hpa_is_mutated_in_autoscaling_v1(door):
 
 
 def test_a_core_event_reaches_a_webhook_for_the_events_group(door):
-    seen = recorder(door.server.outside)
+    seen = recorder(door.server.outbound_client)
     configure(door, webhook("Validating", rule("v1", "events.k8s.io", "events")))
     event = {"metadata": {"name": "a"}, "involvedObject": {"namespace": "default"}, "message": "hello"}
     assert door.ask("POST", "/api/v1/namespaces/default/events", event).status == 201

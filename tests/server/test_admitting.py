@@ -37,7 +37,7 @@ def hook(kind: str) -> Object:
 def asked(door: Any, method: str, path: str, body: Any = None, **response: Any) -> tuple[Object, Any]:
     """What a webhook hears of a request, and the reply to that."""
     heard: list[Object] = []
-    door.server.outside.register(URL, lambda review: heard.append(review["request"]) or answer(review, **response))
+    door.server.outbound_client.register(URL, lambda review: heard.append(review["request"]) or answer(review, **response))
     door.ask("POST", "/api/v1/namespaces", builders.namespace("other"))
     door.ask("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "robot"}})
     door.ask("POST", f"{GROUP}/validatingwebhookconfigurations", hook("Validating"))
@@ -77,7 +77,7 @@ def test_a_token(door: Any) -> None:
 
 def test_a_token_is_changed(door: Any) -> None:
     longer = {"op": "replace", "path": "/spec/expirationSeconds", "value": 7200}
-    door.server.outside.register(URL, lambda review: patched(review, longer))
+    door.server.outbound_client.register(URL, lambda review: patched(review, longer))
     door.ask("POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "robot"}})
     door.ask("POST", f"{GROUP}/mutatingwebhookconfigurations", hook("Mutating"))
     made = door.ask("POST", "/api/v1/namespaces/default/serviceaccounts/robot/token", {"spec": {}})

@@ -254,6 +254,6 @@ def test_the_past_ends_at_the_last_compaction() -> None:
 
     faults = Faults(Kernel().rng, Store(), lambda: 0)
     near, far, frozen = faults.add([Fault("stale-read", lag=5), Fault("stale-read", lag=50), Fault("stale-read")])
-    assert [faults.past(fault) for fault in (near, far, frozen)] == [95, 90, 100]
+    assert [faults.stale_read_revision(fault) for fault in (near, far, frozen)] == [95, 90, 100]
     with pytest.raises(ValueError, match="faults are 1003; expected at most 1000"):
         faults.add([Fault("slow")] * 1000)

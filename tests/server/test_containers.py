@@ -115,9 +115,9 @@ def test_an_archive_goes_in_and_comes_out(shell: Shell) -> None:
 
 def test_a_terminal_echoes_and_corrects(shell: Shell) -> None:
     terminal = Terminal(shell, True)
-    assert terminal.take(b"echo hex\x7fy\r").stdout == b"echo hex\b \by\nhey\n/ # "
-    assert terminal.take(b"lost\x03").stdout == b"lost^C\n/ # "
-    terminal.take(b"\x04")
+    assert terminal.feed(b"echo hex\x7fy\r").stdout == b"echo hex\b \by\nhey\n/ # "
+    assert terminal.feed(b"lost\x03").stdout == b"lost^C\n/ # "
+    terminal.feed(b"\x04")
     assert shell.has_ended
 
 

@@ -53,7 +53,7 @@ def zoo(door):
     CustomRoutes(door.app.routes, door.server.custom_resources)
     assert door.ask("POST", DEFINITIONS, definition()).status == 201
     door.kernel.run_due(door.kernel.now_ns + MINUTE)
-    door.server.outside.register(URL, convert)
+    door.server.outbound_client.register(URL, convert)
     return door
 
 
@@ -107,9 +107,9 @@ def failing(**response: Any) -> Any:
 )  # fmt: skip
 def test_a_conversion_that_fails(zoo, function: Any, why: str) -> None:
     zoo.ask("POST", lions("v1"), lion("v1", first="Leo", last="Lion"))
-    zoo.server.outside.forget(URL)
+    zoo.server.outbound_client.forget(URL)
     if function is not None:
-        zoo.server.outside.register(URL, function)
+        zoo.server.outbound_client.register(URL, function)
     refused = zoo.ask("GET", lions("v2", "leo"))
     message = refused.json["message"]
     assert (refused.status, message.startswith(f"conversion webhook for zoo.example/v1, Kind=Lion failed: {why}")) == (500, True), message
@@ -130,7 +130,7 @@ def watched(zoo, query: str) -> list[tuple[str, Any]]:
 def keeper(zoo, request):
     """The zoo with a webhook that answers in place, or in the next turn of the event loop."""
     if request.param == "later":
-        zoo.server.outside = Slow()
+        zoo.server.outbound_client = Slow()
     return zoo
 
 
@@ -159,7 +159,7 @@ def test_what_is_watched_is_converted(keeper) -> None:
 
 def test_a_watch_ends_with_what_cannot_be_converted(zoo) -> None:
     zoo.ask("POST", lions("v1"), lion("v1", first="Leo", last="Lion"))
-    zoo.server.outside.register(URL, failing(result={"status": "Failure", "message": "too wild"}))
+    zoo.server.outbound_client.register(URL, failing(result={"status": "Failure", "message": "too wild"}))
     [(type_, message)] = watched(zoo, "")
     assert (type_, message) == ("ERROR", "conversion webhook for zoo.example/v1, Kind=Lion failed: too wild")
 
@@ -208,7 +208,7 @@ def test_a_version_that_differs_in_its_name_only_is_watched(namesakes) -> None:
 
 
 def test_a_webhook_that_takes_time_is_waited_for(zoo) -> None:
-    zoo.server.outside = Slow()
+    zoo.server.outbound_client = Slow()
     assert zoo.ask("POST", lions("v2"), lion("v2", full="Leo Lion")).status == 201
     assert zoo.ask("GET", lions("v2", "leo")).json["spec"] == {"full": "Leo Lion"}
 
@@ -266,5 +266,5 @@ def test_an_edit_of_the_webhook_takes_effect(zoo) -> None:
     assert zoo.ask("PATCH", path, edit, headers={"content-type": "application/merge-patch+json"}).status == 200
     zoo.kernel.run_due(zoo.kernel.now_ns + MINUTE)
     assert "moved.example" in zoo.ask("GET", lions("v2")).json["message"]
-    zoo.server.outside.register("https://moved.example/", convert)
+    zoo.server.outbound_client.register("https://moved.example/", convert)
     assert zoo.ask("GET", lions("v2")).json["items"][0]["spec"] == {"full": "a b"}

@@ -60,7 +60,7 @@ def test_the_checked_addresses_are_tried_in_order(objects, calls, host, loopback
 
 
 def test_the_client_is_told_why_a_webhook_was_not_called(door, calls):
-    door.server.outside = HttpOutboundClient(door.server, lambda: None)
+    door.server.outbound_client = HttpOutboundClient(door.server, lambda: None)
     hook = {"name": "a.b.example", "clientConfig": {"url": "https://198.18.0.1/"}, "rules": [RULE], "sideEffects": "None"}
     door.ask("POST", CONFIGURATIONS, {"metadata": {"name": "w"}, "webhooks": [hook | {"admissionReviewVersions": ["v1"]}]})
     assert "this address is simulated" in door.ask("POST", MAPS, {"metadata": {"name": "x"}}).json["message"]

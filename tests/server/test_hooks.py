@@ -88,7 +88,7 @@ def with_hooks(door) -> None:
     """Let a door ask its hooks over HTTP."""
     from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
 
-    door.server.outside = HttpOutboundClient(door.server, lambda: None)
+    door.server.outbound_client = HttpOutboundClient(door.server, lambda: None)
 
 
 def asked(door, handler: Handler, directory: Path, client: Callable[[int], Object], is_tls: bool = True) -> tuple[Any, Any]:

@@ -101,7 +101,7 @@ def test_a_custom_resource_is_one_by_its_route_not_by_the_name_of_its_group() ->
     routes = Routes()
     routes.groups = [*routes.groups, {"name": row["group"], "versions": [{"groupVersion": f"{row['group']}/v1", "version": "v1"}]}]
     routes.add(route_of(row))
-    document = OpenApi(routes)._version_3("apis/gateway.networking.k8s.io/v1")
+    document = OpenApi(routes)._v3_document("apis/gateway.networking.k8s.io/v1")
     name = "io.k8s.networking.gateway.v1.Gateway"
     properties = document["components"]["schemas"][name]["properties"]
     assert properties["spec"]["properties"] == {"a": {"type": "string"}}

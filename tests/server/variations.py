@@ -47,7 +47,7 @@ HINTS = {"resource": "limits.cpu", "fieldPath": "metadata.name", "operator": "Ex
 def specimens():
     """(kind, path of its collection, a valid object) of every kind in every served version."""
     views = [view_of("events.k8s.io", "v1", "events"), view_of("autoscaling", "v1", "horizontalpodautoscalers")]
-    for kind, show in [*((kind, dict) for kind in KINDS), *((view.kind, view.shown) for view in views)]:
+    for kind, show in [*((kind, dict) for kind in KINDS), *((view.kind, view.to_served) for view in views)]:
         prefix = f"/apis/{kind.api_version}" if kind.group else "/api/v1"
         obj = show({"apiVersion": kind.api_version, "kind": kind.kind, "metadata": {"name": "x"}, **BODIES.get(kind.kind, {})})
         yield kind, f"{prefix}{'/namespaces/default' * kind.namespaced}/{kind.plural}", obj

@@ -87,7 +87,7 @@ def test_a_folder_is_read_with_its_subfolders_and_an_empty_list_counts_as_dumped
         (tmp_path / name).write_bytes(data)
     snapshot = read_snapshot(tmp_path)
     assert snapshot.objects == read_snapshot(ITEMS).objects
-    assert (snapshot.lacks("Job"), snapshot.lacks("CronJob")) == (False, True)
+    assert (snapshot.may_omit_kind("Job"), snapshot.may_omit_kind("CronJob")) == (False, True)
 
 
 BAD = [

@@ -2,24 +2,26 @@
 
 import pytest
 
-from kubesim.server.programs.output import readable, without_debug
+from kubesim.server.programs.output import shorten_stack_traces, without_debug
 
 LIBRARY = "sigs.k8s.io/controller-runtime/pkg.(*Controller[...]).Reconcile\n\t/go/pkg/mod/sigs.k8s.io/controller-runtime@v0.24.1/c.go:221\n"
 
 
 def test_a_logged_stack_keeps_the_innermost_frames_of_the_operator():
     own = "".join(f"example.com/op.f{depth}\n\t/op/internal/c.go:{depth}\n" for depth in range(3))
-    text = readable(f"now\tERROR\tfailed\n{own}{LIBRARY}now\tINFO\tnext\n")
+    text = shorten_stack_traces(f"now\tERROR\tfailed\n{own}{LIBRARY}now\tINFO\tnext\n")
     assert text.splitlines() == ["now  ERROR  failed", "  at /op/internal/c.go:0", "  at /op/internal/c.go:1", "now  INFO  next"]
 
 
 def test_a_panic_keeps_its_message_and_its_place():
     stack = "panic({0x1, 0x2})\n\t/usr/local/go/src/runtime/panic.go:860 +0x13a\nmain.main()\n\t/op/main.go:7 +0x25\n"
-    assert readable(f"panic: boom\ngoroutine 1 [running]:\n{stack}") == "panic: boom\ngoroutine 1 [running]:\n  at /op/main.go:7\n"
+    assert (
+        shorten_stack_traces(f"panic: boom\ngoroutine 1 [running]:\n{stack}") == "panic: boom\ngoroutine 1 [running]:\n  at /op/main.go:7\n"
+    )
 
 
 @pytest.mark.parametrize(
     "line", ["now\tDEBUG\tcount", "now\tLEVEL(-2)\tcount", '{"level":"debug","msg":"a"}', "time=now level=DEBUG msg=a"]
 )
 def test_debug_lines_are_left_out(line):
-    assert without_debug(readable(f"{line}\nnow\tERROR\tbad DEBUG flag\n")) == "now  ERROR  bad DEBUG flag"
+    assert without_debug(shorten_stack_traces(f"{line}\nnow\tERROR\tbad DEBUG flag\n")) == "now  ERROR  bad DEBUG flag"

@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim import Cluster, SnapshotError, whatif
-from kubesim.snapshot.coverage import PARTIAL
+from kubesim.snapshot.coverage import PARTIAL_DUMP_WARNING
 from tests.whatif.dumps import POOLS, ZONE, app, listed, load, namespace, node, obj, pod, spec, warns, write
 
 MASTER = {"node-role.kubernetes.io/control-plane": ""}
@@ -21,7 +21,7 @@ def test_a_must_gather_is_partial_until_other_pods_are_added(tmp_path):
         write(tmp_path / f"mg/namespaces/{name}/core/pods.yaml", listed(in_namespace(name)))
     assert "a must-gather leaves out" in whatif.plan(Cluster.from_snapshot(tmp_path / "mg"), pools=POOLS).warnings[0]
     rest = write(tmp_path / "rest.json", listed(in_namespace("shop")))
-    assert not warns(whatif.plan(Cluster.from_snapshot(tmp_path / "mg", rest), pools=POOLS), PARTIAL)
+    assert not warns(whatif.plan(Cluster.from_snapshot(tmp_path / "mg", rest), pools=POOLS), PARTIAL_DUMP_WARNING)
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ def test_a_must_gather_is_partial_until_other_pods_are_added(tmp_path):
     [(["shop"], [], True), (["kube-system", "default"], [], True), (["shop", "default"], [], False), (["shop"], [namespace()], False)],
 )
 def test_kubectl_without_all_namespaces_is_noticed(names, more, is_partial):
-    assert warns(whatif.drain(load(node("a"), *map(in_namespace, names), *more), "a"), PARTIAL) == is_partial
+    assert warns(whatif.drain(load(node("a"), *map(in_namespace, names), *more), "a"), PARTIAL_DUMP_WARNING) == is_partial
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from kubesim.api import quantity
 from kubesim.kernel.loop import Kernel
-from kubesim.workload.generators import REPLICAS, deployments
+from kubesim.workload.generators import REPLICAS_PER_DEPLOYMENT, deployments
 from kubesim.workload.manifests import ManifestError
 from kubesim.workload.node_sources import from_entries, parse_nodes
 from kubesim.workload.nodes import from_count, from_template
@@ -25,7 +25,7 @@ def test_the_pods_are_as_many_as_asked_for_and_fit(pod_count: int, node_count: i
     nodes = from_count(node_count)
     made = deployments(pod_count, nodes, Kernel(seed).rng("workload"))
     assert sum(each["spec"]["replicas"] for each in made) == pod_count
-    assert all(1 <= each["spec"]["replicas"] <= REPLICAS for each in made)
+    assert all(1 <= each["spec"]["replicas"] <= REPLICAS_PER_DEPLOYMENT for each in made)
     assert len({each["metadata"]["name"] for each in made}) == len(made)
     if pod_count <= 110 * node_count:
         for resource, room in (("cpu", 8 * node_count), ("memory", 32 * 2**30 * node_count)):
@@ -93,7 +93,7 @@ BAD = [
     ("- 3", "[0]: the value is 3"),
     ("count: -1", "line 1: count: Invalid value: -1: expected a whole number from 0 to"),
     ("count: many", "expected a whole number"),
-    ("count: 1\ntemplates: {}", "line 2: templates: unknown field; expected \"template\""),
+    ("count: 1\ntemplates: {}", 'line 2: templates: unknown field; expected "template"'),
     ("count: 1\ntemplate: 3", "template: Invalid value: 3: expected a mapping"),
     ("count: 1\nprefix: 3", "prefix: Invalid value: 3: expected a string"),
     ("count: 1\ntemplate:\n  status:\n    capacity:\n      cpu: 1x", 'line 5: template.status.capacity.cpu: Invalid value: "1x": '),

@@ -4,7 +4,7 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim._core.support.columns import decimals, split_columns
+from kubesim._core.support.columns import parse_decimals, split_columns
 from kubesim.workload.traces.tables import grid
 
 CELLS = st.sampled_from(["", "1", " 2.5", "a b ", "  ", "#", "total", "x", "é", '"p,\nq"', '"', ";"])
@@ -38,8 +38,8 @@ def test_plain_lines_are_regular():
 
 @given(st.lists(st.from_regex(r"(-?[0-9]{1,8}(\.[0-9]{0,7})?)?", fullmatch=True), min_size=1))
 def test_decimals_have_the_bits_of_float(cells):
-    assert decimals("\0".join(cells)).tobytes() == np.array([float(cell or "nan") for cell in cells]).tobytes()
+    assert parse_decimals("\0".join(cells)).tobytes() == np.array([float(cell or "nan") for cell in cells]).tobytes()
 
 
 def test_other_numbers_are_left_to_float():
-    assert all(decimals(f"1\0{cell}") is None for cell in ("-", ".", "1.2.3", "1e3", " 1", "+1", "1-", "\u0661", "9007199254740993"))
+    assert all(parse_decimals(f"1\0{cell}") is None for cell in ("-", ".", "1.2.3", "1e3", " 1", "+1", "1-", "\u0661", "9007199254740993"))

@@ -8,12 +8,12 @@ import pytest
 
 from kubesim.scheduler import SchedulerConfig
 from kubesim.workload.manifests import ManifestError
-from kubesim.workload.scheduler_perf import Case, Outcome, Workload, read_cases, run, shipped
+from kubesim.workload.scheduler_perf import Case, Outcome, Workload, bundled_files, read_cases, run
 from kubesim.workload.scheduler_perf.cases import find
 
 UPSTREAM = Path(__file__).resolve().parents[3] / "shared" / "inputs" / "scheduler_perf"
 SMOKE = 0.004
-CASES = [(case, size) for path in shipped() for case in read_cases(path) for size in case.workloads]
+CASES = [(case, size) for path in bundled_files() for case in read_cases(path) for size in case.workloads]
 
 
 class Clock:
@@ -86,7 +86,7 @@ def test_a_users_own_workload(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("change", "expected"),
     [
-        ({"nmae": 1}, "[0].nmae: unknown field; expected \"name\", or one of defaultPodTemplate"),
+        ({"nmae": 1}, '[0].nmae: unknown field; expected "name", or one of defaultPodTemplate'),
         ({"name": 1}, "[0].name: Invalid value: 1: expected a string"),
         ({"workloads": [{"name": "x"}]}, 'every workload; "x" lacks it'),
         (

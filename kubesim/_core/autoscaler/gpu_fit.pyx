@@ -10,7 +10,7 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.autoscaler.records cimport PodBase
-from kubesim._core.scheduler.gpus cimport largest_need, subtract_best_fit
+from kubesim._core.scheduler.gpus cimport largest_fitting_request, subtract_best_fit
 
 
 @cython.final
@@ -39,13 +39,13 @@ cdef class GpuFitChecker:
         cdef PodBase other
         if not gpu_count:
             return False
-        for other in self.log.arrivals.get(row, ()):
+        for other in self.log.added_pods_by_row.get(row, ()):
             if other.uid not in pods_on_row:  # otherwise the move was applied in full, and is counted already
                 subtract_pod(self, free, gpu_count, other)
         for other in tentative_pods or ():
             if other.tentative_row == row:
                 subtract_pod(self, free, gpu_count, other)
-        return largest_need(free, gpu_count) >= request
+        return largest_fitting_request(free, gpu_count) >= request
 
 
 cdef inline int subtract_pod(GpuFitChecker checker, int64_t *free, Py_ssize_t count, PodBase pod) except -1:

@@ -58,7 +58,7 @@ cdef class Moves:
 
     def movable(self, NodeBase node not None):
         """Return the Pods that would have to leave a node: its own, and those that ``place`` has put there."""
-        return [*node.movable.values(), *self.log.arrivals.get(node.row, ())]
+        return [*node.movable.values(), *self.log.added_pods_by_row.get(node.row, ())]
 
     cpdef Py_ssize_t find(self, PodBase pod, Search search) except -2:
         """Return the first row of a search where a Pod passes all filters, or -1."""
@@ -69,11 +69,11 @@ cdef class Moves:
         cdef bint has_current_mask = pod.mask is not None and pod.mask.position == self.node_log.end
         if has_current_mask and not self.index_of_pods.counts_by_term:
             return search.first(pod, pod.mask, pod.demand)
-        mask = self.filters.plain_mask(pod)  # None unless only resources, selectors and taints decide where the Pod fits
+        mask = self.filters.node_rule_verdicts(pod)  # None unless only resources, selectors and taints decide where the Pod fits
         if mask is not None:
             return search.find(pod, mask)
         # Slow path: run all filters, unless no row has enough free resources anyway.
-        if self.filters.amounts_must_fit and not search.has_resources_for(pod):
+        if self.filters.checks_all_resources and not search.has_resources_for(pod):
             return -1
         return search.find(pod, Mask(self.feasible_N(pod)), False)  # False: do not check resources, which is up to the filters
 

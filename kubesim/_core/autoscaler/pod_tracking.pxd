@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t
 
 from kubesim._core.autoscaler.records cimport NodeBase, PodBase, ColumnsBase
-from kubesim._core.scheduler.residents cimport Residents
+from kubesim._core.scheduler.residents cimport PodAccounting
 
 
 cdef class ViewBase:
@@ -11,11 +11,11 @@ cdef class ViewBase:
     cdef readonly ColumnsBase columns   # the autoscaler's own per-node arrays
     cdef readonly dict nodes            # by name
     cdef readonly dict pods, pending    # by uid: all Pods, and the unschedulable ones that are not nominated to a node
-    cdef readonly set undisruptable     # the uids of the Pods with Karpenter's do-not-disrupt annotation
+    cdef readonly set do_not_disrupt_uids     # the uids of the Pods with Karpenter's do-not-disrupt annotation
     cdef readonly int64_t priority_min  # Pods of a lower priority use no resources and never count as pending
     cdef public int64_t version         # increases with every change
     cdef dict pods_of_unknown_nodes  # node name -> uid -> Pod, for Pods that are bound to a node that is not in ``nodes``
-    cdef Residents residents         # the compiled fast path for adding Pods to ``table`` and removing them
+    cdef PodAccounting pod_accounting         # the compiled fast path for adding Pods to ``table`` and removing them
     cdef bint counts_nominated       # whether a Pod that is nominated to a node uses resources there
 
     cpdef int put_pod(self, PodBase pod, node_name, bint is_unschedulable, nominated, int64_t now_ns) except -1
@@ -30,7 +30,7 @@ cdef class AutoscalerBase:
     cdef readonly object history            # the record of node launches and removals
     cdef readonly dict last_event_messages  # Pod uid or node name -> the message of its last Event, to suppress repeats
     cdef readonly int64_t changed_ns        # the time of the last change of any kind
-    cdef public bint is_awake               # a run of the autoscaler is already scheduled
+    cdef public bint is_run_scheduled               # a run of the autoscaler is already scheduled
     # How often the set of nodes or of bound Pods has changed, and when it last did.
     cdef readonly int64_t occupancy_version, occupancy_ns
     cdef dict drains, ready_ns         # by node name: the drains in progress, and when each node became ready

@@ -5,7 +5,7 @@ from typing import Any
 from kubesim._core.autoscaler.records import ColumnsBase, NodeBase, PodBase
 
 class ViewBase:
-    undisruptable: set[str]
+    do_not_disrupt_uids: set[str]
     priority_min: int
     version: int
     def __init__(self, table: Any, columns: ColumnsBase, priority_min: int, counts_nominated: bool) -> None: ...
@@ -19,7 +19,7 @@ class AutoscalerBase:
     changed_ns: int
     occupancy_version: int
     occupancy_ns: int
-    is_awake: bool
+    is_run_scheduled: bool
     def __init__(self, view: ViewBase, fleet: Any) -> None: ...
     def pod_changed(self, pod: PodBase, node_name: str, is_unschedulable: bool = False, nominated: str = "") -> None: ...
     def pod_removed(self, uid: str, is_disrupted: bool = False) -> None: ...

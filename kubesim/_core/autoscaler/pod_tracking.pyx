@@ -15,7 +15,7 @@ from kubesim._core.autoscaler.records cimport DELETING, NodeBase, PodBase, Colum
 cdef class ViewBase:
     """Tracks the node of each Pod. The subclass ``View`` is the autoscaler's model of the cluster.
 
-    The subclass defines ``_examine`` and ``_drop_placeholder_of``, which are called from here.
+    The subclass defines ``_classify_pod`` and ``_drop_placeholder_of``, which are called from here.
 
     Args:
         table: The node table, which the scheduler's filters read.
@@ -25,21 +25,21 @@ cdef class ViewBase:
     """
 
     def __init__(self, table, ColumnsBase columns not None, int64_t priority_min, bint counts_nominated):
-        self.table, self.residents, self.columns = table, table.residents, columns
+        self.table, self.pod_accounting, self.columns = table, table.pod_accounting, columns
         self.priority_min, self.counts_nominated = priority_min, counts_nominated
-        self.nodes, self.pods, self.pending, self.pods_of_unknown_nodes, self.undisruptable = {}, {}, {}, {}, set()
+        self.nodes, self.pods, self.pending, self.pods_of_unknown_nodes, self.do_not_disrupt_uids = {}, {}, {}, {}, set()
 
     cpdef int put_pod(self, PodBase pod, node_name, bint is_unschedulable, nominated, int64_t now_ns) except -1:
         """Add a Pod, or replace it by its new state."""
         cdef PodBase old = self.pods.get((<PodBase?> pod).uid)
         if old is not None:
-            pod.hint = old.hint
+            pod.last_fit_row = old.last_fit_row
             pod.order = pod.order[:2] + old.order[2:]  # the new cpu and memory, with the old creation time and sequence number
             self.remove_pod(pod.uid, now_ns)
         self.pods[pod.uid] = pod
         self.version += 1
-        if pod.mask is None or not pod.is_unguarded:
-            self._examine(pod)  # finds the nodes that the Pod is allowed on (its ``mask``), and whether it may be evicted
+        if pod.mask is None or not pod.is_freely_evictable:
+            self._classify_pod(pod)  # finds the nodes that the Pod is allowed on (its ``mask``), and whether it may be evicted
         if pod.facts.priority < self.priority_min:
             return 0
         name = node_name or (nominated if self.counts_nominated else "")
@@ -47,7 +47,7 @@ cdef class ViewBase:
             self.add_to_node(pod, self.nodes[name], now_ns)
         elif name:
             self.pods_of_unknown_nodes.setdefault(name, {})[pod.uid] = pod
-        elif is_unschedulable and not nominated and pod.moves:
+        elif is_unschedulable and not nominated and pod.is_movable:
             self.pending[pod.uid] = pod
         return 0
 
@@ -57,7 +57,7 @@ cdef class ViewBase:
         if pod is None:
             return 0
         self.version += 1
-        self.undisruptable.discard(uid)
+        self.do_not_disrupt_uids.discard(uid)
         if pod.node is not None:
             self.remove_from_node(pod, now_ns)
         elif self.pending.pop(uid, None) is None and self.pods_of_unknown_nodes:
@@ -81,15 +81,15 @@ cdef class ViewBase:
     cdef int add_to_node(self, PodBase pod, NodeBase node, int64_t now_ns) except -1:
         """Record that a Pod is on a node, and count its requests there."""
         # A newly launched node has placeholders for its DaemonSet and static Pods. The real Pod replaces its placeholder.
-        if not pod.moves and node.expected:
+        if not pod.is_movable and node.placeholder_pods:
             self._drop_placeholder_of(pod, node)
         pod.node = node
         node.pods[pod.uid] = pod
         if has_only_resource_requests(pod):
-            self.residents.enter(pod.info, node.row)
+            self.pod_accounting.add_to_row(pod.info, node.row)
         else:
             self.table.add_pod(pod.info, node.name)
-        if pod.moves:
+        if pod.is_movable:
             node.movable[pod.uid] = pod
             self.columns.count(node, pod, sign=1, now_ns=now_ns)
         return 0
@@ -100,17 +100,18 @@ cdef class ViewBase:
         pod.node = None
         del node.pods[pod.uid]
         if has_only_resource_requests(pod):
-            self.residents.leave(pod.info)
+            self.pod_accounting.remove_from_row(pod.info)
         else:
             self.table.remove_pod(pod.info)
-        if pod.moves:
+        if pod.is_movable:
             del node.movable[pod.uid]
             self.columns.count(node, pod, sign=-1, now_ns=now_ns)
         return 0
 
 
 cdef inline bint has_only_resource_requests(PodBase pod) except -1:
-    """Return whether a Pod has no host ports, volumes or claims, so that ``residents``, the table's compiled fast path, can count it."""
+    """Return whether a Pod has no host ports, volumes or claims, so that ``pod_accounting``, the table's compiled fast path, can count it.
+    """
     return pod.facts.demand is not None and not (pod.facts.host_ports or pod.facts.volume_count or pod.facts.claims)
 
 
@@ -136,9 +137,9 @@ cdef class AutoscalerBase:
         """Handle a Pod that was added or changed. ``node_name`` is "" while it is not bound."""
         cdef int64_t now_ns = self.kernel.now_ns
         cdef PodBase old = self.view.pods.get((<PodBase?> pod).uid)
-        if pod.moves and old is None:
+        if pod.is_movable and old is None:
             self.on_workload_pod_added()
-        elif old is not None and old.moves and not pod.moves:
+        elif old is not None and old.is_movable and not pod.is_movable:
             self.on_workload_pod_removed(old, pod.is_disrupted)
         if node_name and (old is None or old.node is None):
             self.occupancy_changed(now_ns)
@@ -158,7 +159,7 @@ cdef class AutoscalerBase:
         cdef int64_t now_ns = self.kernel.now_ns
         cdef PodBase old = self.view.pods.get(uid)
         if old is not None:
-            if old.moves:
+            if old.is_movable:
                 self.on_workload_pod_removed(old, is_disrupted)
             self.occupancy_changed(now_ns)
             self.view.remove_pod(uid, now_ns)
@@ -204,7 +205,7 @@ cdef class AutoscalerBase:
         self.changed_ns = now_ns
         for drain in self.drains.values():
             drain.wake()
-        if force_wake or not self.is_awake:
+        if force_wake or not self.is_run_scheduled:
             self.wake(has_new_pod)
-            self.is_awake = True
+            self.is_run_scheduled = True
         return 0

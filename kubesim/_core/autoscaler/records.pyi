@@ -19,22 +19,22 @@ DELETING: int
 class NodeBase:
     name: str
     row: int
-    expected: list[PodInfo]  # placeholders for the DaemonSet and static Pods that a starting node will get
+    placeholder_pods: list[PodInfo]  # placeholders for the DaemonSet and static Pods that a starting node will get
     def __init__(self, name: str, row: int) -> None: ...
 
 class PodBase:
     demand: Demand  # its resource requests
     mask: Any  # the rows that it is allowed on, or None if they are not computed
-    hint: int  # the row on which it last fitted, or -1
+    last_fit_row: int  # the row on which it last fitted, or -1
     order: tuple[int, ...]  # a sort key: the largest Pods first, then the oldest
     info: PodInfo  # the scheduler's record of it
     facts: PodFacts  # its parsed spec
     uid: str
     created_ns: int
     cost: float  # Karpenter's cost of evicting it
-    moves: bool  # it would need another node if its node were removed
-    is_simple: bool  # only resources, node selectors, simple node affinity and taints decide where it fits
-    is_unguarded: bool  # nothing but a PodDisruptionBudget could block its eviction
+    is_movable: bool  # it would need another node if its node were removed
+    has_simple_constraints: bool  # only resources, node selectors, simple node affinity and taints decide where it fits
+    is_freely_evictable: bool  # nothing but a PodDisruptionBudget could block its eviction
     def __init__(self, info: PodInfo, demand: Demand, created_ns: int, number: int) -> None: ...
 
 def eviction_cost(priority: float, deletion_cost: float) -> float: ...

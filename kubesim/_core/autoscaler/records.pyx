@@ -29,7 +29,7 @@ cdef class NodeBase:
         self.name, self.row = name, row
         self.pods = {}
         self.movable = {}
-        self.expected = []  # placeholders for the DaemonSet and static Pods that a starting node will get
+        self.placeholder_pods = []  # placeholders for the DaemonSet and static Pods that a starting node will get
 
     cdef list largest_first(self):
         """Return the movable Pods, the largest first. The list is cached, and ``ColumnsBase.count`` keeps it up to date."""
@@ -39,7 +39,7 @@ cdef class NodeBase:
 
 
 cdef class PodBase:
-    """One Pod. This is the base class of ``Pod``. ``hint`` is the row on which the Pod last fitted, or -1."""
+    """One Pod. This is the base class of ``Pod``. ``last_fit_row`` is the row on which the Pod last fitted, or -1."""
 
     def __init__(self, PodInfo info not None, Demand demand not None, created_ns, number):
         self.info, self.uid, self.created_ns = info, info.uid, created_ns
@@ -47,9 +47,9 @@ cdef class PodBase:
         self.demand = demand  # the requests by resource column
         self.cpu, self.memory = demand.amount_of(CPU_COLUMN), demand.amount_of(MEMORY_COLUMN)
         self.order = (-self.cpu, -self.memory, created_ns, number)  # the largest first, then the oldest, then by sequence number
-        self.hint = -1
-        self.moves = True  # it is movable
-        self.is_unguarded = True  # nothing but a PodDisruptionBudget could block its eviction
+        self.last_fit_row = -1
+        self.is_movable = True  # it is movable
+        self.is_freely_evictable = True  # nothing but a PodDisruptionBudget could block its eviction
         self.cost = eviction_cost(info.facts.priority, 0)
 
 
@@ -71,7 +71,7 @@ cdef class ColumnsBase:
         self.movable_count = self.movable_count_N
         self.non_simple_count = self.non_simple_count_N  # the movable Pods that need the scheduler's full filters to be placed
         self.changed_ns = self.changed_ns_N  # when a movable Pod was last added or removed
-        self.held_ns = self.held_ns_N  # the time until which the node is not considered for removal
+        self.removal_blocked_until_ns = self.removal_blocked_until_ns_N  # the time until which the node is not considered for removal
         self.is_spot = self.is_spot_N
 
     cdef int count(self, NodeBase node, PodBase pod, int sign, int64_t now_ns) except -1:
@@ -82,7 +82,7 @@ cdef class ColumnsBase:
         self.movable_count[node.row] = len(node.movable)
         self.changed_ns[node.row] = now_ns
         self.cost[node.row] += sign * pod.cost  # no rounding errors accumulate, because costs are multiples of 2^-27
-        if not pod.is_simple:
+        if not pod.has_simple_constraints:
             self.non_simple_count[node.row] += sign
         if node.by_size is None:  # the sorted list of its Pods has not been built, so it needs no update
             return 0

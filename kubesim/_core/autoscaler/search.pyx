@@ -21,8 +21,8 @@ from kubesim._core.scheduler.verdicts cimport Mask
 cdef class Search:
     """First fit over a sequence of rows.
 
-    With ``wraps``, the row on which the Pod last fitted (``pod.hint``) is tried first. The search then starts at ``cursor``, which is just
-    after the previous match, and wraps around.
+    With ``wraps``, the row on which the Pod last fitted (``pod.last_fit_row``) is tried first. The search then starts at ``cursor``, which
+    is just after the previous match, and wraps around.
     """
 
     def __init__(self, Rows rows not None, order not None, bint wraps=False, Py_ssize_t cursor=0):
@@ -92,7 +92,7 @@ cdef class Search:
         if self.wraps:
             if 0 <= self.cursor < count:
                 index = self.cursor
-            row = pod.hint  # the row on which the Pod last fitted
+            row = pod.last_fit_row  # the row on which the Pod last fitted
             if 0 <= row < self.row_count and self.fits(row, mask, demand):
                 if demand is None or self.has_gpus(row, pod, None):
                     return row
@@ -114,7 +114,7 @@ cdef class Search:
                 continue
             if self.wraps:
                 self.cursor = index
-                pod.hint = row
+                pod.last_fit_row = row
             return row
         return -1
 

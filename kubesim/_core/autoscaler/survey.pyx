@@ -10,7 +10,7 @@ A *row* is a node's index in the node table. An array with the suffix ``_N`` has
 - ``group``: the index of the node's NodePool;
 - ``phase``: the stage of the node's life, such as READY or DELETING;
 - ``changed_ns``: when its Pods last changed;
-- ``held_ns``: until when it is protected because Pods were nominated to it.
+- ``removal_blocked_until_ns``: until when it is protected because Pods were nominated to it.
 
 The reference implementation is in tests/autoscaler/test_survey.py.
 """
@@ -110,7 +110,7 @@ cdef class Survey:
                 continue
             if after_ns == never_ns or (planned and row in planned):
                 continue
-            eligible_ns = max(eligible_ns, columns.held_ns[row])
+            eligible_ns = max(eligible_ns, columns.removal_blocked_until_ns[row])
             if eligible_ns > now_ns:
                 self.next_ns = min(self.next_ns, eligible_ns)
             elif columns.cost[row] > 0:

@@ -4,13 +4,13 @@ from numpy.typing import NDArray
 from kubesim._core.batch.jobs import Jobs
 from kubesim._core.batch.quota import Quota
 from kubesim._core.batch.strategy import Strategy
-from kubesim._core.replay.feed import Feed
+from kubesim._core.replay.feed import TraceFeed
 
 PRIORITY_LAST: int
 
 class Dispatcher:
     pauses: bool
-    def __init__(self, player: Feed, strategy: Strategy, quota: Quota | None, nodes: object, timing: object) -> None: ...
+    def __init__(self, player: TraceFeed, strategy: Strategy, quota: Quota | None, nodes: object, timing: object) -> None: ...
     @property
     def jobs(self) -> Jobs: ...
     @property

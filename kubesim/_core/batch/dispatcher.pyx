@@ -130,7 +130,7 @@ cdef class Dispatcher:
         if self.quota is not None and not self.quota.is_possible(job):  # the job can never fit its owner's quota
             return
         for unit in range(first_pod, first_pod + unit_count):
-            request = self.resources.lower_request(unit)  # a lower bound: each Pod counts as the unit's smallest
+            request = self.resources.minimum_request(unit)  # a lower bound: each Pod counts as the unit's smallest
             self.set_state(unit, WAITING)
             # Give up at once if the unit would not even fit on the empty cluster.
             if not self.nodes_may_change and self.resources.count(self.resources.size_NC, &request) < request.count:
@@ -307,8 +307,9 @@ cdef class Dispatcher:
             return self.schedule_step()
         if self.strategy.first_blocked >= 0:
             self.handle_blocked(self.strategy.first_blocked)
-        # If the order of the queue changes with time (``is_ranked``), decide again at the next interval, as long as some unit will end.
-        if self.interval_ns and self.timing.is_ranked and self.jobs.queued_count and self.jobs.ending_count:
+        # If the order of the queue changes with time (``reorders_each_pass``), decide again at the next interval, as long as some unit will
+        # end.
+        if self.interval_ns and self.timing.reorders_each_pass and self.jobs.queued_count and self.jobs.ending_count:
             self.wake(1)
         return 0
 
@@ -317,7 +318,7 @@ cdef class Dispatcher:
 
         Release it if an autoscaler needs to see pending Pods. If no running unit will ever end, give up on it after ``patience_ns``.
         """
-        if self.timing.shows_first and self.jobs.state_P[unit] == WAITING:
+        if self.timing.creates_blocked_pods and self.jobs.state_P[unit] == WAITING:
             self.release(unit, None)
         if self.jobs.ending_count:  # some running unit will end, which triggers another decision
             return 0

@@ -156,7 +156,7 @@ cdef int mark_blocked(InOrderStrategy strategy, Py_ssize_t unit) except -1:
 cdef bint may_start(InOrderStrategy strategy, Py_ssize_t unit) except -1:
     """Return whether a unit of the current job may start now, and set ``is_limited`` if it must avoid some nodes."""
     cdef NodeResources resources = strategy.resources
-    cdef UnitRequest lower = resources.lower_request(unit)  # a lower bound: each of its Pods counts as the smallest
+    cdef UnitRequest lower = resources.minimum_request(unit)  # a lower bound: each of its Pods counts as the smallest
     strategy.is_limited = False
     if strategy.jobs.state_P[unit] != WAITING or resources.is_known_not_to_fit(strategy.job):
         return False
@@ -216,7 +216,7 @@ cdef int reserve(InOrderStrategy strategy, Py_ssize_t unit) except -1:
     cdef Timeline timeline = strategy.timeline
     cdef int64_t length_ns = strategy.jobs.estimate_ns_J[job]
     cdef UnitRequest upper = strategy.resources.upper_request(unit)
-    cdef UnitRequest lower = strategy.resources.lower_request(unit)
+    cdef UnitRequest lower = strategy.resources.minimum_request(unit)
     cdef bint may_use_trial = strategy.needs_trial_J[job] and unit == strategy.first_blocked
     cdef int64_t lower_bound_ns = timeline.earliest(&lower, length_ns) if may_use_trial else 0
     cdef int64_t start_ns = timeline.earliest(&upper, length_ns)
@@ -252,5 +252,5 @@ cdef int confirm_by_trial(InOrderStrategy strategy, Py_ssize_t unit, int verdict
         return verdict if fits else NOWHERE
     # The unit would still be running at that time, so the trial must place both units. It sets ``limit_N`` to the nodes that it used.
     ended_pods = [pod for end_ns, pod in strategy.timeline.ends() if end_ns <= reserved_ns]
-    both_fit = strategy.trials.fits_beside(unit, limit_N, strategy.first_blocked, ended_pods)
+    both_fit = strategy.trials.fits_without_delaying(unit, limit_N, strategy.first_blocked, ended_pods)
     return WITHIN_LIMITS if both_fit else NOWHERE

@@ -48,7 +48,7 @@ cdef class NodeResources:
     cdef int64_t[::1] usage_C             # scratch space for ``usage_of``
 
     cdef UnitRequest request_like(self, Py_ssize_t unit, Py_ssize_t pod) noexcept
-    cdef UnitRequest lower_request(self, Py_ssize_t unit) noexcept
+    cdef UnitRequest minimum_request(self, Py_ssize_t unit) noexcept
     cdef UnitRequest upper_request(self, Py_ssize_t unit) noexcept
     cdef int64_t count_on_node(self, const int64_t *free_C, const UnitRequest *request) noexcept
     cdef int64_t count(self, int64_t[:, ::1] amounts_NC, const UnitRequest *request) noexcept

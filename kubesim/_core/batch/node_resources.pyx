@@ -72,7 +72,7 @@ cdef class NodeResources:
         cdef int64_t gpu_milli = self.gpu_milli_P[pod] if self.width > self.resource_count else 0
         return UnitRequest(&self.request_PR[pod, 0], &self.allowed_MN[self.mask_J[job], 0], gpu_milli, self.jobs.unit_size(job))
 
-    cdef UnitRequest lower_request(self, Py_ssize_t unit) noexcept:
+    cdef UnitRequest minimum_request(self, Py_ssize_t unit) noexcept:
         """Return a lower bound of a unit's request: all its Pods count as its smallest Pod."""
         return self.request_like(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit]) - 1)
 
@@ -81,7 +81,7 @@ cdef class NodeResources:
         cdef UnitRequest upper = self.request_like(unit, unit)  # all its Pods count as the first, which is the largest
         if self.count(self.size_NC, &upper) >= upper.count:
             return upper
-        return self.lower_request(unit)
+        return self.minimum_request(unit)
 
     cdef int64_t count_on_node(self, const int64_t *free_C, const UnitRequest *request) noexcept:
         """Return how many of the requested Pods fit in the free resources of one node, up to ``request.count``."""

@@ -56,7 +56,7 @@ cdef class Strategy:
 
     cdef bint fits_now(self, Py_ssize_t unit) except -1:
         """Return whether the scheduler can place a unit now, without preemption."""
-        cdef UnitRequest request = self.resources.lower_request(unit)  # as if all its Pods were like its smallest
+        cdef UnitRequest request = self.resources.minimum_request(unit)  # as if all its Pods were like its smallest
         if self.resources.count(self.resources.free_NC, &request) < request.count:
             return False
         return not self.needs_trial(unit) or self.trials.fits(unit, None)

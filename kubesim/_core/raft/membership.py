@@ -1,8 +1,8 @@
 """Raft membership: the configuration of voters and learners, and its changes.
 
 A simple change adds or removes at most one voter. A larger change goes through a joint configuration, in which both the old (outgoing) and
-the new (incoming) voters must form a majority. ``simple``, ``enter_joint`` and ``leave_joint`` return a new (Config, progress) and do not
-modify the tracker. An invalid change raises ValueError with the name of the violated rule. Upstream: raft/tracker, raft/confchange.
+the new (incoming) voters must form a majority. ``simple_change``, ``enter_joint`` and ``leave_joint`` return a new (Config, progress) and
+do not modify the tracker. An invalid change raises ValueError with the name of the violated rule. Upstream: raft/tracker, raft/confchange.
 """
 
 from collections.abc import Iterable, Mapping
@@ -172,7 +172,7 @@ def check_config(config: Config, progress: Mapping[int, Progress]) -> None:
         assert not config.learners_next and not config.auto_leave, "left-overs of a joint configuration"
 
 
-def simple(tracker: Tracker, last_index: int, changes: Iterable[tuple[str, int]]) -> tuple[Config, ProgressMap]:
+def simple_change(tracker: Tracker, last_index: int, changes: Iterable[tuple[str, int]]) -> tuple[Config, ProgressMap]:
     """Change at most one voter. Raises ValueError: simple_in_joint, removed_all_voters, too_many_changes."""
     if tracker.config.joint:
         raise ValueError("simple_in_joint")
@@ -211,13 +211,13 @@ def leave_joint(tracker: Tracker, last_index: int) -> tuple[Config, ProgressMap]
     return pending.finish()
 
 
-def changed(tracker: Tracker, last_index: int, change: ConfChange) -> tuple[Config, ProgressMap]:
+def apply_change(tracker: Tracker, last_index: int, change: ConfChange) -> tuple[Config, ProgressMap]:
     """Return the (Config, progress) after a change of any kind. Raises ValueError with the name of the violated rule."""
     if change.leaves_joint():
         return leave_joint(tracker, last_index)
     if change.enters_joint():
         return enter_joint(tracker, last_index, change.leaves_automatically(), change.changes)
-    return simple(tracker, last_index, change.changes)
+    return simple_change(tracker, last_index, change.changes)
 
 
 def restore(tracker: Tracker, last_index: int, state: ConfState) -> tuple[Config, ProgressMap]:
@@ -228,9 +228,9 @@ def restore(tracker: Tracker, last_index: int, state: ConfState) -> tuple[Config
     incoming += [("learner", member) for member in state.learners_next]
     if not state.voters_outgoing:
         for change in incoming:
-            current.config, current.progress = simple(current, last_index, [change])
+            current.config, current.progress = simple_change(current, last_index, [change])
         return current.config, current.progress
     for member in state.voters_outgoing:
-        current.config, current.progress = simple(current, last_index, [("voter", member)])
+        current.config, current.progress = simple_change(current, last_index, [("voter", member)])
     removed = [("remove", member) for member in state.voters_outgoing]
     return enter_joint(current, last_index, state.auto_leave, removed + incoming)

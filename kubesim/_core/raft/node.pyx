@@ -129,7 +129,7 @@ cdef class Node:
     def has_ready(self):
         """Whether ``ready()`` would return any work."""
         cdef Raft raft = self.raft
-        if raft.messages or raft.after_append or raft.read_states:
+        if raft.messages or raft.messages_after_append or raft.read_states:
             return True
         if self.hard_state_changed() or self.soft_state_changed():
             return True
@@ -178,7 +178,7 @@ cdef class Node:
         cdef Raft raft = self.raft
         self.record_reported_state()
         raft.messages = []
-        raft.after_append = []
+        raft.messages_after_append = []
         raft.read_states = []
         raft.log.accept_unstable()
         if committed:
@@ -189,7 +189,7 @@ cdef class Node:
         # With synchronous writes, route the responses that may be sent only once the log is durable. Those to other members go into the
         # Ready, and those to this member wait for advance().
         assert not self.messages_for_advance, "ready() before advance()"
-        for message in self.raft.after_append:
+        for message in self.raft.messages_after_append:
             if message.to == self.raft.id:
                 self.messages_for_advance.append(message)
             else:
@@ -202,8 +202,8 @@ cdef class Node:
     cdef int queue_storage_messages(self, tuple entries, object hard, object snapshot, tuple committed) except -1:
         # With asynchronous writes: the storage threads send the responses when they are done.
         cdef Raft raft = self.raft
-        if entries or hard is not None or snapshot is not None or raft.after_append:
-            responses = tuple(raft.after_append) + self.write_responses(snapshot)
+        if entries or hard is not None or snapshot is not None or raft.messages_after_append:
+            responses = tuple(raft.messages_after_append) + self.write_responses(snapshot)
             write = Message(messages.STORAGE_APPEND, APPEND_THREAD, raft.id, entries=entries, snapshot=snapshot, responses=responses)
             if hard is not None:
                 write = write._replace(term=hard.term, vote=hard.vote, commit=hard.commit)

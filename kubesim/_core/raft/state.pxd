@@ -27,7 +27,7 @@ cdef class Raft:
 
     # Output, which Node collects.
     cdef list messages                          # may be sent at once
-    cdef list after_append                      # acknowledgements and votes, to be sent once the log and hard state are durable
+    cdef list messages_after_append                      # acknowledgements and votes, to be sent once the log and hard state are durable
     cdef list read_states                       # confirmed linearizable reads, for the application
 
     # Copies from settings and tracker, for speed.

@@ -43,7 +43,7 @@ cdef class Raft:
         self.vote = self.lead = self.transferee = NONE
         self.role = FOLLOWER
         self.messages = []  # may be sent at once
-        self.after_append = []  # acknowledgements and votes, which may be sent only once the log and the hard state are durable
+        self.messages_after_append = []  # acknowledgements and votes, which may be sent only once the log and the hard state are durable
         self.read_states = []  # confirmed linearizable reads, for the application
         self.pending_reads = []  # reads that wait for the leader's first commit in its term
         self.tracker = membership.Tracker(settings.inflight_max, settings.inflight_bytes_max)
@@ -69,7 +69,7 @@ cdef class Raft:
         has_term = message.type not in (messages.PROPOSE, messages.READ_INDEX)
         message = message.with_sender(message.from_ or self.id, message.term or (self.term if has_term else 0))
         if message.type in messages.AFTER_APPEND_TYPES:
-            self.after_append.append(message)
+            self.messages_after_append.append(message)
         else:
             assert message.to != self.id, f"a {message.type} to itself"
             self.messages.append(message)
@@ -79,7 +79,7 @@ cdef class Raft:
         response = new_message(
             APPEND_RESPONSE, to=member, sender=self.id, term=self.term, log_term=0, index=index, entries=(), commit=0, context=None
         )
-        self.after_append.append(response)
+        self.messages_after_append.append(response)
         return 0
 
     cdef bint maybe_send_append(self, object member, Progress progress, bint send_if_empty) except -1:
@@ -287,7 +287,7 @@ cdef class Raft:
 
     def apply_conf_change(self, change):
         """Switch to the configuration after ``change``, and return its ConfState. Raises ValueError for an invalid change."""
-        config, progress = membership.changed(self.tracker, self.log.last(), change)
+        config, progress = membership.apply_change(self.tracker, self.log.last(), change)
         return self.switch_config(config, progress)
 
     cdef object switch_config(self, object config, dict progress):

@@ -6,7 +6,7 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
-from kubesim._core.replay.feed cimport Feed
+from kubesim._core.replay.feed cimport TraceFeed
 from kubesim._core.replay.watcher cimport SchedulerWatcher
 from kubesim._core.scheduler.pods cimport PodInfo
 
@@ -31,9 +31,9 @@ cdef class Fifo:
 
 
 @cython.final
-cdef class DirectPods:
+cdef class DirectPodStore:
     cdef EventQueue kernel                  # the simulation's main event queue and clock
-    cdef Feed feed                          # creates the Pods when due, has the user's callbacks, and is notified when an attempt ends
+    cdef TraceFeed feed                          # creates the Pods when due, has the user's callbacks, and is notified when an attempt ends
     cdef list attempts                      # by number, which is also the uid; None once the scheduler has seen the attempt end
     cdef dict attempt_by_pod                # index of a Pod in the trace -> its attempt, until that ends
     cdef readonly Py_ssize_t attempt_count

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.replay.feed import Feed
+from kubesim._core.replay.feed import TraceFeed
 from kubesim._core.replay.watcher import SchedulerWatcher
 from kubesim._core.scheduler.pods import PodInfo
 from kubesim.kernel.loop import Kernel
@@ -19,11 +19,11 @@ class Attempt:
     pod: int
     info: PodInfo
 
-class DirectPods:
+class DirectPodStore:
     attempt_count: int
     node_numbers: dict[str, int]
     watcher: SchedulerWatcher
-    def __init__(self, kernel: Kernel, feed: Feed, pods: TracePods, latency_ns: int) -> None: ...
+    def __init__(self, kernel: Kernel, feed: TraceFeed, pods: TracePods, latency_ns: int) -> None: ...
     def create(self, pod: int) -> None: ...
     def interrupt(self, pod: int, state: int) -> None: ...
     def attempt(self, uid: str) -> Attempt: ...

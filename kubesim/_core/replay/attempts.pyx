@@ -13,13 +13,13 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
-from kubesim._core.replay.feed cimport COMPLETED, NEVER, RUNNING, STARTING, TIMED_OUT, UNSCHEDULED, Feed
+from kubesim._core.replay.feed cimport COMPLETED, NEVER, RUNNING, STARTING, TIMED_OUT, UNSCHEDULED, TraceFeed
 from kubesim._core.scheduler.pods cimport PodInfo
 
 import numpy as np
 
 from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
-from kubesim._core.replay.feed import integers
+from kubesim._core.replay.feed import int64_array
 
 cdef enum:  # the fields of the log, in the order of the result class ``Attempts``
     POD, CREATED_NS, BOUND_NS, READY_NS, ENDED_NS, NODE, STATE, WAIT_REASON, SHARED_GPU, FIELD_COUNT
@@ -78,7 +78,7 @@ cdef class Fifo:
 
 
 @cython.final
-cdef class DirectPods:
+cdef class DirectPodStore:
     """The Pods of a direct replay, from creation to end.
 
     ``watcher``, which the caller sets, passes each write to the scheduler.
@@ -90,10 +90,10 @@ cdef class DirectPods:
         latency_ns: How long a batch of writes takes to arrive.
     """
 
-    def __init__(self, EventQueue kernel not None, Feed feed not None, pods, int64_t latency_ns):
+    def __init__(self, EventQueue kernel not None, TraceFeed feed not None, pods, int64_t latency_ns):
         self.kernel, self.feed, self.latency_ns = kernel, feed, latency_ns
         self.endless_pods = pods.endless  # these keep running regardless of their duration
-        self.duration_ns_P, self.deadline_ns_P = integers(pods.duration_ns_P), integers(pods.deadline_ns_P)
+        self.duration_ns_P, self.deadline_ns_P = int64_array(pods.duration_ns_P), int64_array(pods.deadline_ns_P)
         self.log_FA = np.empty((FIELD_COUNT, self.duration_ns_P.shape[0] + 1), np.int64)
         self.attempts = []  # by number; None once the scheduler has seen the attempt end
         self.attempt_by_pod = {}  # only the attempts that have not ended

@@ -11,7 +11,7 @@ cdef enum:
     NEVER = -1  # a time or number that is not set
 
 
-cdef class Feed:
+cdef class TraceFeed:
     cdef readonly EventQueue kernel   # the simulation's event loop
     cdef readonly object trace
     cdef readonly int64_t origin_ns   # the simulated time that corresponds to time 0 of the trace
@@ -23,11 +23,11 @@ cdef class Feed:
     cdef readonly list on_bind, on_unschedulable, on_end, on_job_end  # callbacks; the first three are for single Pods
     cdef readonly Py_ssize_t arrived_count, ended_count  # numbers of jobs
     # Each job's arrival time, first Pod and number of Pods; each Pod's job and recorded deletion time.
-    cdef const int64_t[::1] arrival_ns_J, first_pod_J, size_J, job_P, gone_ns_P
+    cdef const int64_t[::1] arrival_ns_J, first_pod_J, size_J, job_P, deletion_ns_P
     cdef const uint8_t[::1] gang_J    # whether the job is a gang, whose Pods must all run together
     cdef int64_t[::1] unfinished_J    # the number of Pods that were submitted and have not finished
     cdef uint8_t[::1] is_restarting_J  # whether the Pods of this gang are being ended so that it can be created again
-    cdef bint has_deletion_times      # whether the trace records when Pods were deleted (``gone_ns_P``)
+    cdef bint has_deletion_times      # whether the trace records when Pods were deleted (``deletion_ns_P``)
     cdef object arrive_call           # the bound method ``_arrive``, created only once
 
     cpdef int submit(self, Py_ssize_t job) except -1

@@ -11,7 +11,7 @@ from numpy.typing import ArrayLike, NDArray
 from kubesim.kernel.loop import Kernel
 from kubesim.workload.traces.trace import Trace
 
-class Feed:
+class TraceFeed:
     kernel: Kernel
     trace: Trace
     origin_ns: int
@@ -32,4 +32,4 @@ class Feed:
     def release(self, pod: int) -> int: ...
     def handle_end(self, pod: int, state: int) -> int: ...
 
-def integers(values: ArrayLike) -> NDArray[np.int64]: ...
+def int64_array(values: ArrayLike) -> NDArray[np.int64]: ...

@@ -17,7 +17,7 @@ cdef enum:  # event priorities: deletions run after the arrivals of the same ins
     DELETION_PRIORITY = 1
 
 
-cdef class Feed:
+cdef class TraceFeed:
     """Submits the jobs of a trace.
 
     A batch queue can delay the creation of Pods by setting two callbacks. ``gate(job)`` then receives each arriving job, and
@@ -37,16 +37,16 @@ cdef class Feed:
         self.origin_ns = kernel.now_ns
         self.create, self.interrupt = create, interrupt
         self.on_bind, self.on_unschedulable, self.on_end, self.on_job_end = [], [], [], []
-        self.arrival_ns_J = integers(trace.arrival_ns_J)
-        self.first_pod_J = integers(trace.first_pod_J)
-        self.size_J = integers(trace.size_J)  # the job's number of Pods
-        self.job_P = integers(trace.job_P)
+        self.arrival_ns_J = int64_array(trace.arrival_ns_J)
+        self.first_pod_J = int64_array(trace.first_pod_J)
+        self.size_J = int64_array(trace.size_J)  # the job's number of Pods
+        self.job_P = int64_array(trace.job_P)
         self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)
         self.unfinished_J = np.zeros(trace.job_count, np.int64)  # how many of the job's Pods were submitted and have not finished
         self.is_restarting_J = np.zeros(trace.job_count, np.uint8)
-        self.has_deletion_times = trace.gone_ns_P is not None
+        self.has_deletion_times = trace.deletion_ns_P is not None
         if self.has_deletion_times:
-            self.gone_ns_P = integers(trace.gone_ns_P)  # when the Pod was deleted, or NEVER
+            self.deletion_ns_P = int64_array(trace.deletion_ns_P)  # when the Pod was deleted, or NEVER
         self.arrive_call = self._arrive
         self.schedule_next_arrival()
 
@@ -93,8 +93,8 @@ cdef class Feed:
 
     cdef int schedule_deletion(self, Py_ssize_t pod) except -1:
         cdef int64_t time_ns
-        if self.has_deletion_times and self.gone_ns_P[pod] != NEVER:
-            time_ns = max(self.origin_ns + self.gone_ns_P[pod], self.kernel.now_ns + LIFETIME_NS_MIN)
+        if self.has_deletion_times and self.deletion_ns_P[pod] != NEVER:
+            time_ns = max(self.origin_ns + self.deletion_ns_P[pod], self.kernel.now_ns + LIFETIME_NS_MIN)
             self.kernel.insert(time_ns, DELETION_PRIORITY, self.interrupt, (pod, DELETED))
         return 0
 
@@ -109,7 +109,7 @@ cdef class Feed:
         """Handle the end of a Pod whose object is gone. Unless it finished, recreate it or, if it is in a gang, the whole gang."""
         cdef Py_ssize_t other, job = self.job_P[pod]
         # The end is final if the Pod has finished, or if the trace records its deletion. Such a Pod is not created again.
-        cdef bint is_final = state == COMPLETED or state == TIMED_OUT or (self.has_deletion_times and self.gone_ns_P[pod] != NEVER)
+        cdef bint is_final = state == COMPLETED or state == TIMED_OUT or (self.has_deletion_times and self.deletion_ns_P[pod] != NEVER)
         for callback in self.on_end:
             callback(pod, state)
         if not is_final and not self.gang_J[job]:
@@ -138,6 +138,6 @@ cdef class Feed:
         return 0
 
 
-def integers(values):
+def int64_array(values):
     """Return the values as a contiguous int64 array."""
     return np.ascontiguousarray(values, np.int64)

@@ -14,7 +14,7 @@ from kubesim._core.scheduler.pods cimport Facts, PodInfo
 
 import numpy as np
 
-from kubesim._core.replay.feed import integers
+from kubesim._core.replay.feed import int64_array
 
 
 cdef class PodInfoFactory:
@@ -33,11 +33,11 @@ cdef class PodInfoFactory:
         self.template_of = template_of
         self.templates = {}  # the index of a Pod template in the trace -> its ``PodInfo``
         self.last_pod = -1  # the Pod for which the last parsed spec, ``last_facts``, was built
-        self.requests_PR = integers(trace.requests_PR)
-        self.job_P = integers(trace.job_P)
-        self.template_J = integers(trace.template_J)
+        self.requests_PR = int64_array(trace.requests_PR)
+        self.job_P = int64_array(trace.job_P)
+        self.template_J = int64_array(trace.template_J)
         self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)  # whether the job's Pods must be scheduled together
-        self.trace_index_R, self.column_R = map(integers, zip(*columns))
+        self.trace_index_R, self.column_R = map(int64_array, zip(*columns))
 
     cpdef PodInfo info(self, Py_ssize_t pod, uid):
         """Return a new record. Consecutive Pods of a job with equal requests share their parsed spec (``facts``)."""
@@ -46,10 +46,10 @@ cdef class PodInfoFactory:
         cdef PodInfo template = self.templates.get(self.template_J[job])
         if template is None:
             template = self.templates[self.template_J[job]] = self.template_of(pod)
-            template.counted_as = template.group_key()  # the namespace and labels, computed once for all copies
+            template.indexed_group_key = template.group_key()  # the namespace and labels, computed once for all copies
         # Build a new parsed spec unless the previous one is of the same job and has the same requests (8 bytes per resource).
         if self.last_pod < 0 or self.job_P[self.last_pod] != job or memcmp(requests, &self.requests_PR[self.last_pod, 0], 8 * width):
             demand = new_demand(requests, &self.trace_index_R[0], &self.column_R[0], self.trace_index_R.shape[0])
-            self.last_pod, self.last_facts = pod, template.facts.derived(demand, self.source, pod)
+            self.last_pod, self.last_facts = pod, template.facts.copy_for_trace_pod(demand, self.source, pod)
             self.last_facts.group = self.source.group_name(job) if self.gang_J[job] else ""
-        return template.derived(self.last_facts, uid, self.source, pod)
+        return template.copy_for_trace_pod(self.last_facts, uid, self.source, pod)

@@ -72,7 +72,7 @@ cdef class AutoscalerWatcher:
         record = self.records[pod] = self.record_type(info, requests, created_ns, sequence_number)
         # Pods of one template have the same scheduling constraints, so reuse what the autoscaler has derived from them.
         first = self.first_by_template.setdefault(info.template, record)
-        record.mask, record.is_simple = first.mask, first.is_simple
+        record.mask, record.has_simple_constraints = first.mask, first.has_simple_constraints
         return record
 
     def _bound(self, pod, node_name):

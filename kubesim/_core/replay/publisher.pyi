@@ -2,10 +2,10 @@
 
 from collections.abc import Callable
 
-from kubesim._core.replay.attempts import DirectPods
+from kubesim._core.replay.attempts import DirectPodStore
 from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.outcomes import Publisher
 
 class DirectPublisher(Publisher):
     gpus: GpuColumns
-    def __init__(self, store: DirectPods, wait_reason: Callable[[str], int]) -> None: ...
+    def __init__(self, store: DirectPodStore, wait_reason: Callable[[str], int]) -> None: ...

@@ -1,6 +1,6 @@
 """Record the scheduler's bindings, failures and evictions in a *direct replay*, which runs a workload trace without an API server.
 
-They are written to ``DirectPods``, the in-memory store that stands in for the API server. Its record of one Pod object, from creation
+They are written to ``DirectPodStore``, the in-memory store that stands in for the API server. Its record of one Pod object, from creation
 to end, is an ``Attempt``, and ``info`` is the scheduler's record of a Pod. In a simulated cluster, ``ApiPublisher`` sends the same
 outcomes as API requests.
 """
@@ -8,7 +8,7 @@ outcomes as API requests.
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.replay.attempts cimport Attempt, DirectPods
+from kubesim._core.replay.attempts cimport Attempt, DirectPodStore
 from kubesim._core.replay.feed cimport NEVER, PREEMPTED, SCHEDULER_ERROR, UNSCHEDULABLE
 from kubesim._core.scheduler.failure cimport Failure
 from kubesim._core.scheduler.gpus cimport GpuColumns
@@ -20,12 +20,12 @@ from kubesim._core.scheduler.pods cimport PodInfo
 cdef class DirectPublisher(Publisher):
     """Writes outcomes to ``store``. ``wait_reason(message)`` returns the numeric code of the cause in a failure message."""
 
-    cdef DirectPods store
+    cdef DirectPodStore store
     cdef public GpuColumns gpus  # the scheduler's record of the GPUs on each node
     cdef object wait_reason
     cdef dict wait_reasons       # caches the code for each value of ``Failure.reasons``
 
-    def __init__(self, DirectPods store not None, wait_reason):
+    def __init__(self, DirectPodStore store not None, wait_reason):
         self.store, self.wait_reason, self.wait_reasons = store, wait_reason, {}
 
     cpdef bint bind_directly(self, PodInfo info) except -1:

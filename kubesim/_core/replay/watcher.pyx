@@ -1,6 +1,6 @@
 """The scheduler's handlers for Pod changes in a *direct replay*, which runs a workload trace without an API server.
 
-``DirectPods``, which stands in for the API server, calls them at the moment when a watch would report the change. In a full cluster,
+``DirectPodStore``, which stands in for the API server, calls them at the moment when a watch would report the change. In a full cluster,
 ``Scheduler._on_pod`` does this job. A ``PodInfo`` is the scheduler's record of a Pod, and ``info.facts.group`` names the Pod's gang (its
 PodGroup), if any. ``info._obj`` is None until the Pod's API object is first needed.
 """
@@ -66,7 +66,7 @@ cdef class SchedulerWatcher:
 
     cdef int on_started(self, PodInfo info, int64_t seconds) except -1:
         """Record a Pod's start time, in seconds since 1970, and clear its nominated node."""
-        info.started, info.nominated = seconds, None
+        info.start_seconds, info.nominated = seconds, None
         if self.plugins_read_objects and info._obj is not None:
             self.scheduler.record_start_in_object(info)
         return self.start_log.append(info.row)
@@ -74,7 +74,7 @@ cdef class SchedulerWatcher:
     cdef int on_ended(self, PodInfo info, bint is_bound) except -1:
         """Remove a Pod that has finished or was deleted."""
         if not is_bound:
-            self.scheduler.pending_removed(info)
+            self.scheduler.on_pending_pod_removed(info)
             return 0
         if info.facts.group:
             key = (info.namespace, info.facts.group)
@@ -89,7 +89,7 @@ cdef class SchedulerWatcher:
         """Pass a cluster event to the scheduling queue, and wake the scheduler if that requeued a Pod."""
         if not self.queue.pods:
             return 0
-        cdef bint needs_objects = self.plugins_read_objects and self.queue.reads_objects()
+        cdef bint needs_objects = self.plugins_read_objects and self.queue.needs_event_objects()
         before = old.obj if needs_objects and old is not None else None
         after = new.obj if needs_objects and new is not None else None
         if self.queue.event(event, before, after, self.kernel.now_ns):

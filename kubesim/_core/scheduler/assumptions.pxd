@@ -26,5 +26,5 @@ cdef class Assumptions:
     cdef dict hooks  # scheduler name -> BindingHooks
 
     cpdef tuple assume(self, PodInfo info, node_name)
-    cpdef bint acts_after(self, PodInfo info) except -1  # whether Permit or PreBind may have to run for the Pod
+    cpdef bint has_post_selection_plugins(self, PodInfo info) except -1  # whether Permit or PreBind may have to run for the Pod
     cdef bint needs_only_binding(self, PodInfo info) except -1

@@ -52,7 +52,7 @@ cdef class Assumptions:
         # Fast path: at most GPUs have to be reserved. If that fails, the full Reserve below produces the rejection.
         if not hooks.may_call_plugins(info) and (hooks.gpus is None or hooks.gpus.reserve(info)):
             return None
-        refusal = hooks.framework.run_reserve(info, info.row) if hooks.framework.acts_after(info) else None
+        refusal = hooks.framework.run_reserve(info, info.row) if hooks.framework.has_post_selection_plugins(info) else None
         if refusal is not None:
             self.cache.forget(info)
         return refusal
@@ -68,11 +68,11 @@ cdef class Assumptions:
         (<BindingHooks> self.hooks[info.facts.scheduler_name]).framework.run_unreserve(info, row)
         self.cache.forget(info)
 
-    cpdef bint acts_after(self, PodInfo info) except -1:
+    cpdef bint has_post_selection_plugins(self, PodInfo info) except -1:
         """Return whether Permit or PreBind may have to run for a Pod."""
         cdef BindingHooks hooks = self.hooks[info.facts.scheduler_name]
-        return hooks.may_call_plugins(info) and hooks.framework.acts_after(info)
+        return hooks.may_call_plugins(info) and hooks.framework.has_post_selection_plugins(info)
 
     cdef bint needs_only_binding(self, PodInfo info) except -1:
         """Return whether a built-in binder is the only plugin that still has to run for an assumed Pod."""
-        return not (<BindingHooks> self.hooks[info.facts.scheduler_name]).has_custom_binding and not self.acts_after(info)
+        return not (<BindingHooks> self.hooks[info.facts.scheduler_name]).has_custom_binding and not self.has_post_selection_plugins(info)

@@ -8,7 +8,7 @@ from kubesim._core.scheduler.changes cimport ChangeLog, RowChanges
 from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.nominator cimport Nominator
 from kubesim._core.scheduler.placement cimport Demand, Rows
-from kubesim._core.scheduler.residents cimport Residents
+from kubesim._core.scheduler.residents cimport PodAccounting
 
 cdef enum:  # the second index of ``amounts_N2W``: what is free now, and what is free after preempting all Pods of lower priority
     FREE_PLANE, PREEMPTED_PLANE, PLANES  # PLANES is their number, 2
@@ -25,7 +25,7 @@ cdef class AvailableResources:
     cdef Py_ssize_t width
     cdef bint has_preemptable_pods   # whether any node has a Pod of lower priority
     cdef int64_t[:, :, ::1] amounts_N2W
-    cdef int32_t[::1] lower_count_N  # the number of Pods of lower priority
+    cdef int32_t[::1] preemptable_count_N  # the number of Pods of lower priority
     cdef int64_t[::1] computed_at_N  # the clock of ``AvailabilityCache.changes`` when the row was computed
 
 
@@ -35,7 +35,7 @@ cdef class AvailabilityCache:
     cdef readonly Nominator nominator
     cdef public GpuColumns gpus    # None unless a profile filters by shared GPUs
     cdef Rows rows                 # the table's allocatable and requested amounts
-    cdef Residents residents       # the table's record of the Pods that are on nodes
+    cdef PodAccounting pod_accounting       # the table's record of the Pods that are on nodes
     cdef list pods, names          # for each row, its Pods by uid and its node name
     cdef RowChanges changes        # when each row last changed, on a logical clock
     cdef dict by_priority          # priority -> ``AvailableResources``

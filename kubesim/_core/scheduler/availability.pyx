@@ -22,7 +22,7 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 import numpy as np
 
-from kubesim._core.support.memo import make_room
+from kubesim._core.support.memo import evict_if_full
 
 cdef enum:
     PRIORITIES_MAX = 64  # the number of priorities whose results are cached
@@ -38,7 +38,7 @@ cdef class AvailableResources:
     def __init__(self, int64_t priority, Py_ssize_t capacity, Py_ssize_t width):
         self.priority, self.width = priority, width
         self.amounts_N2W = np.zeros((capacity, PLANES, width), np.int64)
-        self.lower_count_N = np.zeros(capacity, np.int32)
+        self.preemptable_count_N = np.zeros(capacity, np.int32)
         self.computed_at_N = np.zeros(capacity, np.int64)  # on the logical clock of ``AvailabilityCache.changes``
 
 
@@ -48,7 +48,7 @@ cdef class AvailabilityCache:
 
     def __init__(self, table, Nominator nominator not None):
         self.table, self.nominator = table, nominator
-        self.rows, self.residents, self.pods, self.names = table.rows, table.residents, table.pods, table.names
+        self.rows, self.pod_accounting, self.pods, self.names = table.rows, table.pod_accounting, table.pods, table.names
         self.by_priority = {}
         # The *requester* is the Pod being scheduled. Its uid and row are recorded only while it is nominated to a node.
         self.requester_row = -1
@@ -71,9 +71,9 @@ cdef class AvailabilityCache:
             self.by_priority.clear()
         cdef AvailableResources available = self.by_priority.get(priority)
         if available is None:
-            make_room(self.by_priority, PRIORITIES_MAX)  # evicts the oldest entries if the cache is full
+            evict_if_full(self.by_priority, PRIORITIES_MAX)  # evicts the oldest entries if the cache is full
             available = self.by_priority[priority] = AvailableResources(priority, self.capacity, self.width)
-        available.has_preemptable_pods = self.residents.has_pods_below(priority)
+        available.has_preemptable_pods = self.pod_accounting.has_pods_below(priority)
         return available
 
     cdef int set_requester(self, uid) except -1:
@@ -110,7 +110,7 @@ cdef class AvailabilityCache:
                 if pod.facts.priority < available.priority:
                     add_demand(after_preemption, width, pod.facts.demand, sign=1)
                     preemptable_count += 1
-        available.lower_count_N[row] = preemptable_count
+        available.preemptable_count_N[row] = preemptable_count
         if preemptable_count:
             after_preemption[width - GPU_FROM_END] = INT64_MAX
         for column in range(PLANES * width):  # also covers ``after_preemption``, which follows ``free`` in memory

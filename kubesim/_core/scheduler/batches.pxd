@@ -10,17 +10,17 @@ from kubesim._core.scheduler.waiting cimport QueuedPod
 
 
 @cython.final
-cdef class Batches:
+cdef class BatchRunner:
     cdef object kernel, table    # the simulation's event loop, and the scheduler's table of nodes
     cdef Queue queue
     cdef Outcomes outcomes       # binds or requeues a Pod after its cycle
     cdef dict cycles             # scheduler name -> CompiledCycle; empty if a cycle takes simulated time
     cdef object python_cycle     # runs the Python cycle: (popped Pod, maximum number of Pods to handle) -> number of Pods handled
-    cdef object whole_gangs      # the index of gang members; None unless each gang becomes pending at once and needs no Permit plugin
+    cdef object gang_index      # the index of gang members; None unless each gang becomes pending at once and needs no Permit plugin
     cdef Py_ssize_t batch_max    # the number of Pods after which ``run`` yields to the event loop
     cdef readonly Wakeup wakeup  # schedules a call of ``run``
     cdef public bint is_busy     # while this is set, ``run`` pops no Pod
-    cdef public bint pauses      # while this is set, every Pod goes to the Python cycle, which can pause the simulation
+    cdef public bint may_pause      # while this is set, every Pod goes to the Python cycle, which can pause the simulation
     cdef object timer, on_timer
     cdef int64_t timer_ns        # when the timer that retries waiting Pods fires; -1 without a timer
     cdef int timer_priority

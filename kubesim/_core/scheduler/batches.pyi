@@ -10,10 +10,10 @@ from kubesim.kernel.wake import Wakeup
 from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.node_table import NodeTable
 
-class Batches:
+class BatchRunner:
     wakeup: Wakeup
     is_busy: bool
-    pauses: bool
+    may_pause: bool
     def __init__(
         self,
         kernel: Kernel,
@@ -21,7 +21,7 @@ class Batches:
         outcomes: Outcomes,
         cycles: dict[str, CompiledCycle],
         python_cycle: Callable[[QueuedPod, int], int],
-        whole_gangs: Gangs | None,
+        gang_index: Gangs | None,
         batch_max: int,
     ) -> None: ...
     def run(self) -> None: ...

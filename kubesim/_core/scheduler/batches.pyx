@@ -23,7 +23,7 @@ from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 
 
 @cython.final
-cdef class Batches:
+cdef class BatchRunner:
     """Drives one scheduling loop.
 
     Args:
@@ -32,16 +32,16 @@ cdef class Batches:
         outcomes: Binds or requeues a Pod after its cycle.
         cycles: The compiled cycle of each scheduler name.
         python_cycle: Called with a popped Pod and the maximum number of Pods to handle. It returns the number that it has handled.
-        whole_gangs: Lists the members of each gang. None unless all Pods of a gang become pending at once and need no Permit plugin.
+        gang_index: Lists the members of each gang. None unless all Pods of a gang become pending at once and need no Permit plugin.
         batch_max: The number of Pods after which ``run`` yields to the event loop.
 
     Attributes:
         is_busy: While this is set, no Pod is popped. It is set until the loop starts.
     """
 
-    def __init__(self, kernel, table, Outcomes outcomes not None, dict cycles not None, python_cycle, whole_gangs, Py_ssize_t batch_max):
+    def __init__(self, kernel, table, Outcomes outcomes not None, dict cycles not None, python_cycle, gang_index, Py_ssize_t batch_max):
         self.kernel, self.table, self.outcomes, self.queue = kernel, table, outcomes, outcomes.queue
-        self.cycles, self.python_cycle, self.whole_gangs, self.batch_max = cycles, python_cycle, whole_gangs, batch_max
+        self.cycles, self.python_cycle, self.gang_index, self.batch_max = cycles, python_cycle, gang_index, batch_max
         self.wakeup, self.on_timer = Wakeup(kernel, self.run), self._on_timer
         self.is_busy, self.timer_ns = True, -1
 
@@ -53,7 +53,7 @@ cdef class Batches:
             queued = self.queue.pop(now_ns)
             if queued is None:
                 break
-            count = 0 if self.pauses else self.attempt_compiled(queued)  # only the Python cycle can pause the simulation
+            count = 0 if self.may_pause else self.attempt_compiled(queued)  # only the Python cycle can pause the simulation
             if not count:
                 count = <Py_ssize_t> self.python_cycle(queued, remaining)
             remaining -= count
@@ -70,7 +70,7 @@ cdef class Batches:
         if cycle is None or info.is_being_deleted():
             return 0
         if info.facts.group:
-            return 0 if self.whole_gangs is None else self.bind_gang(cycle, queued)
+            return 0 if self.gang_index is None else self.bind_gang(cycle, queued)
         cdef Py_ssize_t row = cycle.decide(info)  # NO_ROW if no node fits; another negative value leaves the Pod to the Python cycle
         if row >= 0:
             self.outcomes.bind(queued, cycle.availability.names[row])
@@ -85,11 +85,11 @@ cdef class Batches:
         """Bind all Pods of a gang if they are identical and certain to fit. Return their number, or 0 if none was bound."""
         cdef PodInfo first = popped.info
         cdef QueuedPod queued
-        cdef list members = [self.queue.pods[uid] for uid in self.whole_gangs.members(first.namespace, first.facts.group)]
+        cdef list members = [self.queue.pods[uid] for uid in self.gang_index.members(first.namespace, first.facts.group)]
         for queued in members:
             if queued.info.facts is not first.facts or queued.info.nominated_name() or queued.gate is not None:
                 return 0
-        if self.outcomes.assumptions.acts_after(first) or not cycle.all_copies_fit(first, len(members)):
+        if self.outcomes.assumptions.has_post_selection_plugins(first) or not cycle.all_copies_fit(first, len(members)):
             return 0
         for queued in members:
             self.queue.take(queued.info.uid)

@@ -2,7 +2,7 @@
 cimport cython
 
 from kubesim._core.scheduler.pods cimport PodInfo
-from kubesim._core.scheduler.residents cimport Residents
+from kubesim._core.scheduler.residents cimport PodAccounting
 
 
 @cython.final
@@ -11,7 +11,7 @@ cdef class Cache:
     cdef readonly dict pods     # bound and assumed, by uid
     cdef readonly dict assumed  # an ordered set of the uids of the Pods whose binding the watch has not reported yet
     cdef dict row_of            # node name -> row of the node table
-    cdef Residents residents    # the fast path for adding a Pod to a row and removing it
+    cdef PodAccounting pod_accounting    # the fast path for adding a Pod to a row and removing it
 
     cpdef int assume(self, PodInfo info, node_name) except -1
     cpdef int forget(self, PodInfo info) except -1

@@ -21,7 +21,7 @@ cdef class Cache:
     """Bound and assumed Pods by uid, kept in step with a node table. Every operation is O(the Pod's resources and ports)."""
 
     def __init__(self, table):
-        self.table, self.row_of, self.residents = table, table.row_of, table.residents
+        self.table, self.row_of, self.pod_accounting = table, table.row_of, table.pod_accounting
         self.pods, self.assumed = {}, {}
 
     def __len__(self):
@@ -95,7 +95,7 @@ cdef class Cache:
     cdef int add_to_node(self, PodInfo info) except -1:
         """Store a Pod and count it on its node.
 
-        The compiled ``residents`` does this if the node is known, the Pod has no host ports or volumes, and its requests have been
+        The compiled ``pod_accounting`` does this if the node is known, the Pod has no host ports or volumes, and its requests have been
         mapped to table columns (``demand``). Otherwise the slower ``table.add_pod`` does.
         """
         self.pods[info.uid] = info
@@ -103,15 +103,15 @@ cdef class Cache:
         if row is None or info.facts.demand is None or has_ports_or_volumes(info):
             self.table.add_pod(info, info.node_name)
             return 0
-        return self.residents.enter(info, row)
+        return self.pod_accounting.add_to_row(info, row)
 
     cdef int remove_from_node(self, PodInfo info) except -1:
         """Stop counting a Pod on its node."""
         # If the node was deleted, its last Pod frees the row, which only ``table.remove_pod`` handles.
-        if info.row < 0 or has_ports_or_volumes(info) or not self.residents.rows.alive_N[info.row]:
+        if info.row < 0 or has_ports_or_volumes(info) or not self.pod_accounting.rows.alive_N[info.row]:
             self.table.remove_pod(info)
             return 0
-        return self.residents.leave(info)
+        return self.pod_accounting.remove_from_row(info)
 
     cdef int set_object(self, PodInfo cached, obj) except -1:
         """Replace a Pod's API object. Tell the node table if its start time, labels or deletion timestamp changed."""

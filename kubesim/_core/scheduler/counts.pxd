@@ -23,7 +23,7 @@ cdef class Counts:  # a sparse count of Pods per row
     cdef int check_row_count(self, Py_ssize_t capacity) except -1
 
 
-cdef class PodGroup(Counts):  # counts the Pods that look the same to every selector; unrelated to the PodGroup API kind
+cdef class LabelGroup(Counts):  # counts the Pods that look the same to every selector; unrelated to the PodGroup API kind
     cdef public tuple counters  # the ``Counter`` of each query that matches this group
 
 

@@ -14,14 +14,14 @@ class Counts:
     def dense(self, row_count: int) -> NDArray[np.int64]: ...
 
 class Counter(Counts):
-    question: PodQuery
-    def __init__(self, question: PodQuery) -> None: ...
+    query: PodQuery
+    def __init__(self, query: PodQuery) -> None: ...
 
 class TermCounts(Counts):
     term: AffinityTerm
     def __init__(self, term: AffinityTerm) -> None: ...
 
-class PodGroup(Counts):
+class LabelGroup(Counts):
     counters: tuple[Counter, ...]
 
 class Topology:

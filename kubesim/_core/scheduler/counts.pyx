@@ -105,12 +105,12 @@ cdef inline void delete_entry(Counts counts, Py_ssize_t position) noexcept:
 # The next three classes cannot be part of a reference cycle, so the garbage collector need not track them.
 @cython.no_gc
 cdef class Counter(Counts):
-    """The number of Pods per row that match ``question``, a ``PodQuery`` of namespaces and label selectors."""
+    """The number of Pods per row that match ``query``, a ``PodQuery`` of namespaces and label selectors."""
 
-    cdef readonly object question
+    cdef readonly object query
 
-    def __cinit__(self, question):
-        self.question = question
+    def __cinit__(self, query):
+        self.query = query
 
 
 @cython.no_gc
@@ -124,7 +124,7 @@ cdef class TermCounts(Counts):
 
 
 @cython.no_gc
-cdef class PodGroup(Counts):
+cdef class LabelGroup(Counts):
     """The number of Pods per row that look the same to every selector. This is unrelated to the PodGroup API kind.
 
     ``counters`` has the ``Counter`` of each query that matches these Pods.

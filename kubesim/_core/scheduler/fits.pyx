@@ -225,7 +225,7 @@ cdef inline uint32_t preemption_verdict(
     for index in range(demand.size):
         if demand.amounts[index] > availability.rows.allocatable_NR[row, demand.columns[index]]:
             return TOO_SMALL
-    if not available.lower_count_N[row]:  # the number of Pods of lower priority
+    if not available.preemptable_count_N[row]:  # the number of Pods of lower priority
         return ONE << NO_VICTIMS_BIT
     cdef const int64_t *free_after_preemption = &available.amounts_N2W[row, PREEMPTED_PLANE, 0]
     cdef uint32_t bits = shortage_bits(free_after_preemption, available.width, demand)

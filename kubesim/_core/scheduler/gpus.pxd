@@ -39,4 +39,4 @@ cdef class GpuColumns:
 
 
 cdef void subtract_best_fit(int64_t *free, Py_ssize_t count, int64_t need, int64_t whole_count) noexcept
-cdef int64_t largest_need(const int64_t *free, Py_ssize_t count) noexcept
+cdef int64_t largest_fitting_request(const int64_t *free, Py_ssize_t count) noexcept

@@ -101,13 +101,13 @@ cdef class GpuColumns:
             self.free_NG = np.pad(self.free_NG, ((0, 0), (0, count - self.free_NG.shape[1])))
         for device in range(self.free_NG.shape[1]):
             self.free_NG[row, device] = self.scratch_G[device] if device < count else 0
-        self.largest_N[row] = largest_need(&self.scratch_G[0], count)
+        self.largest_N[row] = largest_fitting_request(&self.scratch_G[0], count)
         return 0
 
     cdef int64_t largest_with_pods(self, Py_ssize_t row, pods) except? -1:
         """Return the largest need that would fit on a row if exactly these Pods were on it. ``sync`` must have run once."""
         cdef Py_ssize_t count = self.compute_free(row, pods, excluded=None)
-        return largest_need(&self.scratch_G[0], count)
+        return largest_fitting_request(&self.scratch_G[0], count)
 
     cdef Py_ssize_t compute_free(self, Py_ssize_t row, pods, PodInfo excluded) except -1:
         """Write to ``scratch_G`` how much of each GPU of a row the ``pods`` other than ``excluded`` leave free. Return the number of GPUs.
@@ -152,7 +152,7 @@ cdef class GpuColumns:
         cdef Py_ssize_t device, count = self.compute_free(info.row, (<dict> self.pods[info.row]).values(), excluded=info)
         cdef const int64_t *free = &self.scratch_G[0]
         cdef Py_ssize_t whole_count = self.whole_count(info)
-        if largest_need(free, count) < need or (not whole_count and need > WHOLE_GPU):
+        if largest_fitting_request(free, count) < need or (not whole_count and need > WHOLE_GPU):
             return False
         if whole_count:
             unused = [device for device in range(count) if free[device] == WHOLE_GPU]
@@ -205,7 +205,7 @@ cdef Py_ssize_t best_fit_gpu(const int64_t *free, Py_ssize_t count, int64_t amou
     return emptiest if best < 0 else best
 
 
-cdef int64_t largest_need(const int64_t *free, Py_ssize_t count) noexcept:
+cdef int64_t largest_fitting_request(const int64_t *free, Py_ssize_t count) noexcept:
     """Return the sum of the unused GPUs or, if there are none, the largest free part of a shared GPU."""
     cdef int64_t unused = 0, remainder = 0
     cdef Py_ssize_t device

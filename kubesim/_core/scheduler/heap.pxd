@@ -7,7 +7,7 @@ from kubesim._core.scheduler.waiting cimport Ordering, QueuedPod
 
 
 cdef struct Item:  # items are compared by these fields, in this order
-    int64_t end_ns  # 0 in the active queue
+    int64_t backoff_until_ns  # 0 in the active queue
     PyObject *key   # the sort key from a custom QueueSort plugin; None with the default PrioritySort, which uses the next two fields
     int64_t negated_priority
     int64_t timestamp_ns  # when the Pod entered the queue, or last failed
@@ -21,6 +21,6 @@ cdef class PodHeap:
     cdef Item *items
     cdef Py_ssize_t size, capacity
 
-    cdef int push(self, QueuedPod queued, int64_t end_ns) except -1
+    cdef int push(self, QueuedPod queued, int64_t backoff_until_ns) except -1
     cdef QueuedPod first(self)
     cdef int drop_first(self) except -1

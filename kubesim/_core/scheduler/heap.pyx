@@ -40,10 +40,10 @@ cdef class PodHeap:
         cdef Py_ssize_t index
         return [<QueuedPod> self.items[index].pod for index in range(self.size) if is_current(&self.items[index])]
 
-    cdef int push(self, QueuedPod queued, int64_t end_ns) except -1:
-        """Add a Pod. ``end_ns`` is 0 in the active queue."""
+    cdef int push(self, QueuedPod queued, int64_t backoff_until_ns) except -1:
+        """Add a Pod. ``backoff_until_ns`` is 0 in the active queue."""
         cdef Item item = Item(
-            end_ns=end_ns, key=NULL, negated_priority=0, timestamp_ns=0, ticket=queued.ticket, pod=<PyObject *> queued
+            backoff_until_ns=backoff_until_ns, key=NULL, negated_priority=0, timestamp_ns=0, ticket=queued.ticket, pod=<PyObject *> queued
         )
         key = None
         if self.ordering.sort_key is None:
@@ -110,8 +110,8 @@ cdef inline void swap(Item *items, Py_ssize_t one, Py_ssize_t other) noexcept:
 
 
 cdef inline bint precedes(const Item *one, const Item *other) except -1:
-    if one.end_ns != other.end_ns:
-        return one.end_ns < other.end_ns
+    if one.backoff_until_ns != other.backoff_until_ns:
+        return one.backoff_until_ns < other.backoff_until_ns
     if one.key != other.key and <object> one.key != <object> other.key:
         return bool(<object> one.key < <object> other.key)
     if one.negated_priority != other.negated_priority:

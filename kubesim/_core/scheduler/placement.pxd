@@ -10,7 +10,7 @@ cdef enum:
 cdef class Rows:  # typed views of the node table's arrays, and a ring buffer of the rows that have changed
     cdef int64_t[:, ::1] allocatable_NR
     cdef int64_t[:, ::1] used_NR
-    cdef int64_t[:, ::1] nominal_used_N2  # cpu and memory, with a default for containers that request none
+    cdef int64_t[:, ::1] nonzero_used_N2  # cpu and memory, with a default for containers that request none
     cdef int64_t[::1] count_N             # the number of Pods on the node
     cdef int64_t[::1] count_max_N         # the node's limit of Pods
     cdef uint8_t[::1] alive_N             # whether the row has a node
@@ -27,7 +27,7 @@ cdef class Demand:  # the resource requests of one Pod
     cdef int64_t *columns  # the column of each requested resource; ``amounts`` and ``scored`` follow it in the same allocation
     cdef int64_t *amounts  # the request for each of ``columns``; never zero
     cdef int64_t *scored   # cpu and memory as NodeResourcesFit scores them
-    cdef int64_t nonzero_cpu, nonzero_memory  # with the defaults for missing requests; added to ``Rows.nominal_used_N2``
+    cdef int64_t nonzero_cpu, nonzero_memory  # with the defaults for missing requests; added to ``Rows.nonzero_used_N2``
 
     cdef int allocate(self, Py_ssize_t size) except -1
     cdef int64_t amount_of(self, Py_ssize_t column) noexcept

@@ -11,9 +11,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 # The positions of the bits in the result of a ``FitKernel``.
-COUNT_BIT: int  # the node has its maximum number of Pods
-COLUMN_BIT: int  # bit ``COLUMN_BIT + i`` means that too little of the demand's resource i is free
-HOPELESS_BIT: int  # the Pod requests more than is allocatable, so preemption cannot help
+TOO_MANY_PODS_BIT: int  # the node has its maximum number of Pods
+SHORTAGE_BIT: int  # bit ``SHORTAGE_BIT + i`` means that too little of the demand's resource i is free
+UNRESOLVABLE_BIT: int  # the Pod requests more than is allocatable, so preemption cannot help
 
 class Rows:
     column_count: int
@@ -21,7 +21,7 @@ class Rows:
         self,
         allocatable_NR: NDArray[np.int64],
         used_NR: NDArray[np.int64],
-        nominal_used_N2: NDArray[np.int64],
+        nonzero_used_N2: NDArray[np.int64],
         count_N: NDArray[np.int64],
         count_max_N: NDArray[np.int64],
         alive_N: NDArray[np.uint8],
@@ -30,7 +30,7 @@ class Rows:
         self,
         allocatable_NR: NDArray[np.int64],
         used_NR: NDArray[np.int64],
-        nominal_used_N2: NDArray[np.int64],
+        nonzero_used_N2: NDArray[np.int64],
         count_N: NDArray[np.int64],
         count_max_N: NDArray[np.int64],
         alive_N: NDArray[np.uint8],
@@ -52,7 +52,7 @@ class Demand:
     def size(self) -> int: ...
     def items(self) -> list[tuple[int, int]]: ...
     @property
-    def nominal(self) -> tuple[int, int]: ...
+    def nonzero_requests(self) -> tuple[int, int]: ...
 
 class FitKernel:
     def __init__(self, rows: Rows, demand: Demand) -> None: ...

@@ -13,27 +13,27 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 import numpy as np
 
 cpdef enum:  # the positions of the bits in the result code of a ``FitKernel``
-    COUNT_BIT = 0  # the node has its maximum number of Pods
-    COLUMN_BIT = 1  # bit ``COLUMN_BIT + i`` means that too little of the demand's resource i is free
-    HOPELESS_BIT = 61  # the Pod requests more than is allocatable, so preemption cannot help
+    TOO_MANY_PODS_BIT = 0  # the node has its maximum number of Pods
+    SHORTAGE_BIT = 1  # bit ``SHORTAGE_BIT + i`` means that too little of the demand's resource i is free
+    UNRESOLVABLE_BIT = 61  # the Pod requests more than is allocatable, so preemption cannot help
 
 
 cdef class Rows:
     """Typed views of the node table's arrays. Call ``bind`` again whenever the table replaces them.
 
     ``count_N`` is the number of Pods on each node, ``count_max_N`` is its limit, and ``alive_N`` is whether the row has a node.
-    ``nominal_used_N2`` is upstream's NonZeroRequested (see ``Demand``). ``ring`` is a ring buffer of the rows that changed last, and
+    ``nonzero_used_N2`` is upstream's NonZeroRequested (see ``Demand``). ``ring`` is a ring buffer of the rows that changed last, and
     ``position`` counts all changes.
     """
 
-    def __init__(self, allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N):
-        self.bind(allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N)
+    def __init__(self, allocatable_NR, used_NR, nonzero_used_N2, count_N, count_max_N, alive_N):
+        self.bind(allocatable_NR, used_NR, nonzero_used_N2, count_N, count_max_N, alive_N)
 
-    def bind(self, allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N):
+    def bind(self, allocatable_NR, used_NR, nonzero_used_N2, count_N, count_max_N, alive_N):
         """Use these arrays from now on (C order, N rows each)."""
         self.allocatable_NR = allocatable_NR
         self.used_NR = used_NR
-        self.nominal_used_N2 = nominal_used_N2
+        self.nonzero_used_N2 = nonzero_used_N2
         self.count_N = count_N
         self.count_max_N = count_max_N
         self.alive_N = alive_N
@@ -55,8 +55,8 @@ cdef class Rows:
         self.touch(row)
         for index in range(demand.size):
             self.used_NR[row, demand.columns[index]] += sign * demand.amounts[index]
-        self.nominal_used_N2[row, 0] += sign * demand.nonzero_cpu
-        self.nominal_used_N2[row, 1] += sign * demand.nonzero_memory
+        self.nonzero_used_N2[row, 0] += sign * demand.nonzero_cpu
+        self.nonzero_used_N2[row, 1] += sign * demand.nonzero_memory
         self.count_N[row] += sign
         return 0
 
@@ -118,11 +118,11 @@ cdef class Demand:
         return mixed >> 32
 
     def items(self):
-        """Return the (column, amount) pairs in order. Bit ``COLUMN_BIT + i`` of a ``FitKernel`` code refers to pair i."""
+        """Return the (column, amount) pairs in order. Bit ``SHORTAGE_BIT + i`` of a ``FitKernel`` code refers to pair i."""
         return [(self.columns[index], self.amounts[index]) for index in range(self.size)]
 
     @property
-    def nominal(self):
+    def nonzero_requests(self):
         """The cpu and memory that count for scoring once the Pod is on a node."""
         return self.nonzero_cpu, self.nonzero_memory
 
@@ -177,13 +177,13 @@ cdef inline int64_t fit_code(Rows rows, Rows extra, Demand demand, Py_ssize_t ro
     if row < 0 or row >= rows.count_N.shape[0]:
         return raise_no_such_row(rows, row)
     cdef int64_t extra_count = 0 if extra is None else extra.count_N[row]
-    cdef int64_t code = <int64_t> (rows.count_N[row] + extra_count >= rows.count_max_N[row]) << COUNT_BIT
+    cdef int64_t code = <int64_t> (rows.count_N[row] + extra_count >= rows.count_max_N[row]) << TOO_MANY_PODS_BIT
     for index in range(demand.size):
         column = demand.columns[index]
         allocatable = rows.allocatable_NR[row, column]
         used = rows.used_NR[row, column] + (extra.used_NR[row, column] if extra_count else 0)
-        code |= <int64_t> (demand.amounts[index] > allocatable - used) << (COLUMN_BIT + index)
-        code |= <int64_t> (demand.amounts[index] > allocatable) << HOPELESS_BIT
+        code |= <int64_t> (demand.amounts[index] > allocatable - used) << (SHORTAGE_BIT + index)
+        code |= <int64_t> (demand.amounts[index] > allocatable) << UNRESOLVABLE_BIT
     return code
 
 

@@ -5,7 +5,7 @@ from kubesim._core.scheduler.placement cimport Demand
 
 
 cdef class Facts:  # a parsed Pod spec, shared by equal Pods; the subclass ``PodFacts`` fills it
-    cdef public object like          # another parsed spec with the same containers, whose requests are reused; or None
+    cdef public object same_requests_as          # another parsed spec with the same containers, whose requests are reused; or None
     cdef public object host_ports, preemption_policy, scheduler_name
     cdef public object node_rules    # the node selector, node affinity and tolerations
     cdef public object gates         # the names of the scheduling gates
@@ -21,15 +21,15 @@ cdef class Facts:  # a parsed Pod spec, shared by equal Pods; the subclass ``Pod
     cdef object source  # for a Pod from a trace: builds the spec and the requests when they are first read
     cdef Py_ssize_t index  # that Pod's index in the trace
 
-    cdef Facts derived(self, Demand demand, source, Py_ssize_t index)
+    cdef Facts copy_for_trace_pod(self, Demand demand, source, Py_ssize_t index)
 
 
 cdef class PodInfo:
     cdef public Facts facts
     cdef public object namespace, uid, node_name
-    cdef public object counted_as  # the ``group_key()`` under which the node table counts it for label selectors
+    cdef public object indexed_group_key  # the ``group_key()`` under which the node table counts it for label selectors
     cdef public Py_ssize_t row     # the row of its node in the node table; -1 while it is on no node
-    cdef public int64_t started    # its start time in seconds since 1970; -1 to read it from the object
+    cdef public int64_t start_seconds    # its start time in seconds since 1970; -1 to read it from the object
     cdef public object gpus        # (indexes of its GPUs, the thousandths that it uses of each), or None
     cdef int64_t gpu_share         # the thousandths of one GPU that its label requests; -1 until it is parsed
     cdef object _obj, _key
@@ -42,9 +42,9 @@ cdef class PodInfo:
     cdef object nominated           # its status.nominatedNodeName, or None
 
     cpdef PodInfo copy(self)
-    cdef PodInfo derived(self, Facts facts, uid, source, Py_ssize_t index)
+    cdef PodInfo copy_for_trace_pod(self, Facts facts, uid, source, Py_ssize_t index)
     cdef PodInfo nominated_to(self, node_name)
     cdef object nominated_name(self)
     cdef bint is_being_deleted(self) except -1
     cpdef tuple group_key(self)
-    cpdef int64_t start_number(self) except -1
+    cpdef int64_t start_sort_key(self) except -1

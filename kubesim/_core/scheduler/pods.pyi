@@ -11,7 +11,7 @@ from kubesim.types import Object
 class Facts:
     spec: Object
     requests: PodRequests
-    like: PodFacts | None
+    same_requests_as: PodFacts | None
     host_ports: tuple[tuple[str, str, int], ...]
     priority: int
     preemption_policy: str
@@ -34,10 +34,10 @@ class PodInfo:
     key: str
     uid: str
     node_name: str
-    counted_as: tuple[str, tuple[tuple[str, str], ...], bool] | None
+    indexed_group_key: tuple[str, tuple[tuple[str, str], ...], bool] | None
     row: int
     index: int
-    started: int
+    start_seconds: int
     gpus: tuple[tuple[int, ...], int] | None
     def __init__(self, obj: Object, facts: PodFacts) -> None: ...
     @property
@@ -49,10 +49,10 @@ class PodInfo:
     @property
     def name(self) -> str: ...
     def copy(self) -> PodInfo: ...
-    def start_number(self) -> int: ...
+    def start_sort_key(self) -> int: ...
     def group_key(self) -> tuple[str, tuple[tuple[str, str], ...], bool]: ...
     def owner(self) -> tuple[str, str] | None: ...
-    def is_like(self, other: PodInfo) -> bool: ...
+    def is_equivalent(self, other: PodInfo) -> bool: ...
 
 def identity_key(spec: Object, parts: tuple[str, ...], scalars: tuple[str, ...]) -> object: ...
 def summed_requests(

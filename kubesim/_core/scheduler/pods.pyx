@@ -25,7 +25,7 @@ cdef dict MILLICORE_FACTORS = {"m": 1, "": 1000}
 cdef dict UNIT_FACTORS = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
 
 
-cdef int64_t NO_START = 99991231235959  # 9999-12-31 23:59:59 as a ``start_number``, so that a Pod that has not started sorts last
+cdef int64_t NO_START = 99991231235959  # 9999-12-31 23:59:59 as a ``start_sort_key``, so that a Pod that has not started sorts last
 
 
 cdef class Facts:
@@ -35,7 +35,7 @@ cdef class Facts:
     requests on first use, from the Pod's ``index`` in the trace.
     """
 
-    cdef Facts derived(self, Demand demand, source, Py_ssize_t index):
+    cdef Facts copy_for_trace_pod(self, Demand demand, source, Py_ssize_t index):
         """Return a copy of this parsed spec with the requests ``demand``, for Pod ``index`` of the trace ``source``."""
         cdef Facts other = Py_TYPE(self).tp_new(type(self), <PyObject *> NO_ARGUMENTS, NULL)  # ``__new__`` without its lookup
         other.host_ports, other.preemption_policy, other.scheduler_name = self.host_ports, self.preemption_policy, self.scheduler_name
@@ -73,9 +73,9 @@ cdef class Facts:
 cdef class PodInfo:
     """One Pod: its API object as last seen, and its parsed spec (``facts``).
 
-    While the Pod is on a node, the node table sets ``row`` to the node's index, and ``counted_as`` to the Pod's ``group_key``.
+    While the Pod is on a node, the node table sets ``row`` to the node's index, and ``indexed_group_key`` to the Pod's ``group_key``.
     A Pod from a trace gets its object when ``obj`` is read. Until then, its labels are those of ``template``, another Pod, and
-    ``nominated`` is its nominated node. ``started`` is the start time in seconds since 1970, and ``gpu_share`` is the requested
+    ``nominated`` is its nominated node. ``start_seconds`` is the start time in seconds since 1970, and ``gpu_share`` is the requested
     fraction of a GPU in thousandths. These two and ``row`` are -1 until they are set.
     """
 
@@ -84,17 +84,17 @@ cdef class PodInfo:
     def __init__(self, obj, Facts facts not None):
         metadata = obj["metadata"]
         self._obj, self.facts = obj, facts
-        self.row = self.started = self.gpu_share = -1
+        self.row = self.start_seconds = self.gpu_share = -1
         self.namespace = field(metadata, "namespace") or "default"
         self._key = f"{self.namespace}/{metadata['name']}"
         self.uid = field(metadata, "uid") or self._key
         self.node_name = field(obj["spec"], "nodeName") or ""
 
-    cdef PodInfo derived(self, Facts facts, uid, source, Py_ssize_t index):
+    cdef PodInfo copy_for_trace_pod(self, Facts facts, uid, source, Py_ssize_t index):
         """Return a record for the pending Pod ``index`` of the trace ``source``, with the namespace and labels of this Pod."""
         cdef PodInfo other = PodInfo.__new__(PodInfo)
         other.facts, other.namespace, other.uid, other.node_name = facts, self.namespace, uid, ""
-        other.row = other.started = other.gpu_share = -1
+        other.row = other.start_seconds = other.gpu_share = -1
         other.source, other.index, other.template = source, index, self
         return other
 
@@ -102,7 +102,7 @@ cdef class PodInfo:
         """Return a new record of the same Pod, which is not on any row of the node table."""
         cdef PodInfo other
         if self._obj is None:
-            other = self.template.derived(self.facts, self.uid, self.source, self.index)
+            other = self.template.copy_for_trace_pod(self.facts, self.uid, self.source, self.index)
             other.nominated = self.nominated
         else:
             other = PodInfo(self._obj, self.facts)
@@ -165,15 +165,15 @@ cdef class PodInfo:
     cpdef tuple group_key(self):
         """Return everything that a selector can match on: (namespace, label items, whether the Pod is terminating)."""
         if self._obj is None:
-            return self.template.counted_as
+            return self.template.indexed_group_key
         metadata = self._obj["metadata"]
         labels = field(metadata, "labels")
         return self.namespace, tuple(labels.items()) if labels else (), bool(field(metadata, "deletionTimestamp"))
 
-    cpdef int64_t start_number(self) except -1:
+    cpdef int64_t start_sort_key(self) except -1:
         """Return a number that sorts Pods by their start time, to whole seconds."""
-        if self.started >= 0:
-            return self.started
+        if self.start_seconds >= 0:
+            return self.start_seconds
         text = field(field(self._obj, "status"), "startTime")
         if not text:
             return NO_START
@@ -189,7 +189,7 @@ cdef class PodInfo:
                 return reference["kind"], reference["name"]
         return None
 
-    def is_like(self, PodInfo other not None):
+    def is_equivalent(self, PodInfo other not None):
         """Return whether all built-in plugins treat the two Pods the same, and neither is terminating or nominated."""
         if self.facts is not other.facts or self.namespace != other.namespace or self.node_name != other.node_name:
             return False

@@ -34,7 +34,7 @@ cdef class Queue:
     cpdef Py_ssize_t event(self, event, old, new, int64_t now_ns, except_uid=*) except -1
     cpdef int flush(self, int64_t now_ns) except -1
     cpdef bint has_ready(self, int64_t now_ns) except -1
-    cdef bint reads_objects(self) except -1
+    cdef bint needs_event_objects(self) except -1
     cdef bint is_backing_off(self) except -1
     cdef int64_t deadline_ns(self) except -2
     cdef int begin_flight(self, QueuedPod queued) except -1

@@ -140,12 +140,12 @@ cdef class Queue:
         """Return whether the active queue has an entry."""
         return self.active.first() is not None
 
-    def pop_alike(self, is_alike, Py_ssize_t count_max):
-        """Pop and return up to ``count_max`` Pods from the active queue, stopping at the first that ``is_alike`` rejects."""
+    def pop_equivalent(self, is_equivalent, Py_ssize_t count_max):
+        """Pop and return up to ``count_max`` Pods from the active queue, stopping at the first that ``is_equivalent`` rejects."""
         cdef list found = []
         while len(found) < count_max:
             queued = self.active.first()
-            if queued is None or type(queued) is Cohort or not is_alike(queued.info):
+            if queued is None or type(queued) is Cohort or not is_equivalent(queued.info):
                 break
             self.begin_flight(queued)
             found.append(queued)
@@ -213,7 +213,7 @@ cdef class Queue:
 
     # ---- events --------------------------------------------------------------------------------------------------------------
 
-    cdef bint reads_objects(self) except -1:
+    cdef bint needs_event_objects(self) except -1:
         """Return whether ``event`` may read the old and new objects of a Pod event. If not, the caller need not build them."""
         if self.waiting.single_count() or self.in_flight or self.gated:
             return True
@@ -265,7 +265,7 @@ cdef class Queue:
         return 0
 
     cdef int end_backoffs(self, PodHeap heap, int64_t now_ns) except -1:
-        while heap.size and heap.first() is not None and heap.items[0].end_ns <= now_ns:
+        while heap.size and heap.first() is not None and heap.items[0].backoff_until_ns <= now_ns:
             self.enqueue_active(heap.first())
         return 0
 
@@ -330,6 +330,6 @@ cdef class Queue:
 
 cdef inline int64_t earlier_ns(PodHeap heap, int64_t time_ns) except -2:
     """Return the earlier of ``time_ns`` and the end of the first back-off in a heap. -1 means never."""
-    if heap.size and heap.first() is not None and (time_ns < 0 or heap.items[0].end_ns < time_ns):
-        return heap.items[0].end_ns
+    if heap.size and heap.first() is not None and (time_ns < 0 or heap.items[0].backoff_until_ns < time_ns):
+        return heap.items[0].backoff_until_ns
     return time_ns

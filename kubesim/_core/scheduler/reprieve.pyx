@@ -23,7 +23,7 @@ from kubesim._core.scheduler.availability cimport SLOTS_FROM_END, AvailabilityCa
 
 import numpy as np
 
-from kubesim._core.support.memo import make_room
+from kubesim._core.support.memo import evict_if_full
 
 cdef enum:  # the offsets within one Pod's part of ``EvictablePods.pod_fields``
     PRIORITY, START, REQUESTS
@@ -55,7 +55,7 @@ cdef EvictablePods new_evictable_pods(list pods, Py_ssize_t width):
         raise MemoryError()
     cdef int64_t *pod_fields = <int64_t *> memset(node_pods.pod_fields, 0, size)
     for pod in pods:
-        pod_fields[PRIORITY], pod_fields[START] = pod.facts.priority, pod.start_number()
+        pod_fields[PRIORITY], pod_fields[START] = pod.facts.priority, pod.start_sort_key()
         add_demand(pod_fields + REQUESTS, width, pod.facts.demand, 1)
         pod_fields += REQUESTS + width
     return node_pods
@@ -89,7 +89,7 @@ cdef class EvictablePodsCache:
             self.changes.mark_all()
         cdef list pods_by_row = self.by_priority.get(priority)
         if pods_by_row is None:
-            make_room(self.by_priority, PRIORITIES_MAX)  # evicts entries if the cache is full
+            evict_if_full(self.by_priority, PRIORITIES_MAX)  # evicts entries if the cache is full
             pods_by_row = self.by_priority[priority] = [None] * self.availability.capacity
         return pods_by_row
 
@@ -259,10 +259,10 @@ cpdef list by_importance(pods, int64_t priority):
 
 def importance(PodInfo pod not None):
     """Return a key that sorts the more important Pod first: higher priority, then earlier start."""
-    return -pod.facts.priority, pod.start_number()
+    return -pod.facts.priority, pod.start_sort_key()
 
 
 cdef inline bint is_more_important(PodInfo one, PodInfo other) except -1:
     if one.facts.priority != other.facts.priority:
         return one.facts.priority > other.facts.priority
-    return one.start_number() < other.start_number()
+    return one.start_sort_key() < other.start_sort_key()

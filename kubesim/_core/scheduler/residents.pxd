@@ -2,22 +2,22 @@
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.changes cimport ChangeLog
-from kubesim._core.scheduler.counts cimport PodGroup
+from kubesim._core.scheduler.counts cimport LabelGroup
 from kubesim._core.scheduler.placement cimport Rows
 from kubesim._core.scheduler.pods cimport PodInfo
 
 
-cdef class Residents:
+cdef class PodAccounting:
     cdef Rows rows
     cdef list pods        # for each row, its Pods by uid
     cdef dict priorities  # priority -> number of Pods
-    cdef dict groups      # ``PodInfo.group_key`` -> ``PodGroup``
+    cdef dict groups      # ``PodInfo.group_key`` -> ``LabelGroup``
     cdef object index     # the table's index of Pods by labels and affinity terms
     cdef ChangeLog log
     cdef list group_cache  # a small cache of ``groups``: alternating keys and groups, indexed by the address of the key
 
-    cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1
-    cpdef int leave(self, PodInfo info) except -1
+    cpdef int add_to_row(self, PodInfo info, Py_ssize_t row) except -1
+    cpdef int remove_from_row(self, PodInfo info) except -1
     cpdef bint has_pods_below(self, int64_t priority) except -1
-    cdef PodGroup group_of(self, key)
+    cdef LabelGroup group_of(self, key)
     cdef int update_counts(self, PodInfo info, int sign) except -1

@@ -3,13 +3,13 @@
 The node table is the scheduler's cache of nodes. This code runs for every bound Pod. The reference implementation is ``NodeTable.check``,
 which rebuilds the rows from the API objects.
 
-``info`` is a parsed Pod, and ``info.facts`` its parsed spec. For label selectors, Pods are counted in *groups*: a ``PodGroup`` has the
+``info`` is a parsed Pod, and ``info.facts`` its parsed spec. For label selectors, Pods are counted in *groups*: a ``LabelGroup`` has the
 Pods with the same namespace, labels and terminating state, and lists the *counters* of the selectors that match them.
 """
 
 from libc.stdint cimport int64_t
 
-from kubesim._core.scheduler.counts cimport Counts, PodGroup
+from kubesim._core.scheduler.counts cimport Counts, LabelGroup
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport PodInfo
 
@@ -17,7 +17,7 @@ cdef enum:
     GROUP_CACHE_SIZE = 31  # the number of entries in the cache of recently used groups
 
 
-cdef class Residents:
+cdef class PodAccounting:
     """Updates a table's used resources, Pods, priority counts, label index and change log. The table itself handles ports and volumes."""
 
     def __init__(self, table):
@@ -25,14 +25,14 @@ cdef class Residents:
         self.index, self.groups = table.index_of_pods, table.index_of_pods.groups
         self.group_cache = [None] * (2 * GROUP_CACHE_SIZE)
 
-    cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1:
+    cpdef int add_to_row(self, PodInfo info, Py_ssize_t row) except -1:
         """Add a Pod to a row. Its requests by table column, ``info.facts.demand``, must have been computed."""
         info.row = row
-        info.counted_as = info.group_key()
+        info.indexed_group_key = info.group_key()
         self.pods[row][info.uid] = info
         return self.update_counts(info, 1)
 
-    cpdef int leave(self, PodInfo info) except -1:
+    cpdef int remove_from_row(self, PodInfo info) except -1:
         """Remove a Pod from its row. Raise KeyError if it is not there."""
         if info.row < 0:
             raise KeyError(info.uid)
@@ -48,13 +48,13 @@ cdef class Residents:
                 return True
         return False
 
-    cdef PodGroup group_of(self, key):
-        """Return the ``PodGroup`` of the Pods with this namespace and these labels, or None.
+    cdef LabelGroup group_of(self, key):
+        """Return the ``LabelGroup`` of the Pods with this namespace and these labels, or None.
 
         Recent keys are looked up by address, to avoid hashing the labels. A cached group is valid for as long as it has Pods.
         """
         cdef size_t position = 2 * (<size_t> <void *> key % GROUP_CACHE_SIZE)  # the list alternates between keys and their groups
-        cdef PodGroup group = <PodGroup> self.group_cache[position + 1]
+        cdef LabelGroup group = <LabelGroup> self.group_cache[position + 1]
         if self.group_cache[position] is not key or group is None or not group.size:
             group = self.groups.get(key)
             self.group_cache[position], self.group_cache[position + 1] = key, group
@@ -62,20 +62,20 @@ cdef class Residents:
 
     cdef int update_counts(self, PodInfo info, int sign) except -1:
         """Add a Pod to all counts (``sign=1``), or subtract it (``sign=-1``)."""
-        cdef PodGroup group = self.group_of(info.counted_as)
+        cdef LabelGroup group = self.group_of(info.indexed_group_key)
         priority = info.facts.priority
         self.rows.add_usage(info.row, <Demand?> info.facts.demand, sign)
         # Two cases need the slower Python index: the Pod has affinity terms, or its group appears or disappears while counters exist.
         if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_counters):
-            self.index.add(info.row, info.counted_as, info.facts.terms(info.namespace), sign)
+            self.index.add(info.row, info.indexed_group_key, info.facts.terms(info.namespace), sign)
         else:
             if group is None:
-                group = self.groups[info.counted_as] = PodGroup()
+                group = self.groups[info.indexed_group_key] = LabelGroup()
             group.add(info.row, sign)
             for counter in group.counters:
                 (<Counts> counter).add(info.row, sign)
             if not group.size:
-                del self.groups[info.counted_as]
+                del self.groups[info.indexed_group_key]
         self.priorities[priority] = remaining = self.priorities.get(priority, 0) + sign
         if not remaining:
             del self.priorities[priority]

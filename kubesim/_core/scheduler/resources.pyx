@@ -27,7 +27,7 @@ from kubesim._core.scheduler.placement cimport RING_SIZE, Demand, Rows
 
 import numpy as np
 
-from kubesim._core.support.memo import make_room
+from kubesim._core.support.memo import evict_if_full
 
 cdef enum:
     NOMINAL_COLUMNS = 2    # cpu and memory
@@ -157,8 +157,8 @@ cdef class ResourceScores:
             resource.store(resource.used, row, rows.used_NR[row, column])
             resource.is_on_all_nodes &= rows.allocatable_NR[row, column] > 0
             if column < NOMINAL_COLUMNS:
-                resource.store(resource.nominal, row, rows.nominal_used_N2[row, column])
-                resource.nominal_differs |= rows.nominal_used_N2[row, column] != rows.used_NR[row, column]
+                resource.store(resource.nominal, row, rows.nonzero_used_N2[row, column])
+                resource.nominal_differs |= rows.nonzero_used_N2[row, column] != rows.used_NR[row, column]
         self.copy_percents(row)
 
     cdef void copy_percents(self, Py_ssize_t row) noexcept:
@@ -290,7 +290,7 @@ cdef class ResourceScores:
         query.is_pair &= query.allocation_count == 2 and query.balance_count == 2
         self.base = self.bases.get(resource_bits)
         if self.base is None:
-            make_room(self.bases, RECENT_MAX)
+            evict_if_full(self.bases, RECENT_MAX)
             self.base = self.bases[resource_bits] = Column(self.capacity, INFINITY)
         query.base = self.base.values
         return 0
@@ -318,7 +318,7 @@ cdef class ResourceScores:
         if cached == RECURRING:
             self.cached_totals[key] = Column(self.capacity, -INFINITY)
             return self.cached_totals[key]
-        make_room(self.cached_totals, RECENT_MAX)
+        evict_if_full(self.cached_totals, RECENT_MAX)
         self.cached_totals[key] = cached + 1
         self.scratch_key = key
         self.scratch.position = -1  # -1 makes ``update_column`` compute all rows

@@ -20,7 +20,7 @@ cdef class UndoLog:
     cdef Rows rows                  # the resource amounts of the node table
     cdef list changes               # oldest first
     cdef Py_ssize_t complete_count  # no change before this index is deferred
-    cdef dict arrivals              # row -> the Pods that ``defer`` has added to it
+    cdef dict added_pods_by_row              # row -> the Pods that ``defer`` has added to it
 
     cpdef int undo(self, Py_ssize_t mark) except -1
     cpdef int defer(self, apply, subject, Py_ssize_t row, Demand demand, int sign) except -1

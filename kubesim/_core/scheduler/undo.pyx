@@ -27,13 +27,13 @@ cdef class UndoLog:
     """The changes made to one node table since the outermost trial began.
 
     ``rows`` holds the table's resource amounts. The first ``complete_count`` changes are known to have been made in full.
-    ``arrivals`` maps a row to the Pods that ``defer`` has added to it.
+    ``added_pods_by_row`` maps a row to the Pods that ``defer`` has added to it.
     """
 
     def __init__(self, Rows rows not None):
         self.rows = rows
         self.changes = []
-        self.arrivals = {}
+        self.added_pods_by_row = {}
 
     def mark(self):
         """Return the current position, for ``undo``."""
@@ -61,7 +61,7 @@ cdef class UndoLog:
         change.sign = sign
         self.changes.append(change)
         if sign > 0:
-            self.arrivals.setdefault(row, []).append(subject)
+            self.added_pods_by_row.setdefault(row, []).append(subject)
         return 0
 
     cpdef int complete(self) except -1:
@@ -83,7 +83,7 @@ cdef class UndoLog:
             change = <Change> self.changes.pop()
             self.complete_count = min(self.complete_count, len(self.changes))
             if change.sign > 0:
-                (<list> self.arrivals[change.row]).pop()
+                (<list> self.added_pods_by_row[change.row]).pop()
             if change.undo is None:
                 restore_amounts(self.rows, change)
             else:
@@ -94,12 +94,12 @@ cdef class UndoLog:
         """Make all changes permanent, and empty the log."""
         self.complete()
         self.changes.clear()
-        self.arrivals.clear()
+        self.added_pods_by_row.clear()
         self.complete_count = 0
 
     def arrived(self, Py_ssize_t row):
         """Return the Pods that ``defer`` has added to a row."""
-        return self.arrivals.get(row, ())
+        return self.added_pods_by_row.get(row, ())
 
 
 cdef inline int restore_amounts(Rows rows, Change change) except -1:

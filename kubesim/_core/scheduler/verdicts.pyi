@@ -8,7 +8,7 @@ class Mask:
     def __init__(self, allowed_N: NDArray[np.bool_]) -> None: ...
     def bind(self, allowed_N: NDArray[np.bool_]) -> None: ...
 
-def record(
+def record_rejections(
     rejecting_filter_N: NDArray[np.int16],
     code_N: NDArray[np.int64],
     codes_N: NDArray[np.int64],

@@ -1,7 +1,7 @@
 """Helpers for the results of the scheduler's filters. A *row* is a node's index in the node table, and ``_N`` arrays have an item per row.
 
-``Mask`` gives compiled code access to the rows that a Pod is allowed on. ``record`` is the inner loop of the Python class ``Diagnosis``,
-which notes the first filter that rejects each row, and counts the rows per reason.
+``Mask`` gives compiled code access to the rows that a Pod is allowed on. ``record_rejections`` is the inner loop of the Python class
+``Diagnosis``, which notes the first filter that rejects each row, and counts the rows per reason.
 """
 
 from libc.stdint cimport int16_t, int64_t
@@ -24,7 +24,7 @@ cdef class Mask:
         self.allowed_N = allowed_N.view(np.uint8)
 
 
-def record(
+def record_rejections(
     int16_t[::1] rejecting_filter_N, int64_t[::1] code_N, const int64_t[::1] codes_N, int16_t not_rejected, int16_t filter_index
 ):
     """Record the rows that one filter rejects. Return the number of newly rejected rows for each reason code.

@@ -59,7 +59,7 @@ cdef bytes prefix_end(bytes prefix):
     return end
 
 
-cpdef tuple span(object start, object end, object prefix):
+cpdef tuple key_range(object start, object end, object prefix):
     """Return etcd's (key, range_end) for the keys in [start, end), or for those with a prefix. A missing bound is open."""
     cdef bytes first, last
     if prefix is not None:
@@ -74,8 +74,8 @@ cpdef tuple span(object start, object end, object prefix):
     return first or OPEN_END, last
 
 
-cpdef tuple selection(object key, object end, object prefix):
-    """Return etcd's (key, range_end) as ``span`` does, except that a key without an end selects only that key (range_end is None).
+cpdef tuple key_or_range(object key, object end, object prefix):
+    """Return etcd's (key, range_end) as ``key_range`` does, except that a key without an end selects only that key (range_end is None).
 
     Raises TypeError if neither a key nor a prefix is given.
     """
@@ -84,7 +84,7 @@ cpdef tuple selection(object key, object end, object prefix):
             raise TypeError('expected a key or a prefix; prefix="" selects all keys')
         if end is None:
             return as_key(key), None
-    return span(key, end, prefix)
+    return key_range(key, end, prefix)
 
 
 @cython.final
@@ -107,7 +107,7 @@ cpdef KeyValues key_values(list records, int64_t revision, Py_ssize_t total):
     return found
 
 
-cdef class PlainCalls:
+cdef class CompiledStoreMethods:
     """A base class of ``kubesim.Store`` whose methods go directly to the MVCC store of ``state``, a ``kubesim.etcd.state.State``."""
 
     cdef RevisionStore store
@@ -141,7 +141,7 @@ cdef class PlainCalls:
 
     def range(self, start=None, end=None, *, prefix=None, revision=0, limit=0):
         """Return the keys in [start, end), or those with a ``prefix``, in key order, now or at a ``revision``."""
-        key, range_end = span(start, end, prefix)
+        key, range_end = key_range(start, end, prefix)
         cdef RangeResult found = self.store.range(key, range_end, PyNumber_Index(revision), PyNumber_Index(limit))
         return key_values(found.kvs, found.revision, found.count)
 
@@ -150,6 +150,6 @@ cdef class PlainCalls:
         cdef DeleteResult done
         if end is None and prefix is None and key is not None:
             return 1 if self.store.delete(as_key(key)) else 0
-        first, range_end = selection(key, end, prefix)
+        first, range_end = key_or_range(key, end, prefix)
         done = self.store.delete_range(first, range_end)
         return done.deleted

@@ -1,6 +1,6 @@
 """Backs Python's heap with huge pages on Linux, which speeds up the simulation of large clusters.
 
-A large cluster touches objects all over the heap, and with pages of 4 KiB it spends 6 % of its time on TLB misses. ``use_large_pages``
+A large cluster touches objects all over the heap, and with pages of 4 KiB it spends 6 % of its time on TLB misses. ``use_huge_pages``
 reserves an address range, marks it with ``madvise``, and has Python's allocator take its arenas (blocks of 1 MiB) from there.
 Arenas that Python frees are reused.
 
@@ -145,7 +145,7 @@ cdef void prefer_large_pages(void *block, size_t size) noexcept:
         kubesim_advise(<char *> block, size)
 
 
-def use_large_pages():
+def use_huge_pages():
     """Allocate from huge pages for the rest of the process. Returns whether the system allows it."""
     cdef PyObjectArenaAllocator huge_allocator
     cdef uintptr_t start

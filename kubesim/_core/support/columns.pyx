@@ -1,7 +1,7 @@
 """A fast path for reading large CSV traces: it splits lines into columns, and converts decimal cells to floats.
 
-It handles only simple input, which is nearly all of a large trace. ``split_columns`` and ``decimals`` return None for anything else, and
-the caller falls back to the general parser. Results match those of the ``csv`` module and ``float``.
+It handles only simple input, which is nearly all of a large trace. ``split_columns`` and ``parse_decimals`` return None for anything else,
+and the caller falls back to the general parser. Results match those of the ``csv`` module and ``float``.
 """
 
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
@@ -82,7 +82,7 @@ cdef inline bint scan_cells(str lines, char separator, Py_ssize_t column_count, 
     return True
 
 
-def decimals(str cells not None):
+def parse_decimals(str cells not None):
     """Convert NUL-separated cells to a NumPy array of floats. An empty cell becomes NaN.
 
     Return None unless every non-empty cell has up to 15 digits, with an optional decimal point and minus sign.

@@ -5,11 +5,11 @@ from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.kernel.trace cimport Trace
 
 
-cdef class CommitLog:
+cdef class CommitRecorder:
     cdef EventQueue clock
     cdef Trace trace            # the digest of the simulation's history, into which each write is hashed
     cdef object compactor       # schedules etcd compactions; a write starts its timer
-    cdef object on_policy       # called with (resource, revision) after a write of a resource that admission depends on
+    cdef object on_admission_change       # called with (resource, revision) after a write of a resource that admission depends on
     cdef list audit             # hooks that are called after every write
 
     cdef int record(self, user, verb, str resource, bytes key, int64_t revision) except -1

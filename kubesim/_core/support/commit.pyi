@@ -8,9 +8,9 @@ from kubesim._core.kernel.trace import Trace
 from kubesim._core.support.requests import Request, StorageDescriptor
 from kubesim.types import Object
 
-class CommitLog:
+class CommitRecorder:
     def __init__(
-        self, clock: EventQueue, trace: Trace, compactor: Any, on_policy: Callable[[Any, int], object], audit: list[Any]
+        self, clock: EventQueue, trace: Trace, compactor: Any, on_admission_change: Callable[[Any, int], object], audit: list[Any]
     ) -> None: ...
     def committed(
         self, request: Request, resource: StorageDescriptor, key: bytes, obj: Object, revision: int, is_deleted: bool

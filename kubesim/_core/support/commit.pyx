@@ -10,22 +10,24 @@ from kubesim._core.support.requests cimport Request, StorageDescriptor
 from kubesim._core.support.tally cimport WriteObserver
 
 
-cdef class CommitLog:
+cdef class CommitRecorder:
     """Does the bookkeeping for committed writes.
 
     Args:
         clock: The simulation's event queue, which has the current time.
         trace: The digest into which each write is hashed.
         compactor: Schedules the compactions of etcd. A write starts its timer.
-        on_policy: Called with (resource, revision) after a write of a resource that admission depends on.
+        on_admission_change: Called with (resource, revision) after a write of a resource that admission depends on.
         audit: Hooks that are called with (time_ns, request, obj, revision) after every write.
     """
 
-    def __init__(self, EventQueue clock not None, Trace trace not None, compactor not None, on_policy not None, list audit not None):
+    def __init__(
+        self, EventQueue clock not None, Trace trace not None, compactor not None, on_admission_change not None, list audit not None
+    ):
         self.clock = clock
         self.trace = trace
         self.compactor = compactor
-        self.on_policy = on_policy
+        self.on_admission_change = on_admission_change
         self.audit = audit
 
     def committed(
@@ -35,10 +37,10 @@ cdef class CommitLog:
         self.record(request.user, request.verb, resource.name, key, revision)
         if not is_deleted:
             PyDict_SetItem(obj["metadata"], "resourceVersion", f"{revision}")  # also works on a frozen dict
-            if resource.is_traced:
+            if resource.traces_whole_object:
                 self.trace.add(obj)
-        if resource.is_policy:
-            self.on_policy(resource, revision)
+        if resource.affects_admission:
+            self.on_admission_change(resource, revision)
         for hook in self.audit:
             if isinstance(hook, WriteObserver):
                 (<WriteObserver> hook).on_write(self.clock.now_ns, request, obj, revision)

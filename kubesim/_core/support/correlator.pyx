@@ -17,8 +17,8 @@ from libc.stdint cimport int64_t
 from kubesim._core.kernel.calendar cimport rfc3339_micro, rfc3339
 from kubesim._core.kernel.fingerprint cimport fnv32a
 from kubesim._core.support.events cimport EventSink, EventTemplate, LazyEvent, lazy_event
-from kubesim._core.support.mappings cimport value_in
-from kubesim._core.support.texts cimport is_label
+from kubesim._core.support.mappings cimport dict_get
+from kubesim._core.support.texts cimport is_dns_label
 
 cdef enum:
     CACHE_SIZE = 4096
@@ -109,15 +109,15 @@ cdef class Recorder:
             return self.last_reference
         metadata = obj["metadata"]
         reference = {"kind": obj["kind"]}
-        value = value_in(metadata, "namespace")
+        value = dict_get(metadata, "namespace")
         if value:
             reference["namespace"] = value
         reference["name"] = metadata["name"]
-        value = value_in(metadata, "uid")
+        value = dict_get(metadata, "uid")
         if value:
             reference["uid"] = value
         reference["apiVersion"] = obj["apiVersion"]
-        value = value_in(metadata, "resourceVersion")
+        value = dict_get(metadata, "resourceVersion")
         if value:
             reference["resourceVersion"] = value
         if field_path:
@@ -126,12 +126,12 @@ cdef class Recorder:
         return reference
 
     cdef LazyEvent build(self, metadata, str name, tuple values, int64_t now_ns):
-        namespace = value_in(metadata, "namespace") or "default"
+        namespace = dict_get(metadata, "namespace") or "default"
         template = self.templates.get(namespace)
         if template is None:
             template = self.templates[namespace] = EventTemplate(self.user, namespace, self.prototype, self.fields)
         # If the object's name is a DNS label, the Event's name is certain to be valid.
-        return lazy_event(template, name.encode(), is_label(metadata["name"]), values, now_ns)
+        return lazy_event(template, name.encode(), is_dns_label(metadata["name"]), values, now_ns)
 
     cdef int send(self, LazyEvent event) except -1:
         if self.sink is None or not self.sink.put(event):
@@ -141,7 +141,7 @@ cdef class Recorder:
 
 cdef tuple repeat_key_of(LazyEvent event):
     """Return (type, reason, message, field path). Events about one object are repeats of each other if these are equal."""
-    return event.values[TYPE], event.values[REASON], event.values[MESSAGE], value_in(event.values[INVOLVED_OBJECT], "fieldPath") or ""
+    return event.values[TYPE], event.values[REASON], event.values[MESSAGE], dict_get(event.values[INVOLVED_OBJECT], "fieldPath") or ""
 
 
 cdef class History:
@@ -218,7 +218,7 @@ cdef class Correlator(Recorder):
         cdef History history = None
         type_, reason, message, field_path = key
         metadata = obj["metadata"]
-        object_id = value_in(metadata, "uid") or metadata["name"]
+        object_id = dict_get(metadata, "uid") or metadata["name"]
         cached = self.cache.get(object_id, ())
         count, first_timestamp, name = 0, rfc3339(now_ns), ""  # as for an Event that has not occurred before
         if type(cached) is History or not is_exempt_from_rules(cached, key):
@@ -246,14 +246,14 @@ cdef class Correlator(Recorder):
 cdef class SeriesCorrelator(Recorder):
     """Records events.k8s.io Events. Equal Events within 6 minutes of each other form a series.
 
-    A subclass defines ``series_began(namespace, name)``, which is called at the second Event of a series.
+    A subclass defines ``on_series_start(namespace, name)``, which is called at the second Event of a series.
     """
 
     def event(self, obj, str type_ not None, str reason not None, str message not None, str action not None):
         """Record an Event about an object, and what the component did (``action``: Binding, Scheduling)."""
         cdef int64_t now_ns = self.begin_event()
         metadata = obj["metadata"]
-        key = (value_in(metadata, "uid") or "", metadata["name"], type_, reason, action, message)
+        key = (dict_get(metadata, "uid") or "", metadata["name"], type_, reason, action, message)
         count, last_ns, name = self.cache.get(key, (0, 0, ""))
         if not count or now_ns - <int64_t> last_ns > SERIES_INTERVAL_NS:
             count, name = 0, self.new_name(metadata, now_ns)
@@ -262,4 +262,4 @@ cdef class SeriesCorrelator(Recorder):
             values = (self.object_reference(obj, ""), reason, message, type_, rfc3339_micro(now_ns), action)
             self.send(self.build(metadata, name, values, now_ns))
         elif count == 1:
-            self.series_began(value_in(metadata, "namespace") or "default", name)
+            self.on_series_start(dict_get(metadata, "namespace") or "default", name)

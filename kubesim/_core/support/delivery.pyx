@@ -266,9 +266,9 @@ cdef class Cache:
         Three optional attributes, which the decorators in ``client/informer.py`` set, decide which changes are relevant. They are read from
         ``declared`` if it is given, and otherwise from the handler:
 
-        - ``looks_at``: the paths of the fields that the handler reads.
-        - ``triggered_by``: the bits of the change mask that trigger the handler. This overrides ``looks_at``.
-        - ``only_for``: a field that the object's spec must have.
+        - ``reads_fields``: the paths of the fields that the handler reads.
+        - ``triggered_by``: the bits of the change mask that trigger the handler. This overrides ``reads_fields``.
+        - ``requires_spec_field``: a field that the object's spec must have.
 
         If ``while_any`` is given, the handler is called only while that dict is not empty.
         """
@@ -292,9 +292,9 @@ cdef class Cache:
     cdef FilteredHandler wrap_handler(self, object function, object declared, dict required_nonempty):
         mask = getattr(declared, "triggered_by", None)
         if mask is None:
-            paths = getattr(declared, "looks_at", None)
+            paths = getattr(declared, "reads_fields", None)
             mask = UPDATED | ADDED | DELETED if paths is None else self.tracked_fields.mask(tuple(paths))
-        return FilteredHandler(mask, function, getattr(declared, "only_for", None), required_nonempty)
+        return FilteredHandler(mask, function, getattr(declared, "requires_spec_field", None), required_nonempty)
 
     def deliver(self, list events not None, Py_ssize_t start):
         """Apply the events from ``start`` on, and return the index of the first one that was not applied, or the number of events.

@@ -6,7 +6,7 @@ from typing import Any
 from kubesim._core.kernel.event_queue import EventQueue
 from kubesim._core.kernel.random import Stream
 from kubesim._core.store.revision_store import RevisionStore
-from kubesim._core.support.commit import CommitLog
+from kubesim._core.support.commit import CommitRecorder
 from kubesim._core.support.requests import Request
 from kubesim.types import Object
 
@@ -34,7 +34,7 @@ class ServerSink(EventSink):
     def __init__(
         self,
         prefix: str,
-        log: CommitLog,
+        log: CommitRecorder,
         store: RevisionStore,
         uids: Stream,
         lease: SharedLease,

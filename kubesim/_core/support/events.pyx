@@ -17,7 +17,7 @@ from kubesim._core.kernel.calendar cimport rfc3339
 from kubesim._core.kernel.fingerprint cimport TEXT, hash_entry, hash_mapping, hash_bytes
 from kubesim._core.kernel.random cimport Stream, uuid_text, write_uuid
 from kubesim._core.store.revision_store cimport RevisionStore
-from kubesim._core.support.commit cimport CommitLog
+from kubesim._core.support.commit cimport CommitRecorder
 from kubesim._core.support.requests cimport Request
 from kubesim._core.support.tally cimport WriteObserver
 
@@ -176,14 +176,15 @@ cdef class ServerSink(EventSink):
     """
 
     cdef str prefix
-    cdef CommitLog log
+    cdef CommitRecorder log
     cdef RevisionStore store
     cdef Stream uids
     cdef SharedLease lease
     cdef object leases, admit, admission_token
 
     def __init__(
-        self, str prefix not None, CommitLog log not None, RevisionStore store not None, Stream uids not None, SharedLease lease not None,
+        self, str prefix not None, CommitRecorder log not None, RevisionStore store not None, Stream uids not None,
+        SharedLease lease not None,
         leases, admit not None,
     ):
         self.clock = log.clock

@@ -4,7 +4,7 @@ from cpython.dict cimport PyDict_GetItemWithError
 from cpython.ref cimport PyObject
 
 
-cdef inline object value_in(object mapping, object key):
+cdef inline object dict_get(object mapping, object key):
     """``mapping.get(key)`` for any kind of dict."""
     cdef PyObject* found = PyDict_GetItemWithError(mapping, key)
     return None if found is NULL else <object> found

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from itertools import islice
 from weakref import WeakValueDictionary
 
-cdef int suspension_depth = 0  # the number of open ``retained`` blocks
+cdef int suspension_depth = 0  # the number of open ``eviction_suspended`` blocks
 cdef object memos = WeakValueDictionary()  # every IdentityMemo, for ``clear_memos``
 cdef list module_caches = []               # every dict that ``module_cache`` has returned
 cdef object CACHE_MISS = object()  # a sentinel, since None is a valid result
@@ -33,7 +33,7 @@ def clear_memos():
 
 
 @contextmanager
-def retained():
+def eviction_suspended():
     """Suspend eviction inside this block. Otherwise two passes over more objects than a cache can hold would miss every time."""
     global suspension_depth
     suspension_depth += 1
@@ -43,7 +43,7 @@ def retained():
         suspension_depth -= 1
 
 
-cpdef make_room(dict entries, Py_ssize_t size_max):
+cpdef evict_if_full(dict entries, Py_ssize_t size_max):
     """If the cache ``entries`` is full, evict its oldest entries down to seven eighths of ``size_max``. Call this before an insert.
 
     This is amortised O(1). Evicting one entry at a time would not be, because a dict scans past all deleted entries to find its oldest.
@@ -84,8 +84,8 @@ cdef class IdentityMemo:
         """Store ``value`` as the result for ``obj``, for example to record that a defaulted object needs no defaulting."""
         cdef object address = <Py_ssize_t> <void*> obj
         if address not in self.results:
-            make_room(self.results, self.size_max)  # evict the results first, so that none outlives its argument
-            make_room(self.objects, self.size_max)
+            evict_if_full(self.results, self.size_max)  # evict the results first, so that none outlives its argument
+            evict_if_full(self.objects, self.size_max)
         self.objects[address] = obj
         self.results[address] = value
 

@@ -4,8 +4,8 @@ from libc.stdint cimport int64_t
 
 cdef class PodCounts:
     cdef readonly dict states       # key -> state, in the order in which the Pods were first seen
-    cdef readonly dict labels_active  # label set -> the number of Pods that are waiting or ready
-    cdef readonly dict labels_all   # label set -> the number of Pods in any state
+    cdef readonly dict active_count_by_labels  # label set -> the number of Pods that are waiting or ready
+    cdef readonly dict count_by_labels   # label set -> the number of Pods in any state
     cdef public list ready_times_ns          # when each ready Pod became ready, sorted; None until a caller needs it
     cdef int64_t[4] counts          # by state
     cdef object last_labels         # the labels of the last Pod seen; the Pods of an owner nearly always share this dict

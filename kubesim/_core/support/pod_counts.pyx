@@ -6,7 +6,7 @@ waiting to become ready. ``PodGroup`` in ``controllers/owned_pods.py`` is the su
 
 from bisect import bisect_right, insort
 
-from kubesim._core.support.mappings cimport value_in
+from kubesim._core.support.mappings cimport dict_get
 
 cdef enum:
     IS_FINISHED = 0
@@ -19,13 +19,13 @@ FINISHED, WAITING, READY, TERMINATING = IS_FINISHED, IS_WAITING, IS_READY, IS_TE
 
 cpdef int state_of(object obj) except -1:
     """Return a Pod's state: FINISHED (Succeeded or Failed), TERMINATING (has a deletionTimestamp), READY or WAITING."""
-    cdef object status = value_in(obj, "status") or {}
-    cdef object phase = value_in(status, "phase")
+    cdef object status = dict_get(obj, "status") or {}
+    cdef object phase = dict_get(status, "phase")
     if phase == "Succeeded" or phase == "Failed":
         return IS_FINISHED
-    if value_in(obj["metadata"], "deletionTimestamp"):
+    if dict_get(obj["metadata"], "deletionTimestamp"):
         return IS_TERMINATING
-    for condition in value_in(status, "conditions") or ():
+    for condition in dict_get(status, "conditions") or ():
         if condition["type"] == "Ready":
             return IS_READY if condition["status"] == "True" else IS_WAITING
     return IS_WAITING
@@ -48,8 +48,8 @@ cdef class PodCounts:
 
     def __init__(self):
         self.states = {}  # Pod key -> state, in the order in which the Pods were first seen
-        self.labels_active = {}  # counts only the Pods that are waiting or ready
-        self.labels_all = {}
+        self.active_count_by_labels = {}  # counts only the Pods that are waiting or ready
+        self.count_by_labels = {}
         self.last_label_set = frozenset()
 
     def ready_time_ns(self, obj):
@@ -62,7 +62,7 @@ cdef class PodCounts:
 
     cdef frozenset label_set_of(self, object obj):
         """Return a Pod's labels as a set of (key, value). The last result is cached, because an owner's Pods usually share their labels."""
-        cdef object labels = value_in(obj["metadata"], "labels")
+        cdef object labels = dict_get(obj["metadata"], "labels")
         if labels is not self.last_labels:
             self.last_labels, self.last_label_set = labels, frozenset((labels or {}).items())
         return self.last_label_set
@@ -76,9 +76,9 @@ cdef class PodCounts:
         cdef frozenset labels = self.label_set_of(obj)
         self.states[key] = state
         self.counts[state] += 1
-        self.labels_all[labels] = self.labels_all.get(labels, 0) + 1
+        self.count_by_labels[labels] = self.count_by_labels.get(labels, 0) + 1
         if state == IS_WAITING or state == IS_READY:
-            self.labels_active[labels] = self.labels_active.get(labels, 0) + 1
+            self.active_count_by_labels[labels] = self.active_count_by_labels.get(labels, 0) + 1
         if state == IS_READY and self.ready_times_ns is not None:
             insort(self.ready_times_ns, self.ready_time_ns(obj))
         return 0
@@ -88,9 +88,9 @@ cdef class PodCounts:
         cdef int state = self.states[key]
         cdef frozenset labels = self.label_set_of(obj)
         self.counts[state] -= 1
-        decrement(self.labels_all, labels)
+        decrement(self.count_by_labels, labels)
         if state == IS_WAITING or state == IS_READY:
-            decrement(self.labels_active, labels)
+            decrement(self.active_count_by_labels, labels)
         if state == IS_READY and self.ready_times_ns is not None:
             del self.ready_times_ns[bisect_right(self.ready_times_ns, self.ready_time_ns(obj)) - 1]
         return 0

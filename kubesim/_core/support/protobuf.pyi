@@ -16,7 +16,7 @@ class Layout:
         name: str,
         number: int,
         kind: str,
-        in_union: bool = False,
+        in_oneof: bool = False,
         is_repeated: bool = False,
         enum: tuple[str, ...] = (),
         message: Layout | None = None,

@@ -170,7 +170,7 @@ cdef int put_message(Writer* writer, Layout layout, object value) except -1:
         elif field.kind == ENUM:
             if number_of(field, item):
                 put_field(writer, field, item)
-        elif field.in_union or item:
+        elif field.in_oneof or item:
             put_field(writer, field, item)
     return 0
 
@@ -282,7 +282,7 @@ cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth
         if field is None:
             skip_field(reader, tag)
             continue
-        if field.in_union:
+        if field.in_oneof:
             for other in layout.union:  # the last member of a union wins
                 if other != field.name:
                     value.pop(other, None)
@@ -344,7 +344,7 @@ cdef class Field:
     cdef str name
     cdef uint64_t tag
     cdef Kind kind
-    cdef bint in_union, is_repeated, is_map, is_inline, keeps_zero
+    cdef bint in_oneof, is_repeated, is_map, is_inline, keeps_zero
     cdef object to_wire, from_wire
     cdef tuple enum
     cdef dict enum_numbers
@@ -366,7 +366,7 @@ cdef class Layout:
         self.union = []
 
     def add(
-        self, str name not None, int number, str kind not None, bint in_union=False, bint is_repeated=False, tuple enum=(),
+        self, str name not None, int number, str kind not None, bint in_oneof=False, bint is_repeated=False, tuple enum=(),
         Layout message=None, *, bint keeps_zero=False, bint is_inline=False, bint is_map=False, tuple convert=(None, None),
     ):
         """Add a field. ``kind`` is a key of KINDS.
@@ -379,13 +379,13 @@ cdef class Layout:
         - ``is_map``: the nested message has a key and a value, and the second function of ``convert`` returns them as a pair.
         """
         cdef Field field = Field()
-        field.keeps_zero = keeps_zero or in_union or message is not None
+        field.keeps_zero = keeps_zero or in_oneof or message is not None
         field.is_inline = is_inline
         field.is_map = is_map
         field.to_wire, field.from_wire = convert
         field.name = name
         field.kind = KINDS[kind]
-        field.in_union = in_union
+        field.in_oneof = in_oneof
         field.is_repeated = is_repeated
         field.enum = enum
         field.message = message
@@ -396,7 +396,7 @@ cdef class Layout:
         self.by_tag[field.tag] = field
         if is_repeated and field.tag & 7 == WIRE_VARINT:
             self.by_tag[number << 3 | WIRE_BYTES] = field  # packed
-        if in_union:
+        if in_oneof:
             self.union.append(name)
 
     def encode(self, value):

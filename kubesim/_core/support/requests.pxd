@@ -14,7 +14,7 @@ cdef class StorageDescriptor:
     cdef readonly str name
     cdef readonly str prefix        # of the resource's etcd keys
     cdef readonly bint namespaced
-    cdef readonly bint is_policy    # admission depends on the objects of this resource
-    cdef readonly bint is_traced    # written objects are hashed in full into the digest of the simulation
+    cdef readonly bint affects_admission    # admission depends on the objects of this resource
+    cdef readonly bint traces_whole_object    # written objects are hashed in full into the digest of the simulation
 
     cpdef bytes key(self, namespace, name)

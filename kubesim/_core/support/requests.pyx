@@ -72,16 +72,16 @@ cdef class RequestSender:
 cdef class StorageDescriptor:
     """Describes how the objects of one resource are stored. ``prefix`` begins their etcd keys.
 
-    ``is_policy`` means that admission depends on these objects. ``is_traced`` means that each written object is hashed in full into the
-    digest of the simulation.
+    ``affects_admission`` means that admission depends on these objects. ``traces_whole_object`` means that each written object is hashed in
+    full into the digest of the simulation.
     """
 
-    def __init__(self, str name not None, str prefix not None, bint namespaced, bint is_policy, bint is_traced):
+    def __init__(self, str name not None, str prefix not None, bint namespaced, bint affects_admission, bint traces_whole_object):
         self.name = name
         self.prefix = prefix
         self.namespaced = namespaced
-        self.is_policy = is_policy
-        self.is_traced = is_traced
+        self.affects_admission = affects_admission
+        self.traces_whole_object = traces_whole_object
 
     cpdef bytes key(self, namespace, name):
         """Return the etcd key of an object."""

@@ -7,7 +7,7 @@ from cpython.dict cimport PyDict_Copy, PyDict_Next, PyDict_SetItem
 from cpython.list cimport PyList_GET_SIZE
 from cpython.ref cimport PyObject
 
-from kubesim._core.support.mappings cimport value_in
+from kubesim._core.support.mappings cimport dict_get
 from kubesim._core.support.texts cimport is_plain_ipv4
 
 
@@ -16,15 +16,15 @@ def fields_to_validate(after not None, before not None, tuple names not None):
 
     A field that holds a single valid address, such as ``[{"ip": "10.0.0.1"}]``, is left out because it needs no further validation.
     """
-    changed = [name for name in names if value_in(after, name) is not value_in(before, name)]
-    return [name for name in changed if not is_single_ipv4_entry(value_in(after, name))]
+    changed = [name for name in names if dict_get(after, name) is not dict_get(before, name)]
+    return [name for name in changed if not is_single_ipv4_entry(dict_get(after, name))]
 
 
 cdef bint is_single_ipv4_entry(object value) except -1:
     cdef object text
     if not isinstance(value, list) or PyList_GET_SIZE(value) != 1 or not isinstance((<list> value)[0], dict):
         return False
-    text = value_in((<list> value)[0], "ip")
+    text = dict_get((<list> value)[0], "ip")
     return isinstance(text, str) and is_plain_ipv4(text)
 
 
@@ -47,7 +47,7 @@ def equal_except(one not None, other not None, str ignored):
     if len(one) != len(other):
         return False
     while PyDict_Next(one, &position, &key, &value):
-        found = value_in(other, <object> key)
+        found = dict_get(other, <object> key)
         if found is None and <object> key not in other:
             return False
         if found is not <object> value and <object> key != ignored and found != <object> value:

@@ -7,7 +7,7 @@ cimport cython
 
 from collections import deque
 
-from kubesim._core.support.mappings cimport value_in
+from kubesim._core.support.mappings cimport dict_get
 
 WriteLabels = tuple  # (user, verb, resource, subresource)
 
@@ -46,7 +46,7 @@ cdef class RecentWrites(WriteObserver):
         self.fields = deque(maxlen=size_max * FIELDS_PER_WRITE)
 
     cpdef object on_write(self, int64_t time_ns, Request request, object obj, int64_t revision):
-        name = request.name or value_in(obj["metadata"], "name") or ""
+        name = request.name or dict_get(obj["metadata"], "name") or ""
         self.fields.extend((time_ns, revision, request.user, request.verb, request.resource, request.subresource, request.namespace, name))
 
     cpdef object event_created(self, int64_t time_ns, tuple write_labels, object event, int64_t revision):
@@ -112,11 +112,11 @@ cdef class Tally(WriteObserver):
 
     cdef int track_latency(self, int64_t time_ns, Request request, object obj) except -1:
         """Start timing an object at its creation, record a latency at a milestone, or stop timing it at its deletion."""
-        cdef object uid = value_in(obj["metadata"], "uid"), created_ns
+        cdef object uid = dict_get(obj["metadata"], "uid"), created_ns
         cdef tuple milestone = self.milestones.get(request.subresource)
         if milestone is not None:
             phase = milestone[0]  # a milestone is (phase, latencies)
-            if phase and value_in(obj["status"], "phase") != phase:
+            if phase and dict_get(obj["status"], "phase") != phase:
                 return 0
             created_ns = self.created_ns.pop(uid, None) if phase else self.created_ns.get(uid)
             if created_ns is not None:

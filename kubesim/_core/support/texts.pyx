@@ -9,7 +9,7 @@ from cpython.ref cimport PyObject
 from cpython.unicode cimport PyUnicode_GET_LENGTH
 from libc.stdint cimport uint64_t
 
-from kubesim._core.support.mappings cimport value_in
+from kubesim._core.support.mappings cimport dict_get
 
 cdef extern from "Python.h":
     int PyUnicode_KIND(object text) noexcept
@@ -109,7 +109,7 @@ cdef inline bint is_one_byte_str(object text) noexcept:
     return isinstance(text, str) and PyUnicode_KIND(text) == 1
 
 
-cpdef bint is_label(text) except -1:
+cpdef bint is_dns_label(text) except -1:
     """Whether a value is a DNS label: lower-case letters and digits, with dashes allowed inside."""
     if not is_one_byte_str(text) or PyUnicode_GET_LENGTH(text) > LABEL_MAX or "." in <str> text:
         return False
@@ -153,10 +153,10 @@ cdef bint is_single_valid_owner(object references) except -1:
     if not isinstance(references, list) or len(<list> references) != 1 or not isinstance((<list> references)[0], dict):
         return False
     reference = (<list> references)[0]
-    version = value_in(reference, "apiVersion")
+    version = dict_get(reference, "apiVersion")
     return (
-        isinstance(version, str) and version and not (<str> version).endswith("/") and value_in(reference, "kind") != "Event"
-        and bool(value_in(reference, "kind")) and bool(value_in(reference, "name")) and bool(value_in(reference, "uid"))
+        isinstance(version, str) and version and not (<str> version).endswith("/") and dict_get(reference, "kind") != "Event"
+        and bool(dict_get(reference, "kind")) and bool(dict_get(reference, "name")) and bool(dict_get(reference, "uid"))
     )
 
 
@@ -185,14 +185,14 @@ def is_plain_metadata(metadata not None, bint namespaced):
 
     Valid but uncommon metadata, such as that with several owner references, also gives False.
     """
-    cdef object name = value_in(metadata, "name"), namespace = value_in(metadata, "namespace")
-    cdef object prefix = value_in(metadata, "generateName"), finalizers = value_in(metadata, "finalizers")
-    cdef object labels = value_in(metadata, "labels"), annotations = value_in(metadata, "annotations")
-    cdef object owners = value_in(metadata, "ownerReferences")
+    cdef object name = dict_get(metadata, "name"), namespace = dict_get(metadata, "namespace")
+    cdef object prefix = dict_get(metadata, "generateName"), finalizers = dict_get(metadata, "finalizers")
+    cdef object labels = dict_get(metadata, "labels"), annotations = dict_get(metadata, "annotations")
+    cdef object owners = dict_get(metadata, "ownerReferences")
     if not is_one_byte_str(name) or not is_subdomain(PyUnicode_1BYTE_DATA(name), PyUnicode_GET_LENGTH(name)):
         return False
     if namespaced:
-        if not is_label(namespace):
+        if not is_dns_label(namespace):
             return False
     elif namespace:
         return False

@@ -13,7 +13,7 @@ from libc.stdint cimport uint64_t
 
 from sys import intern
 
-from kubesim._core.support.memo import make_room
+from kubesim._core.support.memo import evict_if_full
 
 cdef extern from "Python.h":
     bint PyUnicode_IS_ASCII(object text)
@@ -172,7 +172,7 @@ cdef class TreeInterner:
         if cached is not None and has_same_members(cached, result):
             return cached
         if len(self.table) >= self.size_max:
-            make_room(self.table, self.size_max)
+            evict_if_full(self.table, self.size_max)
         PyObject_GC_UnTrack(<void*> result)  # a read-only tree cannot be in a cycle, so tracking it only slows collections
         self.table[table_key] = result
         return result

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kubesim.api.cel.charges import (
-    CHECK,  # the cost of an authorizer check
+    AUTHORIZER_CHECK_COST,  # the cost of an authorizer check
     LIST_BASE,  # the cost of creating a list
     REGEX,  # the cost per character of a pattern
     REQUIREMENT,  # the cost per requirement of a label or field selector
@@ -22,7 +22,7 @@ from kubesim.api.cel.charges import (
     TRAVERSAL,  # the cost of reading one character of a string
 )
 from kubesim.api.cel.parser import Node
-from kubesim.api.cel.sizes import LIMIT, ONE, Estimate, Range, exactly
+from kubesim.api.cel.sizes import ONE, UINT64_MAX, Estimate, Range, exactly
 from kubesim.api.cel.types import BYTES, STRING, Type
 
 FORMAT_SIZE_MAX = 64  # the size that upstream assumes for a named format, such as ``format.dns1123Label()``
@@ -72,13 +72,13 @@ def _list_extension_cost(call: Call) -> Estimate | None:
     size = call.target.size_bounds if call.target is not None else exactly(0)
     factor = 1.0
     if call.function == "lists.range":
-        size = exactly(call.int_literal(0, default=LIMIT))  # LIMIT means unbounded
+        size = exactly(call.int_literal(0, default=UINT64_MAX))  # LIMIT means unbounded
     elif call.function == "slice":
         start = call.int_literal(0, default=0)
         end = call.int_literal(1, default=size.most)
         size = exactly((end - start) % UINT64_MODULUS)
     elif call.function == "flatten":
-        factor = call.int_literal(0, default=LIMIT) if call.arguments else 1  # the depth to flatten
+        factor = call.int_literal(0, default=UINT64_MAX) if call.arguments else 1  # the depth to flatten
     elif call.function in ("distinct", "sort", "@sortByAssociatedKeys"):
         item_count = call.operands[0].size_bounds if call.operands else size
         size = item_count.times(item_count)  # every pair of items is compared
@@ -125,7 +125,7 @@ def _method_cost(call: Call, size: Range) -> Estimate | None:
         item_cost = ONE.plus(item_size.scaled(TRAVERSAL)) if item_type in (STRING, BYTES) else ONE
         return Estimate(size.times(item_cost), None)
     if function == "check":  # an authorizer check
-        return Estimate(exactly(CHECK), None)
+        return Estimate(exactly(AUTHORIZER_CHECK_COST), None)
     if function in ("fieldSelector", "labelSelector"):
         parse_cost = argument_size.scaled(TRAVERSAL)
         requirement_count = argument_size.scaled(0.5)  # upstream assumes one requirement per two characters
@@ -213,13 +213,13 @@ def _standard_cost(call: Call) -> Estimate | None:
         return Estimate(target.size_bounds.scaled(TRAVERSAL), None)
     if overload == "string_to_bytes":
         size = operands[0].size_bounds
-        return Estimate(size.scaled(TRAVERSAL), Range(size.least, min(size.most * UTF8_BYTES_MAX, LIMIT)))
+        return Estimate(size.scaled(TRAVERSAL), Range(size.least, min(size.most * UTF8_BYTES_MAX, UINT64_MAX)))
     if overload == "bytes_to_string":
         size = operands[0].size_bounds
         return Estimate(size.scaled(TRAVERSAL), Range(size.least // UTF8_BYTES_MAX, size.most))
     if overload == "strings_quote":  # adds two quotes, and at worst escapes every character
         size = operands[0].size_bounds
-        return Estimate(size.scaled(TRAVERSAL), Range(size.least + 2, min(size.most * 2 + 2, LIMIT)))
+        return Estimate(size.scaled(TRAVERSAL), Range(size.least + 2, min(size.most * 2 + 2, UINT64_MAX)))
     return None
 
 
@@ -227,14 +227,14 @@ def _size_after_replace(size: Range, old: Range, new: Range) -> Range:
     """Return the size of ``text.replace(old, new)``: the number of matches times the size of ``new``, plus the text that is kept."""
     # The longest possible result:
     if old.least == 0:  # an empty ``old`` matches between all characters
-        matches_most, kept_most = min(size.most + 1, LIMIT), size.most
+        matches_most, kept_most = min(size.most + 1, UINT64_MAX), size.most
     elif new.most <= old.least:  # a match cannot lengthen the text, so assume none
         matches_most, kept_most = 0, size.most
     else:  # assume that the whole text consists of matches
         matches_most, kept_most = math.ceil(size.most / old.least), 0
     # The shortest possible result:
     if old.most == 0:
-        matches_least, kept_least = min(size.least + 1, LIMIT), size.least
+        matches_least, kept_least = min(size.least + 1, UINT64_MAX), size.least
     elif old.most <= new.least:  # a match cannot shorten the text, so assume none
         matches_least, kept_least = 0, size.least
     else:

@@ -1,8 +1,8 @@
 """The runtime cost of CEL function calls, and the limits on that cost, as the Kubernetes apiserver defines them.
 
 Each expression has a cost limit, and all expressions that are evaluated for one object share a budget. The cost of a call depends on the
-sizes of its arguments. ``evaluation.py`` looks it up in ``CHARGES``, and counts all other operations itself. The estimate that is made
-before evaluation is in ``cost.py``.
+sizes of its arguments. ``evaluation.py`` looks it up in ``COST_FUNCTIONS``, and counts all other operations itself. The estimate that is
+made before evaluation is in ``cost.py``.
 
 Upstream: cel-go interpreter/runtimecost.go, apiserver/pkg/cel/library/cost.go, apiserver/pkg/apis/cel/config.go.
 """
@@ -17,7 +17,7 @@ from kubesim.api.cel.operators import is_number
 
 TRAVERSAL, REGEX = 0.1, 0.25  # cost per character of a string, and per character of a regex
 LIST_BASE, MAP_BASE, STRUCT_BASE = 10, 30, 40  # base cost of construction
-CHECK = 350_000  # cost of an authorizer check
+AUTHORIZER_CHECK_COST = 350_000  # cost of an authorizer check
 REQUIREMENT = LIST_BASE + STRUCT_BASE  # cost per requirement of a selector, which is assumed to have one per two characters
 SETS = {"sets.contains": 1, "sets.intersects": 1, "sets.equivalent": 2}  # how often each function compares all pairs of items
 CALL_COST_MAX = 1_000_000  # the limit for one evaluation of one expression
@@ -133,7 +133,7 @@ def _set_operation_cost(passes: int, left: Any, right: Any) -> int:
     return 1 + _size(left) * _size(right) * passes
 
 
-CHARGES: dict[str, Charge] = {  # function name -> the cost of a call, given its arguments; any other function costs 1
+COST_FUNCTIONS: dict[str, Charge] = {  # function name -> the cost of a call, given its arguments; any other function costs 1
     **dict.fromkeys(("startsWith", "endsWith", "format", "strings.quote", "url"), _scan_cost),
     **dict.fromkeys(("lowerAscii", "upperAscii", "substring", "trim"), _scan_cost),
     **dict.fromkeys(("cidr", "isIP", "isCIDR", "quantity", "isQuantity", "semver", "isSemver", "jsonpatch.escapeKey"), _scan_cost),
@@ -157,7 +157,7 @@ CHARGES: dict[str, Charge] = {  # function name -> the cost of a call, given its
     "bytes": lambda value: _scan_cost(value) if isinstance(value, str) else 1,
     "ip": lambda value: _scan_cost(value) if isinstance(value, str) else 1,
     "join": _join_cost,
-    "check": lambda *_: CHECK,
+    "check": lambda *_: AUTHORIZER_CHECK_COST,
     "containsIP": lambda network, other: _containment_cost(network, other, False),
     "containsCIDR": lambda network, other: _containment_cost(network, other, True),
 }

@@ -13,7 +13,7 @@ from kubesim.api.cel.declarations import FUNCTION_OVERLOADS, METHOD_OVERLOADS, O
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.evaluation import TYPES, resolve_callee, type_named
 from kubesim.api.cel.literals import literal_errors
-from kubesim.api.cel.parser import SORTED, Node, parse
+from kubesim.api.cel.parser import SORT_BY_VARIABLE, Node, parse
 from kubesim.api.cel.types import (
     BOOL,
     BYTES,
@@ -50,13 +50,14 @@ class Checked(NamedTuple):
     names: frozenset[str]  # the variables that it references
 
 
-def check(source: str, variables: Scope, fields: Fields, has_bind: bool = False) -> Checked:
+def check(source: str, variables: Scope, fields: Fields, allows_bind_macro: bool = False) -> Checked:
     """Parse and type-check an expression. Raises CompileError with every error.
 
-    ``fields(type, name)`` returns the type of an object's field, or None. ``has_bind`` allows ``cel.bind``, as in device selectors.
+    ``fields(type, name)`` returns the type of an object's field, or None. ``allows_bind_macro`` allows ``cel.bind``, as in device
+    selectors.
     """
     root = parse(source)
-    checker = _Checker(source, fields, has_bind)
+    checker = _Checker(source, fields, allows_bind_macro)
     type_ = checker.type_of(root, dict(variables))
     if not checker.errors:
         checker.errors += [CompileError(source, *each) for call in checker.calls for each in literal_errors(call, checker.types)]
@@ -74,8 +75,8 @@ def _combine_errors(errors: Sequence[CompileError]) -> CompileError:
 
 
 class _Checker:
-    def __init__(self, source: str, fields: Fields, has_bind: bool) -> None:
-        self._has_bind = has_bind
+    def __init__(self, source: str, fields: Fields, allows_bind_macro: bool) -> None:
+        self._has_bind = allows_bind_macro
         self._enclosing_format_calls = 0  # inside the arguments of format(), a list may mix types
         self.calls: list[Node] = []
         self._source = source
@@ -213,7 +214,7 @@ class _Checker:
 
     def _bind(self, node: Node, names: Scope) -> Type:
         name, value, body = node.parts
-        if not self._has_bind and name != SORTED:  # SORTED is the hidden variable that the sortBy macro binds
+        if not self._has_bind and name != SORT_BY_VARIABLE:  # SORTED is the hidden variable that the sortBy macro binds
             return self._fail(node, "undeclared reference to 'bind' (in container '')")
         return self.type_of(body, {**names, name: self.type_of(value, names)})
 

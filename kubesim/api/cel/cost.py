@@ -14,13 +14,13 @@ from kubesim.api.cel.call_costs import INCLUDES_ARGUMENT_COST, Call, call_cost
 from kubesim.api.cel.charges import LIST_BASE, MAP_BASE, STRUCT_BASE
 from kubesim.api.cel.checker import Checked
 from kubesim.api.cel.parser import Node, dotted_name
-from kubesim.api.cel.sizes import FREE, LIMIT, ONE, UNKNOWN, Estimate, Path, Range, SizeOf, exactly
+from kubesim.api.cel.sizes import FREE, ONE, UINT64_MAX, UNKNOWN, Estimate, Path, Range, SizeOf, exactly
 from kubesim.api.cel.types import SCALARS, Type
 
-__all__ = ["LIMIT", "Range", "estimate"]
+__all__ = ["UINT64_MAX", "Range", "estimate"]
 
 Locals = dict[str, Estimate]  # the estimates for the variables that enclosing macros bind
-EMPTY_RANGE = Range(LIMIT, 0)  # contains no number, so its union with any range is that range
+EMPTY_RANGE = Range(UINT64_MAX, 0)  # contains no number, so its union with any range is that range
 APPEND_COST = exactly(2 + LIST_BASE)  # accumulator + [item]
 MAP_INSERT_COSTS = {"transformMap": exactly(3), "transformMapEntry": exactly(2)}  # by macro
 
@@ -32,6 +32,7 @@ def estimate(checked: Checked, size_of: SizeOf) -> Range:
 
 class _Estimator:
     """Has a method ``_<kind>`` for each kind of syntax node. The children of a node are in ``node.parts``."""
+
     def __init__(self, checked: Checked, size_of: SizeOf) -> None:
         self._checked = checked
         self._size_of = size_of
@@ -230,7 +231,7 @@ def _iteration_cost(macro: str, bodies: Sequence[Estimate]) -> Range:
     predicate_cost, transform_cost = bodies[0].cost, bodies[-1].cost
     if macro in ("all", "exists"):
         loop_condition_cost = exactly(2 if macro == "all" else 3)  # tests the accumulator, which ``exists`` negates first
-        step_cost = Range(1, min(1 + predicate_cost.most, LIMIT))  # accumulator && predicate (|| for exists), which may short-circuit
+        step_cost = Range(1, min(1 + predicate_cost.most, UINT64_MAX))  # accumulator && predicate (|| for exists), which may short-circuit
         return loop_condition_cost.plus(step_cost)
     if macro in ("exists_one", "existsOne"):
         return predicate_cost.plus(Range(1, 2))  # predicate ? accumulator + 1 : accumulator

@@ -16,7 +16,7 @@ from contextlib import suppress
 from operator import itemgetter
 from typing import Any
 
-from kubesim.api.cel.charges import CALL_COST_MAX, CANCELLED, CHARGES, LIST_BASE, MAP_BASE, STRUCT_BASE, Budget, Cancelled
+from kubesim.api.cel.charges import CALL_COST_MAX, CANCELLED, COST_FUNCTIONS, LIST_BASE, MAP_BASE, STRUCT_BASE, Budget, Cancelled
 from kubesim.api.cel.errors import CelError, CompileError
 from kubesim.api.cel.functions import FUNCTIONS, METHODS
 from kubesim.api.cel.loops import comprehension
@@ -291,7 +291,7 @@ class _Compiler:
             if function in ("or", "orValue") and len(operands) == 2:
                 return _optional_fallback(function == "or", *operands)
         is_free = function == "in" and len(arguments) == 2 and _is_constant_set(arguments[1])
-        return _function_call(registry[function], operands, (lambda *_: 0) if is_free else CHARGES.get(function))
+        return _function_call(registry[function], operands, (lambda *_: 0) if is_free else COST_FUNCTIONS.get(function))
 
 
 def _optional_contents(value: Any) -> Sequence[Any]:

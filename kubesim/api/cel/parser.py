@@ -11,7 +11,7 @@ from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.lexer import END, INT, NAME, OPERATOR, RESERVED, STRING, Token, tokens
 
 HEIGHT_MAX = 200  # the limit on the height of the syntax tree
-SORTED = "@__sortBy_input__"  # the hidden variable in the expansion of the sortBy macro
+SORT_BY_VARIABLE = "@__sortBy_input__"  # the hidden variable in the expansion of the sortBy macro
 LENGTH_MAX = 100_000  # characters of source
 DEPTH_MAX = 100  # the limit on the parser's recursion; cel-go allows 250, but Python's stack is smaller
 
@@ -89,9 +89,9 @@ def dotted_name(node: Node) -> str:
 
 def _expand_sort_by(operand: Node, variable: str, key: Node, position: int) -> Node:
     """Expand ``operand.sortBy(variable, key)`` as cel-go does: ``cel.bind(x, operand, x.@sortByAssociatedKeys(x.map(variable, key)))``."""
-    keys = Node("comprehend", ("map", Node("name", (SORTED,), position), (variable,), (key,)), position)
-    call = Node("call", ("@sortByAssociatedKeys", Node("name", (SORTED,), position), (keys,)), position)
-    return Node("bind", (SORTED, operand, call), position)
+    keys = Node("comprehend", ("map", Node("name", (SORT_BY_VARIABLE,), position), (variable,), (key,)), position)
+    call = Node("call", ("@sortByAssociatedKeys", Node("name", (SORT_BY_VARIABLE,), position), (keys,)), position)
+    return Node("bind", (SORT_BY_VARIABLE, operand, call), position)
 
 
 class _Parser:

@@ -7,7 +7,7 @@ import math
 from collections.abc import Callable
 from typing import NamedTuple
 
-LIMIT = 2**64 - 1
+UINT64_MAX = 2**64 - 1
 Path = tuple[str, ...]  # a variable, then field names or markers such as "@items", "@keys" and "@values"
 SizeOf = Callable[[Path], "Range | None"]  # looks up the size bounds of a path in the schema
 
@@ -20,11 +20,11 @@ class Range(NamedTuple):
 
     def plus(self, other: "Range") -> "Range":
         """The sum."""
-        return Range(min(self.least + other.least, LIMIT), min(self.most + other.most, LIMIT))
+        return Range(min(self.least + other.least, UINT64_MAX), min(self.most + other.most, UINT64_MAX))
 
     def times(self, other: "Range") -> "Range":
         """The product."""
-        return Range(min(self.least * other.least, LIMIT), min(self.most * other.most, LIMIT))
+        return Range(min(self.least * other.least, UINT64_MAX), min(self.most * other.most, UINT64_MAX))
 
     def scaled(self, factor: float) -> "Range":
         """Multiply both bounds by a factor, rounding up."""
@@ -37,10 +37,10 @@ class Range(NamedTuple):
 
 def _scaled(number: int, factor: float) -> int:
     found = math.ceil(float(number) * factor)
-    return LIMIT if found >= 2**64 else found
+    return UINT64_MAX if found >= 2**64 else found
 
 
-UNKNOWN = Range(0, LIMIT)
+UNKNOWN = Range(0, UINT64_MAX)
 FREE = Range(0, 0)  # a cost of zero
 ONE = Range(1, 1)
 

@@ -1,7 +1,7 @@
 """The static types that the type checker of CEL (Common Expression Language) uses: ``list(string)``, objects with named fields, and so on.
 
 A ``Type`` is a name with parameters. ``dyn`` is the type that is known only at run time. In the signature of a function overload, a single
-capital letter is a type parameter, as in ``list(A)``. A ``Declared`` type comes from a schema and also has size bounds for cost estimation.
+capital letter is a type parameter, as in ``list(A)``. A ``DeclType`` type comes from a schema and also has size bounds for cost estimation.
 
 Upstream: cel-go common/types, apiserver/pkg/cel/types.go.
 """
@@ -53,15 +53,15 @@ def optional_of(value: Type) -> Type:
     return Type("optional", (value,))
 
 
-class Declared(NamedTuple):
+class DeclType(NamedTuple):
     """A type from a schema. ``size_max`` bounds its elements or characters; ``bytes_min`` is its smallest size as JSON."""
 
     type: Type
     bytes_min: int
     size_max: int = 0
-    fields: "Mapping[str, Declared] | None" = None
-    key: "Declared | None" = None  # the type of a map's keys
-    item: "Declared | None" = None  # the type of a list's items or a map's values
+    fields: "Mapping[str, DeclType] | None" = None
+    key: "DeclType | None" = None  # the type of a map's keys
+    item: "DeclType | None" = None  # the type of a list's items or a map's values
 
 
 _TOKEN = re.compile(r"[\w.]+|[(),]")

@@ -1,32 +1,32 @@
 """Helpers that build CustomResourceDefinitions concisely in code, for the CRDs that come with kubesim.
 
-The constants are the OpenAPI schemas of common field types. ``mapping`` and ``listing`` combine them into objects and arrays.
+The constants are the OpenAPI schemas of common field types. ``object_schema`` and ``array_schema`` combine them into objects and arrays.
 """
 
 from collections.abc import Sequence
 from typing import Any
 
 Schema = dict[str, Any]
-TEXT: Schema = {"type": "string"}
-WHOLE: Schema = {"type": "integer", "format": "int64", "minimum": 0}
-FLAG: Schema = {"type": "boolean"}
-INT_OR_TEXT: Schema = {"x-kubernetes-int-or-string": True}
-TEXTS: Schema = {"type": "array", "items": TEXT}
-TEXT_BY_TEXT: Schema = {"type": "object", "additionalProperties": TEXT}
-ANYTHING: Schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+STRING: Schema = {"type": "string"}
+NON_NEGATIVE_INT: Schema = {"type": "integer", "format": "int64", "minimum": 0}
+BOOLEAN: Schema = {"type": "boolean"}
+INT_OR_STRING: Schema = {"x-kubernetes-int-or-string": True}
+STRING_LIST: Schema = {"type": "array", "items": STRING}
+STRING_MAP: Schema = {"type": "object", "additionalProperties": STRING}
+ANY_OBJECT: Schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 
-def mapping(required: Sequence[str] = (), /, **properties: Schema) -> Schema:
+def object_schema(required: Sequence[str] = (), /, **properties: Schema) -> Schema:
     """The schema of an object with these fields."""
     return {"type": "object", "properties": properties, **({"required": list(required)} if required else {})}
 
 
-def listing(item: Schema) -> Schema:
+def array_schema(item: Schema) -> Schema:
     """The schema of a list with this item schema."""
     return {"type": "array", "items": item}
 
 
-LABEL_REQUIREMENT = mapping(("key", "operator"), key=TEXT, operator=TEXT, values=TEXTS)
+LABEL_REQUIREMENT = object_schema(("key", "operator"), key=STRING, operator=STRING, values=STRING_LIST)
 
 
 def definition(
@@ -41,7 +41,12 @@ def definition(
         plural = f"{singular[:-1]}ies"
     else:
         plural = f"{singular}es" if singular.endswith("s") else f"{singular}s"
-    version_spec: dict[str, Any] = {"name": version, "served": True, "storage": True, "schema": {"openAPIV3Schema": mapping(**fields)}}
+    version_spec: dict[str, Any] = {
+        "name": version,
+        "served": True,
+        "storage": True,
+        "schema": {"openAPIV3Schema": object_schema(**fields)},
+    }
     if "status" in fields:
         version_spec["subresources"] = {"status": {}}
     if columns:

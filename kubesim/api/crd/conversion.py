@@ -22,7 +22,7 @@ class ConversionFailed(Exception):
     """A conversion failed. The message is upstream's."""
 
 
-def client_of(definition: Object) -> Mapping[str, Any] | None:
+def webhook_client_config(definition: Object) -> Mapping[str, Any] | None:
     """The ``clientConfig`` of a CRD's conversion webhook, or None if the CRD uses no webhook."""
     conversion = definition["spec"].get("conversion") or {}
     if conversion.get("strategy") != "Webhook":

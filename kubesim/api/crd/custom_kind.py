@@ -12,7 +12,7 @@ from typing import Any
 
 from kubesim.api import errors, field
 from kubesim.api.crd import defaults, paths, values
-from kubesim.api.crd.conversion import client_of
+from kubesim.api.crd.conversion import webhook_client_config
 from kubesim.api.crd.definitions import define
 from kubesim.api.crd.rules import Rules, compile_rules, rule_errors
 from kubesim.api.errors import FieldError
@@ -87,7 +87,7 @@ def _in_version(definition: Object, api_version: str) -> Kind | None:
     Return None if the version is not served, or if the CRD has a conversion webhook, whose output already has the storage schema.
     """
     version = next((each for each in served_versions(definition) if each["name"] == api_version.rpartition("/")[2]), None)
-    if version is None or client_of(definition) is not None:
+    if version is None or webhook_client_config(definition) is not None:
         return None
     served, stored = kind_of(definition, version), kind_of(definition)
     checks = {name: getattr(served, name) for name in ("validate_create", "validate_update", "validate_status")}

@@ -1,6 +1,6 @@
 """Map the structural schema of a CRD to CEL types, and convert values to those types, for the rules in ``x-kubernetes-validations``.
 
-As in upstream, a ``Declared`` holds a CEL type, the smallest size of such a value in bytes of JSON, and its largest number of items
+As in upstream, a ``DeclType`` holds a CEL type, the smallest size of such a value in bytes of JSON, and its largest number of items
 or characters. The sizes serve to estimate the cost of a rule. If the schema sets no maximum, the bound is how many of the smallest items
 fit into one request.
 
@@ -11,7 +11,7 @@ import base64
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kubesim.api.cel.types import BOOL, BYTES, DOUBLE, DURATION, DYN, INT, STRING, TIMESTAMP, Declared, Type, list_of, map_of
+from kubesim.api.cel.types import BOOL, BYTES, DOUBLE, DURATION, DYN, INT, STRING, TIMESTAMP, DeclType, Type, list_of, map_of
 from kubesim.api.cel.values import Duration, KeyedList, Timestamp
 from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
@@ -34,11 +34,11 @@ _TIME_FORMATS = {  # string format -> (CEL type, minimum bytes, maximum size)
     "date-time": (TIMESTAMP, DATE_TIME_BYTES_MIN, DATE_TIME_SIZE_MAX),
 }
 _SCALARS = {
-    "boolean": Declared(BOOL, BOOL_BYTES_MIN),
-    "number": Declared(DOUBLE, NUMBER_BYTES_MIN),
-    "integer": Declared(INT, NUMBER_BYTES_MIN),
+    "boolean": DeclType(BOOL, BOOL_BYTES_MIN),
+    "number": DeclType(DOUBLE, NUMBER_BYTES_MIN),
+    "integer": DeclType(INT, NUMBER_BYTES_MIN),
 }
-MAP_KEY = Declared(STRING, STRING_BYTES_MIN, size_max=0)  # upstream gives the keys of maps no size
+MAP_KEY = DeclType(STRING, STRING_BYTES_MIN, size_max=0)  # upstream gives the keys of maps no size
 TEXT: Object = {"type": "string"}
 ROOT_FIELDS: Object = {  # rules can always read these fields of a resource, whether top-level or embedded
     "apiVersion": TEXT, "kind": TEXT, "metadata": {"type": "object", "properties": {"name": TEXT, "generateName": TEXT}},
@@ -65,11 +65,11 @@ def _cel_names(name: str) -> tuple[str, ...]:
     return (f"__{name}__", name) if name in RESERVED else (escaped(name) or name,)
 
 
-def declared(schema: Object, name: str = "selfType", is_root: bool = False) -> Declared | None:
+def declared(schema: Object, name: str = "selfType", is_root: bool = False) -> DeclType | None:
     """The CEL type of a schema, or None if it is not accessible to rules. ``name`` is the type name for an object."""
     if schema.get("x-kubernetes-int-or-string"):
         limit = schema.get("maxLength")
-        return Declared(DYN, NUMBER_BYTES_MIN, CONTENT_BYTES_MAX if limit is None else max(limit, 0) * CHARACTER_BYTES_MAX)
+        return DeclType(DYN, NUMBER_BYTES_MIN, CONTENT_BYTES_MAX if limit is None else max(limit, 0) * CHARACTER_BYTES_MAX)
     type_ = schema.get("type")
     if type_ == "array":
         return _list_type(schema, name)
@@ -81,31 +81,31 @@ def declared(schema: Object, name: str = "selfType", is_root: bool = False) -> D
     return _SCALARS.get(type_ or "")
 
 
-def _list_type(schema: Object, name: str) -> Declared | None:
+def _list_type(schema: Object, name: str) -> DeclType | None:
     items = schema.get("items")
     item = declared(items, f"{name}.@idx", _is_embedded(items)) if isinstance(items, dict) else None
     if item is None:
         return None
     limit = schema.get("maxItems")
     size = max(limit, 0) if limit is not None else CONTENT_BYTES_MAX // (item.bytes_min + 1)  # 1 comma per item
-    return Declared(list_of(item.type), bytes_min=DELIMITER_BYTES, size_max=size, item=item)
+    return DeclType(list_of(item.type), bytes_min=DELIMITER_BYTES, size_max=size, item=item)
 
 
-def _map_type(schema: Object, additional: Object, name: str) -> Declared | None:
+def _map_type(schema: Object, additional: Object, name: str) -> DeclType | None:
     value = declared(additional, f"{name}.@elem", _is_embedded(additional))
     if value is None:
         return None
     limit = schema.get("maxProperties")
     size = max(limit, 0) if limit is not None else CONTENT_BYTES_MAX // (value.bytes_min + 6)  # 6 for key and punctuation
-    return Declared(map_of(STRING, value.type), bytes_min=DELIMITER_BYTES, size_max=size, key=MAP_KEY, item=value)
+    return DeclType(map_of(STRING, value.type), bytes_min=DELIMITER_BYTES, size_max=size, key=MAP_KEY, item=value)
 
 
-def _object_type(schema: Object, name: str, is_root: bool) -> Declared:
+def _object_type(schema: Object, name: str, is_root: bool) -> DeclType:
     properties = schema.get("properties") or {}
     if is_root and not _has_root_fields(properties):
         properties = {**properties, **ROOT_FIELDS}
     required = schema.get("required") or ()
-    fields: dict[str, Declared] = {}
+    fields: dict[str, DeclType] = {}
     bytes_min = DELIMITER_BYTES
     for key, property_schema in properties.items():
         field = escaped(key)
@@ -116,7 +116,7 @@ def _object_type(schema: Object, name: str, is_root: bool) -> Declared:
             fields |= dict.fromkeys(_cel_names(key), field_type)
         if key in required and property_schema.get("default") is None:
             bytes_min += len(key.encode()) + field_type.bytes_min + 4  # two quotes, a colon and a comma
-    return Declared(Type("object", of=name), bytes_min, fields=fields)
+    return DeclType(Type("object", of=name), bytes_min, fields=fields)
 
 
 def _has_root_fields(properties: Object) -> bool:
@@ -128,32 +128,32 @@ def _is_embedded(schema: Object) -> bool:
     return schema.get("x-kubernetes-embedded-resource") is True
 
 
-def _string_type(schema: Object) -> Declared:
+def _string_type(schema: Object) -> DeclType:
     format_name, limit = schema.get("format", ""), schema.get("maxLength")
     if format_name in _TIME_FORMATS:
-        return Declared(*_TIME_FORMATS[format_name])
+        return DeclType(*_TIME_FORMATS[format_name])
     if format_name == "byte":
-        return Declared(BYTES, STRING_BYTES_MIN, max(limit, 0) if limit is not None else CONTENT_BYTES_MAX)
+        return DeclType(BYTES, STRING_BYTES_MIN, max(limit, 0) if limit is not None else CONTENT_BYTES_MAX)
     if limit is not None:
-        return Declared(STRING, STRING_BYTES_MIN, max(limit, 0) * CHARACTER_BYTES_MAX)
+        return DeclType(STRING, STRING_BYTES_MIN, max(limit, 0) * CHARACTER_BYTES_MAX)
     if schema.get("enum"):
-        return Declared(STRING, STRING_BYTES_MIN, max((len(each.encode()) for each in schema["enum"] if isinstance(each, str)), default=0))
-    return Declared(STRING, STRING_BYTES_MIN, CONTENT_BYTES_MAX)
+        return DeclType(STRING, STRING_BYTES_MIN, max((len(each.encode()) for each in schema["enum"] if isinstance(each, str)), default=0))
+    return DeclType(STRING, STRING_BYTES_MIN, CONTENT_BYTES_MAX)
 
 
-def cardinality_max(type_: Declared) -> int:
+def cardinality_max(type_: DeclType) -> int:
     """Return how many values of a type fit into one request at most."""
     return REQUEST_BYTES_MAX // (type_.bytes_min + 1)
 
 
-def objects_of(type_: Declared) -> dict[str, Mapping[str, Declared]]:
+def nested_object_fields(type_: DeclType) -> dict[str, Mapping[str, DeclType]]:
     """Return the fields of every object type nested in a type, keyed by the object type's name."""
-    found: dict[str, Mapping[str, Declared]] = {}
+    found: dict[str, Mapping[str, DeclType]] = {}
     _collect(type_, found)
     return found
 
 
-def _collect(type_: Declared, found: dict[str, Mapping[str, Declared]]) -> None:
+def _collect(type_: DeclType, found: dict[str, Mapping[str, DeclType]]) -> None:
     if type_.fields is not None:
         found[type_.type.of] = type_.fields  # for an object type, ``of`` is its name
         for field in type_.fields.values():

@@ -32,23 +32,25 @@ def define(schema_of_version: Object) -> str:
     return name
 
 
-def _define_object(openapi: Object, name: str, is_resource: bool, is_below_open: bool = False) -> None:
+def _define_object(openapi: Object, name: str, is_resource: bool, has_open_ancestor: bool = False) -> None:
     """Register the schema of an object, and those of the objects nested in it.
 
     ``is_resource`` adds apiVersion, kind and metadata. A schema is "open" if it has ``x-kubernetes-preserve-unknown-fields``.
     """
     is_open = openapi.get("x-kubernetes-preserve-unknown-fields") is True
-    fields = {key: _field(each, f"{name}.{key}", is_open or is_below_open) for key, each in (openapi.get("properties") or {}).items()}
+    fields = {key: _field(each, f"{name}.{key}", is_open or has_open_ancestor) for key, each in (openapi.get("properties") or {}).items()}
     if is_resource:
         fields = {**fields, **TYPE_FIELDS}
     map_type = openapi.get("x-kubernetes-map-type", "")
     required = tuple(openapi.get("required") or ())
     schema.register_definition(
-        Definition(name, fields, required, code="@", map_type=map_type, is_custom=True, is_open=is_open, is_below_open=is_below_open)
+        Definition(
+            name, fields, required, code="@", map_type=map_type, is_custom=True, is_open=is_open, has_open_ancestor=has_open_ancestor
+        )
     )
 
 
-def _field(openapi: Object, name: str, is_below_open: bool) -> Field:
+def _field(openapi: Object, name: str, has_open_ancestor: bool) -> Field:
     """Convert an OpenAPI schema to a ``Field``. If it describes a struct, register that as ``name``."""
     if openapi.get("x-kubernetes-int-or-string"):
         return Field("x", is_custom=True)
@@ -59,13 +61,13 @@ def _field(openapi: Object, name: str, is_below_open: bool) -> Field:
         map_type = openapi.get("x-kubernetes-map-type", "")
         if not openapi.get("properties"):
             if isinstance(additional, dict):
-                return Field("m", _field(additional, f"{name}.*", is_below_open), map_type=map_type, is_custom=True)
+                return Field("m", _field(additional, f"{name}.*", has_open_ancestor), map_type=map_type, is_custom=True)
             if not is_resource and (additional is True or openapi.get("x-kubernetes-preserve-unknown-fields")):
                 return ANYTHING._replace(map_type=map_type)
-        _define_object(openapi, name, is_resource, is_below_open)
+        _define_object(openapi, name, is_resource, has_open_ancestor)
         return Field("@", ref=name, map_type=map_type)
     if type_ == "array" and isinstance(openapi.get("items"), dict):
-        item = _field(openapi["items"], f"{name}[]", is_below_open)
+        item = _field(openapi["items"], f"{name}[]", has_open_ancestor)
         keys = tuple(openapi.get("x-kubernetes-list-map-keys") or ())
         properties = openapi["items"].get("properties") or {}
         defaults = tuple((key, properties[key]["default"]) for key in keys if "default" in properties.get(key, ()))

@@ -1,7 +1,7 @@
 """Validate the CEL rules of a CRD: they must compile, return bool, and stay within the estimated cost limits.
 
 There is a limit per rule and one per schema. The cost of a rule inside lists or maps is multiplied by its maximum cardinality, which is how
-often it can be evaluated for one object. A ``Declared`` is the CEL type of a schema node, with bounds on its size.
+often it can be evaluated for one object. A ``DeclType`` is the CEL type of a schema node, with bounds on its size.
 
 Upstream: apiextensions-apiserver/pkg/apis/apiextensions/validation (validation.go, cel_validation.go) and
 pkg/apiserver/schema/cel/compilation.go.
@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 
 from kubesim.api import cel, field
 from kubesim.api.cel.checker import Checked, check
-from kubesim.api.cel.cost import LIMIT, Range, estimate
-from kubesim.api.cel.types import BOOL, STRING, Declared, Type, optional_of
-from kubesim.api.crd.declared import cardinality_max, declared, objects_of
+from kubesim.api.cel.cost import UINT64_MAX, Range, estimate
+from kubesim.api.cel.types import BOOL, STRING, DeclType, Type, optional_of
+from kubesim.api.crd.declared import cardinality_max, declared, nested_object_fields
 from kubesim.api.crd.field_paths import resolve_path
 from kubesim.api.crd.go_schema import rules_as_go_structs
 from kubesim.api.errors import FieldError
@@ -35,7 +35,7 @@ class CostTotal:
 
     def add(self, path: str, cost: int) -> None:
         """Add the cost of one expression."""
-        self.cost = min(self.cost + cost, LIMIT)
+        self.cost = min(self.cost + cost, UINT64_MAX)
         if cost >= SCHEMA_COST_MAX // 100:
             self.expensive = sorted([*self.expensive, (cost, path)], key=lambda each: -each[0])[:EXPENSIVE_MAX]
 
@@ -140,10 +140,10 @@ def _child_schemas(schema: Object, path: str, context: SchemaContext) -> Iterato
 
 
 def _multiply_bounds(count: int | None, size_max: int | None) -> int | None:
-    return None if count is None or size_max is None else min(count * max(size_max, 0), LIMIT)
+    return None if count is None or size_max is None else min(count * max(size_max, 0), UINT64_MAX)
 
 
-def _rule_errors(rule: Object, rule_path: str, type_: Declared, context: SchemaContext, total: CostTotal) -> Iterator[FieldError]:
+def _rule_errors(rule: Object, rule_path: str, type_: DeclType, context: SchemaContext, total: CostTotal) -> Iterator[FieldError]:
     text, message_expression = rule["rule"], rule.get("messageExpression") or ""
     old_type = optional_of(type_.type) if rule.get("optionalOldSelf") else type_.type
     names = {"self": type_.type, "oldSelf": old_type}
@@ -157,7 +157,7 @@ def _rule_errors(rule: Object, rule_path: str, type_: Declared, context: SchemaC
         return
     cost = _estimate_cost(checked, type_).most
     count = context.cardinality if context.cardinality is not None else cardinality_max(type_)
-    cost = min(cost * count, LIMIT)
+    cost = min(cost * count, UINT64_MAX)
     if cost > RULE_COST_MAX:
         yield field.forbidden(f"{rule_path}.rule", _over_budget_message("estimated rule cost", cost, RULE_COST_MAX))
     total.add(f"{rule_path}.rule", cost)
@@ -171,7 +171,7 @@ def _rule_errors(rule: Object, rule_path: str, type_: Declared, context: SchemaC
         yield field.invalid(f"{rule_path}.optionalOldSelf", rule["optionalOldSelf"], "may not be set if oldSelf is not used in rule")
 
 
-def _message_errors(rule: Object, rule_path: str, type_: Declared, names: dict[str, Type], total: CostTotal) -> Iterator[FieldError]:
+def _message_errors(rule: Object, rule_path: str, type_: DeclType, names: dict[str, Type], total: CostTotal) -> Iterator[FieldError]:
     try:
         checked = _type_check(rule["messageExpression"], names, type_)
     except cel.CompileError as error:
@@ -187,8 +187,8 @@ def _message_errors(rule: Object, rule_path: str, type_: Declared, names: dict[s
     total.add(f"{rule_path}.messageExpression", cost)
 
 
-def _type_check(source: str, names: dict[str, Type], type_: Declared) -> Checked:
-    objects = objects_of(type_)
+def _type_check(source: str, names: dict[str, Type], type_: DeclType) -> Checked:
+    objects = nested_object_fields(type_)
 
     def fields(owner: Type, name: str) -> Type | None:
         found = objects.get(owner.of, {}).get(name)
@@ -197,10 +197,10 @@ def _type_check(source: str, names: dict[str, Type], type_: Declared) -> Checked
     return check(source, names, fields)
 
 
-def _estimate_cost(checked: Checked, type_: Declared) -> Range:
+def _estimate_cost(checked: Checked, type_: DeclType) -> Range:
     def size_of(path: tuple[str, ...]) -> Range | None:
         """The size bounds of the value at a path. The path's first name is ``self`` or a value of the same type."""
-        current: Declared | None = type_
+        current: DeclType | None = type_
         for step in path[1:]:
             assert current is not None
             if step in ("@items", "@values"):

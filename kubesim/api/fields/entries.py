@@ -15,17 +15,19 @@ from kubesim._core.support.memo import IdentityMemo
 from kubesim.api.errors import ApiError
 from kubesim.api.field import quote
 from kubesim.api.fields.ownership import Claim, Claims
-from kubesim.api.fields.paths import SETS_MAX, Path, Paths, from_fields, shown, to_fields
+from kubesim.api.fields.paths import CONVERSION_CACHE_SIZE, Path, Paths, from_fields, shown, to_fields
 from kubesim.api.fields.versions import as_served, as_stored
 from kubesim.types import Object
 
 APPLY, UPDATE = "Apply", "Update"
 UPDATE_MANAGERS_MAX = 10
 ANCIENT_MANAGER = "ancient-changes"  # upstream's name for the manager into which the oldest updaters are merged
-_parse_paths: IdentityMemo[Paths] = IdentityMemo(from_fields, SETS_MAX)  # parses a ``fieldsV1`` value; cached by object identity
+_parse_paths: IdentityMemo[Paths] = IdentityMemo(
+    from_fields, CONVERSION_CACHE_SIZE
+)  # parses a ``fieldsV1`` value; cached by object identity
 
 
-class Managed(NamedTuple):
+class ManagedFields(NamedTuple):
     """Decoded ``managedFields``: each manager's field set and the time of its last change (RFC 3339, if recorded), by identifier."""
 
     claims: Claims
@@ -43,9 +45,9 @@ def identity(manager: str, operation: str, version: str, subresource: str = "") 
     return orjson.dumps(entry).decode()
 
 
-def decode(entries: Any) -> Managed:
+def decode(entries: Any) -> ManagedFields:
     """Parse ``managedFields``, with the paths converted to the stored version. Raises ValueError if an entry is malformed."""
-    managed = Managed({}, {})
+    managed = ManagedFields({}, {})
     for entry in entries or ():
         if entry.get("operation") not in (APPLY, UPDATE):
             raise ValueError(f"operation is `{entry.get('operation', '')}` but expected `Apply` or `Update`")
@@ -61,7 +63,7 @@ def decode(entries: Any) -> Managed:
     return managed
 
 
-def encode(managed: Managed) -> list[Object]:
+def encode(managed: ManagedFields) -> list[Object]:
     """Return the ``managedFields`` of an object. Apply entries come before Update entries, and each are sorted by time and manager."""
     entries = []
     for name, claim in managed.claims.items():
@@ -80,7 +82,7 @@ def _sort_key(entry: Mapping[str, Any]) -> tuple[str, ...]:
     return entry["operation"], entry.get("time", ""), entry["manager"], entry["apiVersion"], entry.get("subresource", "")
 
 
-def cap_updaters(managed: Managed) -> Managed:
+def cap_update_managers(managed: ManagedFields) -> ManagedFields:
     """Limit Update managers to UPDATERS_MAX by merging the oldest into one entry per version."""
     update_managers = [name for name, claim in managed.claims.items() if not claim.applied]
     if len(update_managers) <= UPDATE_MANAGERS_MAX:
@@ -103,7 +105,7 @@ def cap_updaters(managed: Managed) -> Managed:
         count -= 1
         if name in times:
             times[merged_manager] = times[name]
-    return Managed(claims, times)
+    return ManagedFields(claims, times)
 
 
 def conflict_error(conflicts: Sequence[tuple[str, Path]]) -> ApiError:

@@ -16,12 +16,12 @@ from kubesim.types import Object
 
 Path = tuple[str, ...]
 Paths = frozenset[Path]
-SETS_MAX = 1024  # size of the conversion caches
+CONVERSION_CACHE_SIZE = 1024  # size of the conversion caches
 NOTHING: Paths = frozenset()
 _RANKS = {"f": 0, "k": 1, "v": 2, "i": 3}  # the sort order of the kinds of path element
 
 
-@lru_cache(SETS_MAX)
+@lru_cache(CONVERSION_CACHE_SIZE)
 def to_fields(paths: Paths) -> Object:
     """Convert a set of paths to FieldsV1. The result is cached and shared, so do not modify it. O(paths x depth)."""
     root: Object = {}

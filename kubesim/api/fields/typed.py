@@ -82,7 +82,7 @@ def shape_of(schema: Field, value: Any) -> Shape:
     if code == _STRUCT:
         struct = definition(schema.ref)
         if struct is not None and struct.fields:
-            is_open = struct.is_open or struct.is_below_open
+            is_open = struct.is_open or struct.has_open_ancestor
             return Shape("map", is_atomic_map or struct.map_type == "atomic", struct.fields, is_open=is_open)
         if schema.ref == RAW_EXTENSION:
             return Shape("scalar", code=_ANYTHING)

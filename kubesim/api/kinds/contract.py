@@ -80,7 +80,7 @@ class Kind:
     allow_create_on_update: bool = False
     scale: Mapping[str, str] | None = None  # custom resources only: the JSON paths of its scale subresource
     verbatim_fields: tuple[str, ...] = ()  # fields that upstream stores as raw JSON bytes (see ``kubesim.api.verbatim``)
-    refuses_create: str = ""  # if set, creates are rejected for this reason
+    create_rejection_reason: str = ""  # if set, creates are rejected for this reason
     is_custom: bool = False  # defined by a CustomResourceDefinition
     defaults_on_read: bool = False  # apply defaults on reads too, because a CRD may gain defaults after an object was stored
     # Given another served apiVersion, returns this kind with the defaults and validation of that version.

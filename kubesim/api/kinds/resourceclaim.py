@@ -12,7 +12,7 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, map_field, without_status
 from kubesim.api.kinds.parts.device_status import claim_status_errors
 from kubesim.api.kinds.parts.devices import CLAIM_SPEC_LAYOUT, default_spec, spec_errors
-from kubesim.api.kinds.parts.go_struct import go_text
+from kubesim.api.kinds.parts.go_struct import go_struct_json
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
@@ -24,7 +24,7 @@ def _validate(claim: Object) -> Sequence[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
-        error_value = go_text(new.get("spec") or {}, CLAIM_SPEC_LAYOUT)  # upstream's message shows the spec as its Go struct
+        error_value = go_struct_json(new.get("spec") or {}, CLAIM_SPEC_LAYOUT)  # upstream's message shows the spec as its Go struct
         errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
     return errs
 

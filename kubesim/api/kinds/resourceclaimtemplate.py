@@ -11,7 +11,7 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.devices import CLAIM_SPEC_LAYOUT, default_spec, spec_errors
-from kubesim.api.kinds.parts.go_struct import go_text
+from kubesim.api.kinds.parts.go_struct import go_struct_json
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
@@ -28,7 +28,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
         # Upstream's message prints the claim spec as a Go struct.
-        error_value = go_text(get_in(new, "spec", "spec") or {}, CLAIM_SPEC_LAYOUT)
+        error_value = go_struct_json(get_in(new, "spec", "spec") or {}, CLAIM_SPEC_LAYOUT)
         errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
     return errs
 

@@ -12,7 +12,7 @@ from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import ID_RANGE_MESSAGE, driver_name_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status
-from kubesim.api.kinds.parts.go_struct import GoField, go_text
+from kubesim.api.kinds.parts.go_struct import GoField, go_struct_json
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
@@ -52,7 +52,7 @@ def _volume_error_errors(volume_error: Object, path: str) -> list[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
-        error_value = go_text(new.get("spec") or {}, _SPEC_LAYOUT)
+        error_value = go_struct_json(new.get("spec") or {}, _SPEC_LAYOUT)
         errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
     return errs
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
 from kubesim.api.kinds.parts.pod_annotations import MIRROR
-from kubesim.api.memo import IdentityMemo, make_room
+from kubesim.api.memo import IdentityMemo, evict_if_full
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
@@ -65,14 +65,14 @@ class AdmissionChain:
             return self._selected_plugins.get(key) or self._selected_plugins.setdefault(key, self._select(*key))
         entry = self._skipped.get(namespace)
         if entry is None or entry[0] != self.policy_revision:
-            make_room(self._skipped, CACHE_SIZE_MAX)
+            evict_if_full(self._skipped, CACHE_SIZE_MAX)
             entry = self._skipped[namespace] = (self.policy_revision, self._skipped_in(namespace))
         _, skipped = entry
         key = (operation, resource, skipped)
         return self._selected_plugins.get(key) or self._selected_plugins.setdefault(key, self._select(*key))
 
     def _select(self, operation: str, resource: str, skipped: tuple[str, ...]) -> tuple[PluginGroups, tuple[Plugin, ...]]:
-        make_room(self._selected_plugins, CACHE_SIZE_MAX)
+        evict_if_full(self._selected_plugins, CACHE_SIZE_MAX)
         matching = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
         matching = [plugin for plugin in matching if plugin.name not in skipped]
         if not matching:
@@ -142,7 +142,7 @@ class AdmissionChain:
         admitted = None if template is None else attributes.obj["spec"]
         groups, validating = self._plugins_for(CREATE, name, attributes.namespace)
         if key not in self._results:
-            make_room(self._results, CACHE_SIZE_MAX)
+            evict_if_full(self._results, CACHE_SIZE_MAX)
         is_complete = len(groups) == 1 and not validating
         # The entry keeps the template alive, so that its id is not reused.
         self._results[key] = (self.policy_revision, template, admitted, is_complete)

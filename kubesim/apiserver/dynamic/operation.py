@@ -76,7 +76,7 @@ class Operation:
         return BodyKind("", f"{self.resource.kind.kind}ProxyOptions") if self.subresource == "proxy" else BODY_KINDS.get(self.subresource)
 
     @property
-    def is_dry(self) -> bool:
+    def is_dry_run(self) -> bool:
         """Whether this is a dry run."""
         return bool(self.request.options.get("dryRun"))
 
@@ -137,7 +137,7 @@ class Operation:
         result |= {"operation": self.operation, "userInfo": user_of(self.request)}
         if with_objects:
             result |= {"object": self.external_form(self.obj, version), "oldObject": self.external_form(self.old, version)}
-        return {**result, "dryRun": self.is_dry, "options": self._options()}
+        return {**result, "dryRun": self.is_dry_run, "options": self._options()}
 
     def _options(self) -> Object | None:
         name = OPTIONS.get(self.operation)
@@ -147,7 +147,7 @@ class Operation:
             return None
         options = self.request.options
         result: Object = {"kind": name, "apiVersion": "meta.k8s.io/v1"}
-        if self.is_dry:
+        if self.is_dry_run:
             result["dryRun"] = ["All"]
         return result | {key: options[key] for key in OPTION_NAMES if options.get(key) is not None and options[key] != ""}
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from kubesim.api import schema
 from kubesim.api.always import complete
-from kubesim.api.crd.conversion import client_of
+from kubesim.api.crd.conversion import webhook_client_config
 from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.contract import Kind
@@ -61,7 +61,7 @@ class VersionConverter:
             if view is None:
                 converted = yield from self._convert_custom(operation, obj, version)
             else:
-                converted = complete(view.shown(obj), view.kind.schema)
+                converted = complete(view.to_served(obj), view.kind.schema)
             operation.converted[id(obj), version] = (obj, converted)
 
     def to_stored(self, operation: Operation, mutated: Object, version: str) -> Generator[Any, Any, Object]:
@@ -107,7 +107,7 @@ class VersionConverter:
 
     def _convert_custom(self, operation: Operation, obj: Object, version: str) -> Generator[Any, Any, Object]:
         definition = self._definition(operation)
-        if client_of(definition) is None or "skipsConversion" in operation.request.options:
+        if webhook_client_config(definition) is None or "skipsConversion" in operation.request.options:
             return {**obj, "apiVersion": version}
         try:
             (converted,) = yield from self._convert(definition, [obj], version)

@@ -268,7 +268,7 @@ class PreparedCall(NamedTuple):
 
 def prepare_call(hook: Hook, operation: Operation, version: str, uid: str) -> PreparedCall:
     """Prepare a call. Raises ApiError 400 for a dry run if the webhook has side effects."""
-    if operation.is_dry and hook.config.get("sideEffects") not in ("None", "NoneOnDryRun"):
+    if operation.is_dry_run and hook.config.get("sideEffects") not in ("None", "NoneOnDryRun"):
         raise bad_request(f'admission webhook "{hook.name}" does not support dry run')
     review = review_of(hook, operation, version, uid)
     return PreparedCall(hook, review, http_request_of(hook, review))

@@ -13,7 +13,7 @@ from typing import Any
 
 from kubesim.api.conditions import set_condition
 from kubesim.api.errors import ApiError, bad_request, conflict, not_found
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.apiserver.admission.contract import CREATE
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.metadata import check_namespace, stored_object
@@ -100,7 +100,7 @@ class Binder:
         zone, region = node_labels.get(ZONE), node_labels.get(REGION)
         cached = self._label_cache.get((id(labels), zone, region))
         if cached is None:
-            make_room(self._label_cache, LABELS_MAX)
+            evict_if_full(self._label_cache, LABELS_MAX)
             topology = {label: node_labels[label] for label in (ZONE, REGION) if label in node_labels}
             cached = (labels, labels if topology.items() <= labels.items() else {**labels, **topology})
             self._label_cache[id(labels), zone, region] = cached

@@ -29,8 +29,8 @@ def create(api: Pipeline, resource: Resource, request: Request) -> Generator[Any
 
 
 def _check_body(resource: Resource, request: Request, body: Object, metadata: Object) -> None:
-    if resource.kind.refuses_create:
-        raise forbidden(resource.name, metadata.get("name") or "", resource.kind.refuses_create)
+    if resource.kind.create_rejection_reason:
+        raise forbidden(resource.name, metadata.get("name") or "", resource.kind.create_rejection_reason)
     if body.get("kind") != resource.kind.kind or body.get("apiVersion") != resource.api_version:
         meta.check_type(resource, body)
     if resource.namespaced and not request.namespace:

@@ -142,7 +142,7 @@ def _volume_warnings(volume: Object) -> Iterator[str]:
         instead = "Instead, the recommended approach is to use dynamic provisioning."
         yield f"spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. {instead}"
     terms = ((spec.get("nodeAffinity") or {}).get("required") or {}).get("nodeSelectorTerms")
-    yield from common.node_terms(terms, "spec.nodeAffinity.required.nodeSelectorTerms")
+    yield from common.node_terms_warnings(terms, "spec.nodeAffinity.required.nodeSelectorTerms")
 
 
 def _volume_claim_warnings(claim: Object) -> Iterator[str]:
@@ -161,12 +161,14 @@ def _stateful_set_warnings(set_: Object) -> Iterator[str]:
 def _storage_class_warnings(class_: Object) -> Iterator[str]:
     for index, topology in enumerate(class_.get("allowedTopologies") or ()):
         for number, expression in enumerate(topology.get("matchLabelExpressions") or ()):
-            yield from common.deprecated_label(expression.get("key", ""), f"allowedTopologies[{index}].matchLabelExpressions[{number}].key")
+            yield from common.deprecated_label_warnings(
+                expression.get("key", ""), f"allowedTopologies[{index}].matchLabelExpressions[{number}].key"
+            )
 
 
 def _runtime_class_warnings(class_: Object) -> Iterator[str]:
     for key in sorted((class_.get("scheduling") or {}).get("nodeSelector") or ()):
-        yield from common.deprecated_label(key, "scheduling.nodeSelector")
+        yield from common.deprecated_label_warnings(key, "scheduling.nodeSelector")
 
 
 def _address_type_warnings(slice_: Object) -> Iterator[str]:

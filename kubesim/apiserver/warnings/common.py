@@ -19,29 +19,29 @@ _NODE_LABELS = {
 }
 
 
-def deprecated_label(key: str, path: str) -> Iterator[str]:
+def deprecated_label_warnings(key: str, path: str) -> Iterator[str]:
     """Warn about a deprecated node label, at a path that includes its key."""
     if key in _NODE_LABELS:
         yield f"{path}: {_NODE_LABELS[key]}"
 
 
-def deprecated_label_key(key: str, path: str) -> Iterator[str]:
+def deprecated_label_key_warnings(key: str, path: str) -> Iterator[str]:
     """Warn about a deprecated node label, at a path that does not include its key."""
     if key in _NODE_LABELS:
         yield f"{path}: {key} is {_NODE_LABELS[key]}"
 
 
-def node_terms(terms: Sequence[Object] | None, path: str) -> Iterator[str]:
+def node_terms_warnings(terms: Sequence[Object] | None, path: str) -> Iterator[str]:
     """Warn about deprecated labels in node selector terms."""
     for index, term in enumerate(terms or ()):
-        yield from node_term(term, f"{path}[{index}]")
+        yield from node_term_warnings(term, f"{path}[{index}]")
 
 
-def node_term(term: Object, path: str, *, with_values: bool = False) -> Iterator[str]:
+def node_term_warnings(term: Object, path: str, *, with_values: bool = False) -> Iterator[str]:
     """Warn about deprecated labels in one term, and with ``with_values`` about invalid label values."""
     for index, expression in enumerate(term.get("matchExpressions") or ()):
         expression_path = f"{path}.matchExpressions[{index}]"
-        yield from deprecated_label_key(expression.get("key", ""), f"{expression_path}.key")
+        yield from deprecated_label_key_warnings(expression.get("key", ""), f"{expression_path}.key")
         if not with_values:
             continue
         for number, value in enumerate(expression.get("values") or ()):
@@ -49,7 +49,7 @@ def node_term(term: Object, path: str, *, with_values: bool = False) -> Iterator
                 yield f"{expression_path}.values[{number}]: {value} is invalid, {problem}"
 
 
-def fractional_bytes(amounts: Mapping[str, str] | None, path: str, resources: Sequence[str]) -> Iterator[str]:
+def fractional_byte_warnings(amounts: Mapping[str, str] | None, path: str, resources: Sequence[str]) -> Iterator[str]:
     """Warn about quantities of memory or storage that are not a whole number of bytes."""
     for name in resources:
         amount = (amounts or {}).get(name)

@@ -53,7 +53,7 @@ def pod_warnings(pod: Object, path: str) -> Iterator[str]:
             if not secret.get("name"):
                 yield f'{spec_path}.imagePullSecrets[{index}].name: invalid empty name ""'
     if overhead := spec.get("overhead"):
-        yield from common.fractional_bytes(overhead, f"{spec_path}.overhead", BYTE_RESOURCES)
+        yield from common.fractional_byte_warnings(overhead, f"{spec_path}.overhead", BYTE_RESOURCES)
     if annotations:
         yield from _security_annotation_warnings(spec, annotations, f"{path}metadata.annotations")
     yield from _all_container_warnings(spec, spec_path)
@@ -69,15 +69,19 @@ def pod_warnings(pod: Object, path: str) -> Iterator[str]:
 
 def _scheduling_warnings(spec: Object, spec_path: str) -> Iterator[str]:
     for key in sorted(spec.get("nodeSelector") or ()):
-        yield from common.deprecated_label(key, f"{spec_path}.nodeSelector[{key}]")
+        yield from common.deprecated_label_warnings(key, f"{spec_path}.nodeSelector[{key}]")
     affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
     item_path = f"{spec_path}.affinity.nodeAffinity"
-    yield from common.node_terms((affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms"), f"{item_path}.{_REQUIRED}.nodeSelectorTerms")
+    yield from common.node_terms_warnings(
+        (affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms"), f"{item_path}.{_REQUIRED}.nodeSelectorTerms"
+    )
     for index, term in enumerate(affinity.get(_PREFERRED) or ()):
-        yield from common.node_term(term.get("preference") or {}, f"{item_path}.{_PREFERRED}[{index}].preference", with_values=True)
+        yield from common.node_term_warnings(
+            term.get("preference") or {}, f"{item_path}.{_PREFERRED}[{index}].preference", with_values=True
+        )
     for index, constraint in enumerate(spec.get("topologySpreadConstraints") or ()):
         item_path = f"{spec_path}.topologySpreadConstraints[{index}]"
-        yield from common.deprecated_label_key(constraint.get("topologyKey", ""), f"{item_path}.topologyKey")
+        yield from common.deprecated_label_key_warnings(constraint.get("topologyKey", ""), f"{item_path}.topologyKey")
         if constraint.get("labelSelector") is None:
             yield f"{item_path}.labelSelector: {_NO_SELECTOR}"
 
@@ -95,7 +99,7 @@ def _volume_warnings(spec: Object, spec_path: str) -> Iterator[str]:
 def claim_warnings(spec: Object, path: str) -> Iterator[str]:
     """The warnings about the spec of a claim."""
     for part in ("requests", "limits"):
-        yield from common.fractional_bytes((spec.get("resources") or {}).get(part), f"{path}.resources.{part}", ("storage",))
+        yield from common.fractional_byte_warnings((spec.get("resources") or {}).get(part), f"{path}.resources.{part}", ("storage",))
 
 
 def _duplicate_warnings(items: Any, key: str, path: str) -> Iterator[str]:
@@ -139,7 +143,7 @@ def _container_warnings(container: Object, path: str) -> Iterator[str]:
     for name in BYTE_RESOURCES:
         for part in ("limits", "requests"):
             if name in (resources.get(part) or ()):
-                yield from common.fractional_bytes(resources[part], f"{path}.resources.{part}", (name,))
+                yield from common.fractional_byte_warnings(resources[part], f"{path}.resources.{part}", (name,))
     seen: set[str] = set()
     for index, variable in enumerate(container.get("env") or ()):
         name = variable["name"]

@@ -24,14 +24,14 @@ from kubesim.autoscaler.ca.scale_up import ScaleUpPlanner, filter_out_schedulabl
 from kubesim.autoscaler.ca.shrinking import ScaleDownController
 from kubesim.autoscaler.cloud import Cloud
 from kubesim.autoscaler.drain_rules import KeepReason
-from kubesim.autoscaler.environment import TICK_NS, Alarm, Environment, next_period, whole_tick
+from kubesim.autoscaler.environment import TICK_NS, Alarm, Environment, next_period, round_up_to_tick
 from kubesim.autoscaler.fleet import Cause
 from kubesim.autoscaler.options import CLUSTER_AUTOSCALER, CaOptions
 from kubesim.autoscaler.records import CA_PREFIX, UNREADY, Node, Pod
 from kubesim.autoscaler.trial import Trial, format_reason_counts
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import SECOND, format_duration, parse_go_duration
-from kubesim.snapshot.model import some
+from kubesim.snapshot.model import list_briefly
 
 # A scale-up waits until the oldest pending Pod, and the oldest one that requests GPUs, have these ages.
 POD_AGE_NS_MIN, GPU_POD_AGE_NS_MIN = 2 * SECOND, 30 * SECOND
@@ -54,7 +54,7 @@ class ClusterAutoscaler(Autoscaler):
         self.groups = make_groups(cloud)
         self.scale_down = ScaleDownController(self, options, self.groups, self.wake_at)
         self._alarm = Alarm(self.kernel, self.loop)  # the timer that runs ``loop``
-        self._loop_ns = whole_tick(self.kernel.now_ns)  # the time of the last loop; the first one runs at the next multiple of 100 ms
+        self._loop_ns = round_up_to_tick(self.kernel.now_ns)  # the time of the last loop; the first one runs at the next multiple of 100 ms
         self._alarm.set(self._loop_ns)
 
     def group_of(self, node: Node) -> int:
@@ -80,12 +80,12 @@ class ClusterAutoscaler(Autoscaler):
     def loop(self) -> None:
         """Scale up if that helps any Pod, and look for nodes to remove."""
         self._loop_ns = self.kernel.now_ns
-        self.is_awake = False  # no further loop is scheduled, so the next change must call ``wake``
+        self.is_run_scheduled = False  # no further loop is scheduled, so the next change must call ``wake``
         if not self._is_healthy():
             self.warn(UNHEALTHY)
             self.scale_down.reset()
             return
-        self.check_pools(pending_pods=())
+        self.warn_of_unusable_pools(pending_pods=())
         may_add = self.adds_nodes and self.may_act()  # ``may_act`` is false while the autoscaler is paused for flapping
         with Trial(self.view) as trial:
             unplaced, placed = filter_out_schedulable(trial, self.decision_stream)
@@ -145,7 +145,7 @@ class ClusterAutoscaler(Autoscaler):
             if "priority" in self.options.expander and not self.priorities:
                 self.warn("the priority expander has no effect without its ConfigMap or the option priorities")
             return chosen
-        self.check_pools(pods)
+        self.warn_of_unusable_pools(pods)
         unreported = [
             pod for pod in pods if self.environment.records_events and pod.uid not in self.last_event_messages and pod.node is None
         ]
@@ -160,7 +160,7 @@ class ClusterAutoscaler(Autoscaler):
         for group in self.groups:
             if group.backoff_until_ns > self.kernel.now_ns:
                 is_too_slow = group.offering.provision_time_ns > self.options.max_node_provision_time_ns
-                self.wake_at(group.backoff_until_ns, is_background=is_too_slow or group.offering.stock_outs > 0)
+                self.wake_at(group.backoff_until_ns, is_background=is_too_slow or group.offering.stock_out_count > 0)
 
     def _grow_to_min(self) -> bool:
         """With ``enforce-node-group-min-size``, grow the pools that are below their minimum. Return whether any has grown."""
@@ -169,11 +169,11 @@ class ClusterAutoscaler(Autoscaler):
             pool = group.offering.pool
             if (missing := pool.min - self.fleet.sizes[pool.name]) > 0:
                 planner = self._scale_up_planner()
-                if planner.obstacle(group):
+                if planner.why_cannot_grow(group):
                     self._wake_after_backoffs()
                     continue
                 other_zones = [
-                    each for each in self.groups if each.offering.pool is pool and each is not group and not planner.obstacle(each)
+                    each for each in self.groups if each.offering.pool is pool and each is not group and not planner.why_cannot_grow(each)
                 ]
                 option = Option(group, node_count=missing, pods=[], similar=other_zones)
                 has_grown |= self._scale_up(option, "enforce-node-group-min-size is set")
@@ -185,7 +185,7 @@ class ClusterAutoscaler(Autoscaler):
         resizes = []
         for group, count in self._scale_up_planner().distribute_nodes(option, self.stream).items():
             size = int(np.count_nonzero(self.view.columns.group_N == group.index))
-            if group.offering.stock_outs:  # an injected fault has made this machine type sold out
+            if group.offering.stock_out_count:  # an injected fault has made this machine type sold out
                 self.fleet.failed(group.offering, "sold out")
                 self._scale_up_failed(group, "FailedToScaleUpGroup", f"Scale-up failed for group {group.name}: out of resources")
                 return False
@@ -215,16 +215,18 @@ class ClusterAutoscaler(Autoscaler):
 
     @contextmanager
     def _explanation_trial(self) -> Iterator[Trial]:
-        """Yield a trial that also restores each Pod's ``hint`` (the node that it last fitted on), so the next decision is unaffected."""
-        hints = {pod: pod.hint for pod in self.view.pods.values()}
+        """Yield a trial that also restores each Pod's ``last_fit_row`` (the node that it last fitted on), so the next decision is
+        unaffected.
+        """
+        hints = {pod: pod.last_fit_row for pod in self.view.pods.values()}
         with Trial(self.view) as trial:
             yield trial
         for pod, hint in hints.items():
-            pod.hint = hint
+            pod.last_fit_row = hint
 
     def managed_keep_reason(self, node: Node) -> KeepReason:
         """Return why a node that this autoscaler manages has not been removed."""
-        return self.scale_down.why_stays(node) if self._is_healthy() else KeepReason("ClusterUnhealthy", UNHEALTHY)
+        return self.scale_down.keep_reason_of(node) if self._is_healthy() else KeepReason("ClusterUnhealthy", UNHEALTHY)
 
     def why_no_node(self, pod: Pod) -> str:
         """Name the starting node that the Pod waits for, or explain why each group cannot give it a node."""
@@ -233,7 +235,7 @@ class ClusterAutoscaler(Autoscaler):
         with self._explanation_trial() as trial:
             unplaced, placed = filter_out_schedulable(trial, self.decision_stream)
             if pod in placed:
-                return self.planned_on(self.view.at[placed[pod]])
+                return self.describe_planned_node(self.view.at[placed[pod]])
             planner = self._scale_up_planner()
             reasons = planner.reasons(trial, [pod])[0]
             best = self._best_option(planner, trial, unplaced)
@@ -245,4 +247,4 @@ class ClusterAutoscaler(Autoscaler):
         groups_by_reason: dict[str, list[str]] = {}
         for name, objections in reasons.items():
             groups_by_reason.setdefault(", ".join(objections), []).append(name)
-        return "no pool can give it a node: " + "; ".join(f"{some(names)}: {reason}" for reason, names in groups_by_reason.items())
+        return "no pool can give it a node: " + "; ".join(f"{list_briefly(names)}: {reason}" for reason, names in groups_by_reason.items())

@@ -13,8 +13,8 @@ from kubesim.autoscaler.ca.groups import Group
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.records import Pod
 from kubesim.kernel.rng import Stream
-from kubesim.report.units import counted
-from kubesim.snapshot.model import some
+from kubesim.report.units import format_count
+from kubesim.snapshot.model import list_briefly
 
 CPU_PRICE, GIB_PRICE, GPU_PRICE = 0.033174, 0.004446, 0.7  # hourly prices with which the price expander values a Pod's requests
 # Pairs of (largest cluster size, preferred CPUs per node). Larger clusters prefer 32 CPUs.
@@ -66,11 +66,11 @@ def choose(
         options = [option for score, option in scored if score == best_score]
         losers = [f"{option.group.name} ({_format_score(name, score)})" for score, option in scored[len(options) :]]
         if losers:
-            explanations.append(f"{name} prefers it ({_format_score(name, best_score)}) to {some(losers)}")
+            explanations.append(f"{name} prefers it ({_format_score(name, best_score)}) to {list_briefly(losers)}")
     best = stream.choice(options)
     tied = [option.group.name for option in options if option is not best]
     if tied:
-        explanations.append(f"it was drawn from a tie with {some(tied)}")
+        explanations.append(f"it was drawn from a tie with {list_briefly(tied)}")
     return best, explanations
 
 
@@ -78,7 +78,7 @@ def _format_score(expander: str, score: float) -> str:
     if expander == "priority":
         return "no priority" if score == math.inf else f"priority {-score}"
     if expander in ("least-nodes", "most-pods"):
-        return counted(abs(int(score)), "node" if expander == "least-nodes" else "Pod")
+        return format_count(abs(int(score)), "node" if expander == "least-nodes" else "Pod")
     return f"{'waste' if expander == 'least-waste' else 'score'} {score:.3g}"
 
 

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 
 from kubesim._core.autoscaler.records import Utilization
 from kubesim.api.gpus import GPU, SHARE_RESOURCE
-from kubesim.autoscaler.drain_rules import KeepReason, first_blocker, is_left_behind, node_blocker
+from kubesim.autoscaler.drain_rules import KeepReason, first_blocker, is_stuck_terminating, node_blocker
 from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.packing import relocate
 from kubesim.autoscaler.records import READY, SCALE_DOWN_DISABLED, UNREADY, Node, Pod
@@ -84,11 +84,11 @@ class RemovalSimulator:
         """Simulate removing a node. Return why it is needed, or None if it is not. ``explains`` adds the filters' reasons."""
         view = self._trial.view
         pods = self._trial.movable(node)  # the Pods that would need another node
-        # Without PodDisruptionBudgets, skip the eviction rules for the Pods that only a budget could protect (``is_unguarded``).
-        pods_to_check = pods if view.budgets else [pod for pod in pods if not pod.is_unguarded]
+        # Without PodDisruptionBudgets, skip the eviction rules for the Pods that only a budget could protect (``is_freely_evictable``).
+        pods_to_check = pods if view.budgets else [pod for pod in pods if not pod.is_freely_evictable]
         if pods_to_check:  # a Pod that the drain does not evict neither blocks it nor needs another node
-            pods = [pod for pod in pods if not is_left_behind(pod, node, self._now_ns)]
-            pods_to_check = [pod for pod in pods_to_check if not is_left_behind(pod, node, self._now_ns)]
+            pods = [pod for pod in pods if not is_stuck_terminating(pod, node, self._now_ns)]
+            pods_to_check = [pod for pod in pods_to_check if not is_stuck_terminating(pod, node, self._now_ns)]
 
         # The node's own annotation, or one of its Pods, may forbid the drain.
         keep_reason = node_blocker(node.obj, SCALE_DOWN_DISABLED) if node.is_protected else None

@@ -23,8 +23,8 @@ from kubesim.autoscaler.records import DELETING, READY, UNREADY, UPCOMING, Node,
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
 from kubesim.kernel.rng import Stream
-from kubesim.report.units import counted
-from kubesim.snapshot.model import some
+from kubesim.report.units import format_count
+from kubesim.snapshot.model import list_briefly
 
 AT_MAX, IN_BACKOFF, UNHEALTHY = "max node group size reached", "in backoff after failed scale-up", "not ready for scale-up"
 TOTAL_FLAGS = {"cpu": "cores-total", "memory": "memory-total"}
@@ -62,7 +62,7 @@ def filter_out_schedulable(trial: Trial, make_stream: Callable[[], Stream]) -> t
             continue
         if (row := fit_anywhere(trial, pod, search, stream)) >= 0:
             placed[pod] = row
-            pod.hint = row if phase_of(row) == READY else -1  # the row to try first in the next loop
+            pod.last_fit_row = row if phase_of(row) == READY else -1  # the row to try first in the next loop
         elif owner_kind:
             refused.add(view.filters.equivalence_key(pod))
     return [pod for pod in pods if pod not in placed], placed
@@ -99,7 +99,7 @@ class ScaleUpPlanner:
         self._fitting_samples: dict[Group, set[Pod]] = {}  # for each group that can grow, a Pod of each equivalence group that fits
         self._pod_counts: dict[Group, int] = {}  # all Pods of those equivalence groups
 
-    def obstacle(self, group: Group) -> str:
+    def why_cannot_grow(self, group: Group) -> str:
         """Return why a group cannot grow, in upstream's words, or "" if it can."""
         columns, capacity = self._view.columns, capacity_of(group.offering.template.node)
         if self._nodes_below_pool_max([group]) <= 0:
@@ -120,7 +120,9 @@ class ScaleUpPlanner:
     def options(self, trial: Trial, pods: Sequence[Pod], stream: Stream) -> list[Option]:
         """Return a bin-packing estimate for each group that can grow and can take at least one of the Pods."""
         pod_groups = equivalence_groups(self._view, pods)
-        fits = {group: groups_that_fit(trial, pod_groups, group.offering.template) for group in self._groups if not self.obstacle(group)}
+        fits = {
+            group: groups_that_fit(trial, pod_groups, group.offering.template) for group in self._groups if not self.why_cannot_grow(group)
+        }
         self._fitting_samples = {group: {pods[0] for pods in fitting_pod_groups} for group, fitting_pod_groups in fits.items()}
         self._pod_counts = {group: sum(map(len, fitting_pod_groups)) for group, fitting_pod_groups in fits.items()}
         options = []
@@ -136,7 +138,9 @@ class ScaleUpPlanner:
     def _estimate_limits(self, groups: Sequence[Group]) -> dict[str, int]:
         """Return the limits on the number of new nodes for these groups, keyed by the name of the setting that imposes each."""
         return {
-            f"the max of {some(list(dict.fromkeys(each.offering.pool.name for each in groups)))}": self._nodes_below_pool_max(groups),
+            f"the max of {list_briefly(list(dict.fromkeys(each.offering.pool.name for each in groups)))}": self._nodes_below_pool_max(
+                groups
+            ),
             "max-nodes-total": self._nodes_left,
             "max-nodes-per-scaleup": self._options.max_nodes_per_scaleup or UNLIMITED,
         }
@@ -153,7 +157,7 @@ class ScaleUpPlanner:
         if count_max < option.node_count:
             return [f"{setting} allows only {count_max:,}"]
         if count_max == option.node_count and (left_count := self._pod_counts[option.group] - len(option.pods)):
-            return [f"{setting} allows no more, which leaves {counted(left_count, 'Pod')}"]
+            return [f"{setting} allows no more, which leaves {format_count(left_count, 'Pod')}"]
         return []
 
     def _why_not_balanced(self, group: Group, other: Group) -> str:
@@ -171,7 +175,7 @@ class ScaleUpPlanner:
         groups_with_option = {option.group for option in options}
         for group in self._groups:
             if group not in self._fitting_samples:
-                affixes = ("", f" cannot grow: {self.obstacle(group)}")
+                affixes = ("", f" cannot grow: {self.why_cannot_grow(group)}")
             elif group not in groups_with_option:
                 affixes = ("none of the Pods fits on ", "")
             elif group in best.similar:
@@ -181,9 +185,14 @@ class ScaleUpPlanner:
             else:
                 continue
             others.setdefault(affixes, []).append(group.name)
-        need = f"group {best.group.name} needs {counted(best.node_count, 'node')} for {counted(len(best.pods), 'Pod')}"
+        need = f"group {best.group.name} needs {format_count(best.node_count, 'node')} for {format_count(len(best.pods), 'Pod')}"
         return "; ".join(
-            [need, *self._limiting_settings(best), *steps, *(f"{before}{some(names)}{after}" for (before, after), names in others.items())]
+            [
+                need,
+                *self._limiting_settings(best),
+                *steps,
+                *(f"{before}{list_briefly(names)}{after}" for (before, after), names in others.items()),
+            ]
         )
 
     def distribute_nodes(self, option: Option, stream: Stream) -> Counter[Group]:
@@ -216,7 +225,7 @@ class ScaleUpPlanner:
         found: list[dict[str, list[str]]] = [{} for _ in pods]
         for group in self._groups:
             mark = trial.mark()  # a checkpoint, so that the node added below can be removed again
-            obstacle = self.obstacle(group)
+            obstacle = self.why_cannot_grow(group)
             row = trial.add_node(group.offering.template)
             for reasons, pod in zip(found, pods):
                 reasons[group.name] = list(trial.rejections(pod, [row])) or ([obstacle] if obstacle else [])

@@ -120,7 +120,9 @@ class ScaleDownController:
         rows = self._eligible_rows()
         if not (rows or previous_timers or self._blocker_expiries_ns):
             return
-        recheck_times_ns = list(map(self._columns.held_ns_N.item, rows))  # a node that was found to be needed is skipped until then
+        recheck_times_ns = list(
+            map(self._columns.removal_blocked_until_ns_N.item, rows)
+        )  # a node that was found to be needed is skipped until then
         due_rows = [row for row, time_ns in zip(rows, recheck_times_ns) if time_ns <= now_ns]
         next_recheck_ns = min([time_ns for time_ns in recheck_times_ns if time_ns > now_ns], default=NEVER_NS)
         unneeded, needed = self._simulate_removals(trial, due_rows)
@@ -154,7 +156,7 @@ class ScaleDownController:
         """
         now_ns = self._kernel.now_ns
         recheck_ns = self._options.unremovable_node_recheck_timeout_ns
-        excluded_until_ns_N = self._columns.held_ns_N
+        excluded_until_ns_N = self._columns.removal_blocked_until_ns_N
         if next_recheck_ns <= self._autoscaler.changed_ns + recheck_ns:
             self._wake_at(next_recheck_ns, False)
         for row, until_ns in needed.items():
@@ -229,7 +231,7 @@ class ScaleDownController:
         state = usage if node.is_ready else "unready"
         unneeded_seconds = (now_ns - self._unneeded_since_ns[node]) // SECOND
         reason = f"{state} for {format_duration(unneeded_seconds * SECOND)}"
-        self._fleet.close(node, {"key": TO_BE_DELETED, "value": str(now_ns // SECOND), "effect": "NoSchedule"}, cordons=True)
+        self._fleet.mark_for_removal(node, {"key": TO_BE_DELETED, "value": str(now_ns // SECOND), "effect": "NoSchedule"}, cordons=True)
         self._fleet.drain(node, self._policy, reason, partial(self._drain_failed, node, was_cordoned))
         self.pause(self._options.scale_down_delay_after_delete_ns, "scale-down-delay-after-delete")
         environment = self._autoscaler.environment
@@ -248,7 +250,7 @@ class ScaleDownController:
         return NEVER_NS if blocker and blocker.reason != "NotEnoughPdb" else 0
 
     def _drain_failed(self, node: Node, was_cordoned: bool) -> None:
-        self._fleet.reopen(node, TO_BE_DELETED, was_cordoned)
+        self._fleet.unmark_for_removal(node, TO_BE_DELETED, was_cordoned)
         self._failed_drains.add(node.name)
         self.pause(self._options.scale_down_delay_after_failure_ns, "scale-down-delay-after-failure")
         self._autoscaler.environment.event(node, "Warning", "ScaleDownFailed", "failed to drain the node, aborting ScaleDown")
@@ -272,7 +274,7 @@ class ScaleDownController:
 
     # ---- explaining ----------------------------------------------------------------------------------------------------------
 
-    def why_stays(self, node: Node) -> KeepReason:
+    def keep_reason_of(self, node: Node) -> KeepReason:
         """Return the first rule that prevents a node's removal, in the order in which the loop applies the rules."""
         options = self._options
         pool = self._pool_of(node.row)

@@ -55,7 +55,7 @@ def difference(view: View, one: Group, other: Group, options: CaOptions) -> str:
     return (
         _amount_difference("capacity", list(map(capacity_of, nodes)), tolerance=0, memory_tolerance=MEMORY_TOLERANCE)
         or _amount_difference("that is allocatable", allocatable, TOLERANCE, TOLERANCE)
-        or _amount_difference("that DaemonSets leave free", list(map(view.daemons.free_on, templates)), TOLERANCE, TOLERANCE)
+        or _amount_difference("that DaemonSets leave free", list(map(view.daemons.free_resources_on, templates)), TOLERANCE, TOLERANCE)
         or _label_difference(
             min((key for key in compared_keys if labels.get(key) != other_labels.get(key)), default=""), labels, other_labels
         )

@@ -87,7 +87,7 @@ class Karpenter(Autoscaler):
     def _remove_startup_taints(self, node: Node) -> None:
         """Remove a ready node's startup taints, as its agents would. Nodes that this simulation launches never have any."""
         for pool in self.state.node_pools.values():
-            if pool.startup_taints and node.is_ready and (keys := pool.startup_keys(node.obj)):
+            if pool.startup_taints and node.is_ready and (keys := pool.startup_taint_keys(node.obj)):
                 self.warn(f"node {node.name} is taken to be starting, so its startup taints are removed", f"NodePool {pool.name}")
                 self.environment.update_node(node, remove=keys)
 
@@ -130,7 +130,7 @@ class Karpenter(Autoscaler):
         state, now_ns = self.state, self.kernel.now_ns
         self._last_batch_ns = now_ns
         self._window = None
-        self.is_awake = False
+        self.is_run_scheduled = False
         if not (self.adds_nodes and self.may_act()):
             return
         if not (self.view.pending or state.planned or state.displaced_pods()):
@@ -173,12 +173,12 @@ class Karpenter(Autoscaler):
         if batch.failed:
             for offering, until_ns in self.state.unavailable_until_ns.items():
                 # A retry that is expected to fail again must not keep the cluster from counting as idle.
-                will_fail_again = offering.stock_outs > 0 or offering.provision_time_ns > REGISTRATION_NS_MAX
+                will_fail_again = offering.stock_out_count > 0 or offering.provision_time_ns > REGISTRATION_NS_MAX
                 self._alarm.set(until_ns, is_background=will_fail_again)
 
     def _report_failures(self, batch: Batch) -> None:
         """Record a FailedScheduling Event for each pending Pod that failed in this batch but not in the previous one."""
-        self.check_pools(batch.failed)
+        self.warn_of_unusable_pools(batch.failed)
         if self.environment.records_events:
             for pod in batch.failed:
                 if pod.uid not in self._failed_uids and pod.node is None:
@@ -202,7 +202,7 @@ class Karpenter(Autoscaler):
         """Record the node chosen for each Pod, and protect those nodes from disruption for ``NOMINATION_NS``."""
         for node in {*self.state.planned.values(), *chosen.values()}:
             if self.view.at.get(node.row) is node:  # it still exists
-                self.view.columns.held_ns_N[node.row] = self.kernel.now_ns + NOMINATION_NS
+                self.view.columns.removal_blocked_until_ns_N[node.row] = self.kernel.now_ns + NOMINATION_NS
         self.state.planned = {pod.uid: node for pod, node in chosen.items() if pod.node is None}
         if self.environment.records_events:
             for pod, node in chosen.items():
@@ -219,7 +219,7 @@ class Karpenter(Autoscaler):
         choices = [claim.catalogue.choices[index] for index in claim.choices_C.nonzero()[0].tolist()]
         while choices := [each for each in choices if self.state.is_available(each.offering)]:
             offering, template = self.stream.choice(_cheapest_in_each_zone(choices))
-            if not offering.stock_outs:  # it is not sold out
+            if not offering.stock_out_count:  # it is not sold out
                 timed_out = partial(self._mark_unavailable, offering)
                 cause = Cause(reason, len(claim.pods), why_chosen(claim, offering, self.state.catalogues, passed_over or {}))
                 node = self.fleet.launch(offering, template, cause, REGISTRATION_NS_MAX, timed_out)
@@ -243,12 +243,12 @@ class Karpenter(Autoscaler):
 
     def managed_keep_reason(self, node: Node) -> KeepReason:
         """Return why a node that belongs to a NodePool has not been removed."""
-        return self.disruption.why_stays(node)
+        return self.disruption.keep_reason_of(node)
 
-    def why_stays(self, name: str) -> KeepReason:
+    def keep_reason_of(self, name: str) -> KeepReason:
         """Bring the NodePools' state up to date, and return why a node has not been removed."""
         self.state.refresh(self.kernel.now_ns)
-        return super().why_stays(name)
+        return super().keep_reason_of(name)
 
     def why_no_node(self, pod: Pod) -> str:
         """Name the starting node that the Pod waits for, or explain why each NodePool cannot give it a node."""
@@ -257,7 +257,9 @@ class Karpenter(Autoscaler):
             batch = self._solve(trial)
             if pod in batch.failed:
                 return f"no NodePool can give it a node: {why_failed(batch, pod)}"
-        return self.planned_on(self.view.at[batch.placed[pod]]) if pod in batch.placed else "the next batch launches a node for it"
+        return (
+            self.describe_planned_node(self.view.at[batch.placed[pod]]) if pod in batch.placed else "the next batch launches a node for it"
+        )
 
 
 def _cheapest_in_each_zone(choices: list[Choice]) -> list[Choice]:

@@ -81,12 +81,12 @@ class Batch:
         self.first_attempts: dict[Claim, Attempt] = {}
         self.placed: dict[Pod, int] = {}
         self.failed: list[Pod] = []
-        self.refusals: dict[tuple[Pod, Catalogue], Constraint] = {}
+        self.blocking_constraints: dict[tuple[Pod, Catalogue], Constraint] = {}
 
-    def solve(self, search_of: Callable[[Pod], Search], gives_up: Callable[[list[Claim]], bool] | None = None) -> None:
+    def solve(self, search_of: Callable[[Pod], Search], should_abort: Callable[[list[Claim]], bool] | None = None) -> None:
         """Place the Pods, the largest first. Failed Pods are retried for as long as others get placed.
 
-        ``search_of(pod)`` gives the existing nodes to try. ``gives_up(claims)`` can return True to stop early.
+        ``search_of(pod)`` gives the existing nodes to try. ``should_abort(claims)`` can return True to stop early.
         """
         waiting = sorted(self._pods, key=attrgetter("order"))
         has_no_extra_rules = self.topology is None and not self.supply.soft_taints
@@ -95,13 +95,13 @@ class Batch:
             for pod in waiting:
                 search = search_of(pod)
                 # For a simple Pod, only resources and node rules matter, so one first-fit search covers the existing nodes.
-                is_simple = has_no_extra_rules and pod.is_simple
-                row = self.trial.fit(pod, search) if is_simple else -1
+                has_simple_constraints = has_no_extra_rules and pod.has_simple_constraints
+                row = self.trial.fit(pod, search) if has_simple_constraints else -1
                 if row >= 0:
                     self.placed[pod] = row
-                elif not self._place_pod(pod, None if is_simple else search):
+                elif not self._place_pod(pod, None if has_simple_constraints else search):
                     self.failed.append(pod)
-                elif gives_up is not None and gives_up(self.claims):
+                elif should_abort is not None and should_abort(self.claims):
                     return
             if len(self.failed) == len(waiting) or (has_no_extra_rules and all(map(self._filters.rule_mask, self.failed))):
                 return  # no progress was made, or the placement of other Pods cannot help the failed ones
@@ -130,7 +130,7 @@ class Batch:
         """Put the Pod on the first node of ``search`` that can take it, and return whether there was one."""
         pod = attempt.filtered
         mask: Mask | None = attempt.mask
-        if mask is None and self._filters.amounts_must_fit and not search.has_resources_for(pod):
+        if mask is None and self._filters.checks_all_resources and not search.has_resources_for(pod):
             return False
         untolerated_rows = [row for row, taints in self.supply.soft_taints.items() if not attempt.variant.tolerates(taints)]
         if mask is None or untolerated_rows or attempt.constraints:
@@ -213,7 +213,7 @@ class Batch:
             if blocker is None:
                 return choices_C, narrowed
         if blocker is not None and not claim.pods:
-            self.refusals[attempt.pod, catalogue] = blocker
+            self.blocking_constraints[attempt.pod, catalogue] = blocker
         return None, requirements
 
     def within_limits_C(self, catalogue: Catalogue) -> Flags:

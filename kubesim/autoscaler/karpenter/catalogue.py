@@ -23,14 +23,14 @@ from kubesim.api.node_labels import INSTANCE_TYPE, is_zone_or_region_label, regi
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import amount_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
-from kubesim.autoscaler.daemons import WithDaemons
+from kubesim.autoscaler.daemons import TemplateWithDaemons
 from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, LIFECYCLE_LABELS, NODE_COUNT, NODE_POOL_LABEL, NodePool, taints_of
-from kubesim.autoscaler.karpenter.requirements import OLD_KEYS, Requirements, of_labels
+from kubesim.autoscaler.karpenter.requirements import OLD_KEYS, Requirements, requirements_from_labels
 from kubesim.autoscaler.options import REGISTRATION_NS_MAX
 from kubesim.autoscaler.records import PROBE, Pod
 from kubesim.autoscaler.view import View
 from kubesim.scheduler.state import PREFER_NO_SCHEDULE, Requirement
-from kubesim.snapshot.model import some
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.workload import instance_types
 from kubesim.workload.node_pool import POOL_LABEL
@@ -94,7 +94,9 @@ class Catalogue:
     def __init__(self, view: View, pool: NodePool, index: int, selection: Selection, now_ns: int) -> None:
         self.pool, self.index, self._view, self._selection = pool, index, view, selection
         self.choices = sorted(selection.choices, key=lambda each: _launch_order(each.offering))
-        self.requirements = Requirements().plus([*pool.requirements, *of_labels({**pool.labels, NODE_POOL_LABEL: pool.name})])
+        self.requirements = Requirements().plus(
+            [*pool.requirements, *requirements_from_labels({**pool.labels, NODE_POOL_LABEL: pool.name})]
+        )
         self.taints, self.soft_taints = taints_of(pool.taints), taints_of(pool.taints, PREFER_NO_SCHEDULE)
 
         # Add a hypothetical node (a probe) for each choice to the autoscaler's copy of the cluster, to run the scheduler's filters on.
@@ -197,7 +199,7 @@ class Catalogue:
         return found
 
     def _free_on(self, template: NodeTemplate) -> FreeResources:
-        free, columns = self._view.daemons.free_on(template), self._view.table.columns
+        free, columns = self._view.daemons.free_resources_on(template), self._view.table.columns
         return FreeResources(free.get("pods", 0), {columns.find(name): amount for name, amount in free.items()})
 
 
@@ -216,7 +218,7 @@ def _with_daemons_of_type(view: View, choices: Sequence[Choice]) -> list[NodeTem
     by_type: dict[str, dict[Pod, None]] = {}
     for offering, template in choices:
         by_type.setdefault(offering.pool.name, {}).update(dict.fromkeys(view.daemons.on(template)))
-    return [WithDaemons(**vars(template), daemons=list(by_type[offering.pool.name])) for offering, template in choices]
+    return [TemplateWithDaemons(**vars(template), daemons=list(by_type[offering.pool.name])) for offering, template in choices]
 
 
 def select(
@@ -264,7 +266,7 @@ def _check_requirements(pool: NodePool, labels: Mapping[str, str], known_keys: C
     A requirement cannot be verified if it is on a provider label that the node lacks.
     """
     on_missing_labels = [each for each in pool.requirements if each.key not in labels and each.key.startswith(PROVIDER_LABELS)]
-    for each in (*pool.requirements, *of_labels(pool.labels)):
+    for each in (*pool.requirements, *requirements_from_labels(pool.labels)):
         if each not in on_missing_labels and not each.matches(labels.get(each.key)):
             return each.key, []
     # A requirement that accepts the absence of an optional feature is met.
@@ -287,7 +289,7 @@ def _effect_of_missing(key: str, pool_names: Collection[str], known: Collection[
     if key not in known:
         return f"no pool has the label {key}, so the requirement on it is ignored"
     effect = "it does not launch those" if _is_optional(key, known) else "the requirement on it is ignored there"
-    return f"the label {key} is missing from {some(pool_names)}, so {effect}"
+    return f"the label {key} is missing from {list_briefly(pool_names)}, so {effect}"
 
 
 def open_keys(pools: Sequence[NodePool]) -> set[str]:

@@ -114,7 +114,7 @@ class Consolidation:
         """Return what forbids the disruption of a node, or None."""
         if keep_reason := node_blocker(node.obj, DO_NOT_DISRUPT):
             return keep_reason
-        if self._view.undisruptable or self._view.budgets:  # the cluster has do-not-disrupt Pods or PodDisruptionBudgets
+        if self._view.do_not_disrupt_uids or self._view.budgets:  # the cluster has do-not-disrupt Pods or PodDisruptionBudgets
             for pod in node.pods.values():
                 if keep_reason := disruption_blocker(self._view, pod, self._now_ns):
                     return keep_reason
@@ -125,7 +125,7 @@ class Consolidation:
     def _unblocked_nodes(self, rows: Iterable[int], reason: str, budgets: list[int], uses_up_budget: bool) -> Iterator[Node]:
         """Yield the nodes that may be disrupted and whose NodePool has budget left. With ``uses_up_budget``, each reduces ``budgets``."""
         node_at, pool_of = self._view.at, self._columns.group_N.item
-        pods_may_block = bool(self._view.undisruptable or self._view.budgets)
+        pods_may_block = bool(self._view.do_not_disrupt_uids or self._view.budgets)
         for row in rows:
             node, pool = node_at[row], pool_of(row)
             if not budgets[pool]:
@@ -257,7 +257,7 @@ class Consolidation:
         """
         price = sum(self._columns.price_N.item(node.row) for node in nodes)
 
-        def gives_up(claims: list[Claim]) -> bool:
+        def should_abort(claims: list[Claim]) -> bool:
             """Return whether a second new node is needed, or even the cheapest choice for the first would save nothing."""
             if len(claims) > 1:
                 return True
@@ -266,7 +266,7 @@ class Consolidation:
             cheapest_choice = claims[0].choices_C.argmax()  # the first True in the mask
             return bool(claims[0].catalogue.price_C[cheapest_choice] >= price)
 
-        outcome = self._simulate(nodes, None if explains else gives_up)
+        outcome = self._simulate(nodes, None if explains else should_abort)
         if isinstance(outcome, KeepReason):
             return outcome
         claim = outcome.replacement
@@ -278,8 +278,8 @@ class Consolidation:
             return keep_reason._replace(setting=f"{cheaper.setting}, which rules out {cheaper.offering}")
         return keep_reason or outcome
 
-    def _simulate(self, nodes: Sequence[Node], gives_up: Callable[[list[Claim]], bool] | None) -> Command | KeepReason:
-        """Reschedule the Pods of these nodes. If ``gives_up`` is None, all Pods are tried and a failure is explained in full."""
+    def _simulate(self, nodes: Sequence[Node], should_abort: Callable[[list[Claim]], bool] | None) -> Command | KeepReason:
+        """Reschedule the Pods of these nodes. If ``should_abort`` is None, all Pods are tried and a failure is explained in full."""
         state, leaving = self._state, {node.row for node in nodes}
         with Trial(self._view) as trial:
             batch = state.batch(trial, state.placeable_pending_pods(), nodes)
@@ -287,8 +287,8 @@ class Consolidation:
             for row in leaving:
                 everywhere.set_open(row, False)
                 for_moved_pods.set_open(row, False)
-            batch.solve(lambda pod: for_moved_pods if pod.node and pod.node.row in leaving else everywhere, gives_up)
-            if problem := self._failure_message(batch, leaving, gives_up is None):
+            batch.solve(lambda pod: for_moved_pods if pod.node and pod.node.row in leaving else everywhere, should_abort)
+            if problem := self._failure_message(batch, leaving, should_abort is None):
                 return KeepReason("Unconsolidatable", problem)
         replacement = next(iter(batch.claims), None)
         return Command(UNDERUTILIZED, nodes, replacement, destinations=sorted(set(batch.placed.values())))

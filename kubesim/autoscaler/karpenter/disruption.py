@@ -4,9 +4,9 @@
 2. ``_validate`` checks the command again 15 s later.
 3. ``_execute`` taints the nodes and launches the replacement. The nodes are drained once it is ready, or at once if there is none.
 
-``view`` is the autoscaler's copy of the cluster, and ``fleet`` launches, taints (``close``), untaints (``reopen``) and drains nodes. A
-catalogue lists what one NodePool can launch. The ``_N`` arrays are indexed by ``node.row``: ``group_N`` has the index of the node's
-NodePool or -1, and ``held_ns_N`` the time until which the node is protected from disruption.
+``view`` is the autoscaler's copy of the cluster, and ``fleet`` launches, taints (``mark_for_removal``), untaints (``unmark_for_removal``)
+and drains nodes. A catalogue lists what one NodePool can launch. The ``_N`` arrays are indexed by ``node.row``: ``group_N`` has the index
+of the node's NodePool or -1, and ``removal_blocked_until_ns_N`` the time until which the node is protected from disruption.
 
 Upstream: pkg/controllers/disruption/{controller,queue}.go, nodeclaim/expiration, node/termination.
 """
@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
-from kubesim.autoscaler.drain_rules import DISRUPTED, KeepReason, do_not_disrupt
-from kubesim.autoscaler.environment import Alarm, next_period, whole_tick
+from kubesim.autoscaler.drain_rules import DISRUPTED_TAINT, KeepReason, do_not_disrupt
+from kubesim.autoscaler.environment import Alarm, next_period, round_up_to_tick
 from kubesim.autoscaler.karpenter.catalogue import Catalogue
 from kubesim.autoscaler.karpenter.consolidation import Command, Consolidation
 from kubesim.autoscaler.karpenter.node_pools import EMPTY, NODE_POOL_LABEL, UNDERUTILIZED, WHEN_EMPTY, NodePool
@@ -52,7 +52,7 @@ class Disruption:
         self._autoscaler, self._state = autoscaler, state
         self._view, self._fleet, self._kernel = autoscaler.view, autoscaler.fleet, autoscaler.kernel
         self._alarm = Alarm(self._kernel, self.loop)
-        self._loop_ns = whole_tick(self._kernel.now_ns)  # when the loop last ran
+        self._loop_ns = round_up_to_tick(self._kernel.now_ns)  # when the loop last ran
         self._is_run_pending = True  # whether the loop will run soon anyway, so that a change need not schedule it
         self.proposed: Command | None = None  # the command that waits for validation
         self._replacing: list[tuple[Command, Node]] = []  # the commands that wait for their replacement node
@@ -98,7 +98,7 @@ class Disruption:
             return
         now_ns = self._loop_ns = self._kernel.now_ns
         consolidation = self._consolidation()
-        self._is_run_pending = self._autoscaler.is_awake = False
+        self._is_run_pending = self._autoscaler.is_run_scheduled = False
         self._set_expiry_timers()
         if self._autoscaler.may_act():
             for index in range(first_method, len(METHODS)):
@@ -130,7 +130,7 @@ class Disruption:
         command = METHODS[method](consolidation)
         if command is None and method != EMPTINESS and consolidation.is_exhaustive(uses_up_budget=(method == MULTI_NODE)):
             # The pause ends at the next multiple of 5 minutes since Pods or nodes last changed.
-            until_ns = next_period(whole_tick(autoscaler.occupancy_ns), METHOD_PAUSE_NS, self._kernel.now_ns + 1)
+            until_ns = next_period(round_up_to_tick(autoscaler.occupancy_ns), METHOD_PAUSE_NS, self._kernel.now_ns + 1)
             self._method_pauses[method] = _Pause(autoscaler.occupancy_version, until_ns)
         return command
 
@@ -141,7 +141,7 @@ class Disruption:
         if command is None:
             self.loop(first_method=method + 1)
         elif command.replacement is not None and self._is_over_limit(command.replacement.catalogue):
-            self._is_run_pending = self._autoscaler.is_awake = False  # stop until the cluster changes
+            self._is_run_pending = self._autoscaler.is_run_scheduled = False  # stop until the cluster changes
         else:
             self._execute(command)
             self.loop()
@@ -163,9 +163,9 @@ class Disruption:
                 return
             self._replacing.append((command, replacement))
             self._autoscaler.environment.event(None, "Normal", "DisruptionLaunching", f"Launching NodeClaim: {command.reason}")
-        self._view.columns.held_ns_N[list(command.destinations)] = self._kernel.now_ns + NOMINATION_NS
+        self._view.columns.removal_blocked_until_ns_N[list(command.destinations)] = self._kernel.now_ns + NOMINATION_NS
         for node in command.nodes:
-            self._fleet.close(node, DISRUPTED)
+            self._fleet.mark_for_removal(node, DISRUPTED_TAINT)
             if replacement is None:
                 self._drain(node, "empty" if command.reason == EMPTY else "its Pods fit on other nodes")
         if command.replacement is not None:
@@ -182,21 +182,21 @@ class Disruption:
                 continue
             self._replacing.remove((command, replacement))
             if is_alive:
-                view.columns.held_ns_N[replacement.row] = whole_tick(self._kernel.now_ns) + NOMINATION_NS
+                view.columns.removal_blocked_until_ns_N[replacement.row] = round_up_to_tick(self._kernel.now_ns) + NOMINATION_NS
             for node in command.nodes:
                 if view.nodes.get(node.name) is not node:  # it is gone already
                     continue
                 if is_alive:
                     self._drain(node, f"replaced by the cheaper {replacement.name}")
                 elif node.name not in self._fleet.drains:
-                    self._fleet.reopen(node, DISRUPTED["key"])
+                    self._fleet.unmark_for_removal(node, DISRUPTED_TAINT["key"])
 
-    def _drain(self, node: Node, reason: str, is_chosen: bool = True) -> None:
-        """Evict a node's Pods and terminate it. ``is_chosen`` is False for a forced removal: an expiry or a spot interruption."""
+    def _drain(self, node: Node, reason: str, is_voluntary: bool = True) -> None:
+        """Evict a node's Pods and terminate it. ``is_voluntary`` is False for a forced removal: an expiry or a spot interruption."""
         grace_ns = self._pool(node).termination_grace_ns if self._view.columns.group_N[node.row] >= 0 else NEVER_NS
         policy = DrainPolicy(self._protected_until_ns, ("Evicted", f"Evicted pod: {reason}"), force_ns=grace_ns)
         self._autoscaler.environment.event(node, "Normal", "DisruptionTerminating", f"Disrupting Node: {reason}")
-        self._fleet.drain(node, policy, reason, is_chosen=is_chosen)
+        self._fleet.drain(node, policy, reason, is_voluntary=is_voluntary)
 
     def _protected_until_ns(self, pod: Pod) -> int:
         """Return until when a Pod's do-not-disrupt annotation prevents its eviction, or 0 if it does not."""
@@ -209,8 +209,8 @@ class Disruption:
 
     def force(self, node: Node, reason: str) -> None:
         """Drain a node immediately, ignoring the NodePool's disruption budgets. The next provisioning batch finds nodes for its Pods."""
-        self._fleet.close(node, DISRUPTED)
-        self._drain(node, reason, is_chosen=False)
+        self._fleet.mark_for_removal(node, DISRUPTED_TAINT)
+        self._drain(node, reason, is_voluntary=False)
         self._autoscaler.wake(has_new_pod=True)
 
     def _on_fleet_change(self, node: Node, is_added: bool) -> None:
@@ -237,7 +237,7 @@ class Disruption:
             if view.columns.group_N[node.row] >= 0 and self._pool(node).expire_after_ns < NEVER_NS:
                 is_from_user_pool = self._state.has_node_pool_objects and NODE_POOL_LABEL in labels_of(node.obj)
                 age_origin_ns = node.created_ns if is_from_user_pool else max(node.created_ns, self._autoscaler.start_ns)
-                due_ns = whole_tick(max(age_origin_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
+                due_ns = round_up_to_tick(max(age_origin_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
                 self._expiry_timers[node] = self._kernel.at(due_ns, partial(self._expire, node), priority=PRIORITY_BACKGROUND)
 
     def _expire(self, node: Node) -> None:
@@ -249,7 +249,7 @@ class Disruption:
 
     # ---- explaining ----------------------------------------------------------------------------------------------------------
 
-    def why_stays(self, node: Node) -> KeepReason:
+    def keep_reason_of(self, node: Node) -> KeepReason:
         """Return the first rule that prevents a node's removal, or else the result of trying to consolidate it alone."""
         now_ns = self._kernel.now_ns
         consolidation = Consolidation(self._state, now_ns)

@@ -87,7 +87,7 @@ class NodePool:
         """Return the name of a field under ``spec``, for use in a message."""
         return f"spec.{path} of NodePool {self.name}"
 
-    def startup_keys(self, node: Object) -> list[str]:
+    def startup_taint_keys(self, node: Object) -> list[str]:
         """Return the keys of the startup taints on a node. The list is empty if the node is initialized or belongs to another NodePool."""
         labels, startup_pairs = labels_of(node), [(each["key"], each["effect"]) for each in self.startup_taints]
         if labels.get(NODE_POOL_LABEL) != self.name or labels.get(INITIALIZED) == "true":
@@ -185,7 +185,7 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
     )
 
 
-def wrong_values(obj: Object) -> list[tuple[str, str]]:
+def extra_validation_errors(obj: Object) -> list[tuple[str, str]]:
     """Return (path, message) for each value that ``read_node_pool`` rejects. Objects of other API versions are not checked."""
     try:
         if obj.get("apiVersion") == "karpenter.sh/v1":

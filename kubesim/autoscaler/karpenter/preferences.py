@@ -10,18 +10,18 @@ Upstream: pkg/controllers/provisioning/scheduling/preferences.go.
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.autoscaler.karpenter.requirements import Requirements
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
 from kubesim.scheduler.state import (
-    FACTS_MAX,
     HARD,
     POD_TERMS,
     PREFER_NO_SCHEDULE,
     PREFERRED,
     REQUIRED,
     SOFT,
+    SPEC_CACHE_ENTRIES_MAX,
     SPREAD,
     NodeRules,
     Required,
@@ -34,7 +34,7 @@ from kubesim.types import Object
 
 SPREADS = "topologySpreadConstraints"
 POD_AFFINITY_FIELDS = ("podAffinity", "podAntiAffinity")
-TOPOLOGY = SPREAD | POD_TERMS  # the Pod features that ``topology.py`` handles in place of the scheduler's plugins
+TOPOLOGY_FEATURES = SPREAD | POD_TERMS  # the Pod features that ``topology.py`` handles in place of the scheduler's plugins
 Tolerations = tuple[tuple[str, str, str, str], ...]  # key, operator, value, effect
 SOFT_TAINT_TOLERATION = ("", "Exists", "", PREFER_NO_SCHEDULE)  # a toleration of every PreferNoSchedule taint
 
@@ -83,10 +83,10 @@ class Relaxations:
     def of(self, pod: Pod) -> list[Variant]:
         """Return the Pod's variants, the strictest first."""
         rules = pod.facts.node_rules
-        is_relaxable = pod.facts.features & TOPOLOGY or rules.preferred or len(rules.required.terms or ()) > 1
+        is_relaxable = pod.facts.features & TOPOLOGY_FEATURES or rules.preferred or len(rules.required.terms or ()) > 1
         key = pod.facts if is_relaxable else rules  # with nothing to drop, all Pods with the same node rules share their variants
         if key not in self._variants:
-            make_room(self._variants, FACTS_MAX)  # evicts the oldest entries of a full cache
+            evict_if_full(self._variants, SPEC_CACHE_ENTRIES_MAX)  # evicts the oldest entries of a full cache
             if is_relaxable:
                 variants = list(_relaxed_variants(pod.unbound_info().obj["spec"], rules, self._respects_preferences))
             else:

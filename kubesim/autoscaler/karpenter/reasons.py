@@ -18,7 +18,7 @@ from kubesim.autoscaler.karpenter.topology import Constraint
 from kubesim.autoscaler.karpenter.topology_groups import DomainGroup, Kind
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.trial import format_reason_counts
-from kubesim.report.units import counted, number
+from kubesim.report.units import format_count, number
 
 DOMAINS_SHOWN_MAX = 10
 
@@ -62,7 +62,7 @@ def why_chosen(claim: Claim, offering: Offering, catalogues: Sequence[Catalogue]
     """Explain why a claim was launched as this offering. ``passed_over`` has the known reasons against earlier NodePools, by name."""
     catalogue, count = claim.catalogue, int(np.count_nonzero(claim.choices_C))
     best = "the only offering" if count == 1 else f"the cheapest of {count} offerings"
-    parts = [f"{offering} is {best} of NodePool {catalogue.pool.name} for {counted(len(claim.pods), 'Pod')}"]
+    parts = [f"{offering} is {best} of NodePool {catalogue.pool.name} for {format_count(len(claim.pods), 'Pod')}"]
     if cheaper := cheapest_excluded(claim, offering.price):
         parts.append(f"{cheaper.offering} costs {number(cheaper.offering.price)}, but is ruled out by {cheaper.setting}")
     earlier: dict[str, list[str]] = {}  # NodePool names, by the reason why they were not used
@@ -79,7 +79,7 @@ def why_passed_over(batch: Batch, claim: Claim) -> dict[str, str]:
     """Return why the claim's first Pod could not use each NodePool that is tried before the claim's, by NodePool name."""
     attempt, reasons = batch.first_attempts[claim], {}
     for catalogue in batch.supply.catalogues[: claim.catalogue.index]:
-        constraint = batch.refusals.get((attempt.pod, catalogue))  # checked first: later claims may have used up the limits
+        constraint = batch.blocking_constraints.get((attempt.pod, catalogue))  # checked first: later claims may have used up the limits
         reasons[catalogue.pool.name] = (
             _describe_unsatisfiable(constraint) if constraint else _why_node_pool_fails(batch, catalogue, attempt)
         )
@@ -110,7 +110,7 @@ def _why_node_pool_fails(batch: Batch, catalogue: Catalogue, attempt: Attempt) -
         return "all offerings that fit are sold out or at their pool's max"
     if not np.any(fits_C & batch.within_limits_C(catalogue)):
         return "all available instance types exceed its limits"
-    if constraint := batch.refusals.get((attempt.pod, catalogue)):
+    if constraint := batch.blocking_constraints.get((attempt.pod, catalogue)):
         return _describe_unsatisfiable(constraint)
     return "too few instance types are left for its minValues"
 
@@ -127,7 +127,7 @@ def _describe_unsatisfiable(constraint: Constraint) -> str:
 def stall_warning(batch: Batch) -> str:
     """Return a warning about the first Pod whose topology spread needs a domain in which Karpenter cannot launch, or ""."""
     failed = set(batch.failed)
-    for (pod, _), constraint in batch.refusals.items():
+    for (pod, _), constraint in batch.blocking_constraints.items():
         if pod in failed and constraint.group.rule.kind is Kind.SPREAD:
             return (
                 f"Pod {pod.info.key} gets no node, as with the real Karpenter: {_describe_unsatisfiable(constraint)}. Karpenter counts the "

@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Mapping
 from typing import Self
 
-from kubesim.api.node_labels import INSTANCE_TYPE, OLD_LABELS, OLD_ZONE, ZONE
+from kubesim.api.node_labels import BETA_LABELS, INSTANCE_TYPE, OLD_ZONE, ZONE
 from kubesim.scheduler.state import Requirement
 
 # The labels that a cloud also sets under an old key. Karpenter reads each old key as the current one.
 OLD_KEYS = {
-    **OLD_LABELS,
+    **BETA_LABELS,
     INSTANCE_TYPE: "beta.kubernetes.io/instance-type",
     ZONE: OLD_ZONE,
     "topology.kubernetes.io/region": "failure-domain.beta.kubernetes.io/region",
@@ -21,7 +21,7 @@ def current_key(key: str) -> str:
     return _CURRENT_KEYS.get(key, key)
 
 
-def of_labels(labels: Mapping[str, str]) -> list[Requirement]:
+def requirements_from_labels(labels: Mapping[str, str]) -> list[Requirement]:
     """Return an ``In`` requirement for each label."""
     return [Requirement(key, "In", (value,)) for key, value in labels.items()]
 

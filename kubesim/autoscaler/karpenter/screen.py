@@ -20,19 +20,19 @@ def make_precheck(state: State, destinations: Search, competitor_destinations: S
     """
     view = state.view  # the autoscaler's model of the cluster
     competing_pods = state.placeable_pending_pods()
-    if not view.filters.amounts_must_fit:
+    if not view.filters.checks_all_resources:
         return None
     competing_pods += state.displaced_pods()
     has_pod_affinity = bool(view.table.index_of_pods.counts_by_term)  # whether Pod affinity or anti-affinity terms are in use
-    # ``soft_taints`` are PreferNoSchedule taints. ``plain_mask`` returns None unless only resources, node selectors,
+    # ``soft_taints`` are PreferNoSchedule taints. ``node_rule_verdicts`` returns None unless only resources, node selectors,
     # node affinity and taints decide where a Pod fits. For example, another Pod's anti-affinity may select it.
     can_be_exact = not state.soft_taints and all(
-        pod.is_simple and (not has_pod_affinity or view.filters.plain_mask(pod)) for pod in competing_pods
+        pod.has_simple_constraints and (not has_pod_affinity or view.filters.node_rule_verdicts(pod)) for pod in competing_pods
     )
 
     def can_be_exact_for_node(node: Node) -> bool:
         """Return whether the precheck can be exact for the Pods that would have to leave this node."""
-        return all(map(view.filters.plain_mask, node.movable.values()))
+        return all(map(view.filters.node_rule_verdicts, node.movable.values()))
 
     sorted_competing_pods = sorted(competing_pods, key=attrgetter("order")) if can_be_exact else None
     node_test = can_be_exact_for_node if has_pod_affinity else None

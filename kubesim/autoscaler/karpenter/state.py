@@ -19,12 +19,12 @@ from kubesim._core.autoscaler.survey import NodeRanking, Survey
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
 from kubesim.autoscaler.drain import NEVER_NS
-from kubesim.autoscaler.drain_rules import is_pinned
+from kubesim.autoscaler.drain_rules import is_unevictable
 from kubesim.autoscaler.fleet import Fleet
 from kubesim.autoscaler.karpenter.batch import Batch, Supply
 from kubesim.autoscaler.karpenter.catalogue import Catalogue, open_keys, select
 from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_COUNT, NODE_POOL_LABEL, NodePool, taints_of
-from kubesim.autoscaler.karpenter.preferences import TOPOLOGY, Relaxations
+from kubesim.autoscaler.karpenter.preferences import TOPOLOGY_FEATURES, Relaxations
 from kubesim.autoscaler.karpenter.topology import Topology
 from kubesim.autoscaler.options import SPOT_TO_SPOT, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, PROBE, READY, UPCOMING, Node, Pod
@@ -175,7 +175,7 @@ class State:
             offered.sort(key=lambda pair: pair[0].price)
             rows = np.array([row for _, row in offered], np.int64)
             price_C = np.array([offering.price for offering, _ in offered], float)
-            type_C = np.array([self._fleet.types[offering.pool.name] for offering, _ in offered], np.int64)
+            type_C = np.array([self._fleet.pool_indexes[offering.pool.name] for offering, _ in offered], np.int64)
             free_CR = table.allocatable_NR[rows, :width] - table.used_NR[rows, :width]
             self._replacement_nodes = ReplacementNodes(free_CR, price_C, type_C)
         return self._replacement_nodes
@@ -251,7 +251,9 @@ class State:
         pods = [*pending, *displaced]
         topology = self._topology(pods, leaving)
         for pod in displaced:
-            if pod.node is not None and not pod.is_simple:  # free the Pod's volumes and devices, which would block its replacement
+            if (
+                pod.node is not None and not pod.has_simple_constraints
+            ):  # free the Pod's volumes and devices, which would block its replacement
                 trial.remove_pods([pod], pod.node.row)
         limits = {name: dict(left) for name, left in self._limits_by_node_pool.items()}
         if limits:
@@ -263,7 +265,9 @@ class State:
     def _topology(self, pods: Sequence[Pod], leaving: Sequence[Node]) -> Topology | None:
         """Return the spread and Pod affinity constraints for a batch, or None if neither its Pods nor existing Pods have any."""
         cluster_has_affinity_terms = bool(self.view.table.index_of_pods.counts_by_term)
-        if not cluster_has_affinity_terms and not any(pod.facts.features & TOPOLOGY for pod in pods if not pod.is_simple):
+        if not cluster_has_affinity_terms and not any(
+            pod.facts.features & TOPOLOGY_FEATURES for pod in pods if not pod.has_simple_constraints
+        ):
             return None
         topology = Topology(self.view, pods, self._relaxations, self.catalogues, (node.row for node in leaving), self.make_stream)
         return None if topology.is_empty else topology
@@ -276,8 +280,8 @@ class State:
         """Return the Pods that need another node because theirs is being removed."""
         view, now_ns = self.view, self._fleet.kernel.now_ns
         pods = [pod for row in view.rows(DELETING) for pod in view.at[row].movable.values()]
-        if view.undisruptable or view.budgets:  # a do-not-disrupt annotation or a PodDisruptionBudget may keep a Pod where it is
-            return [pod for pod in pods if not is_pinned(view, pod, now_ns)]
+        if view.do_not_disrupt_uids or view.budgets:  # a do-not-disrupt annotation or a PodDisruptionBudget may keep a Pod where it is
+            return [pod for pod in pods if not is_unevictable(view, pod, now_ns)]
         return pods
 
     def placeable_pending_pods(self) -> list[Pod]:

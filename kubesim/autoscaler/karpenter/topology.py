@@ -29,7 +29,7 @@ from kubesim.autoscaler.view import View
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.state import (
     HARD,
-    REQUIRED_ANTI,
+    REQUIRED_ANTI_AFFINITY,
     AffinityTerm,
     GroupKey,
     PodQuery,
@@ -123,7 +123,7 @@ class Topology:
         """
         narrowed = requirements
         for constraint in constraints:
-            domain_requirements = constraint.group.demands(constraint.incoming, claim, requirements, self._break_tie)
+            domain_requirements = constraint.group.requirements_for_claim(constraint.incoming, claim, requirements, self._break_tie)
             if domain_requirements is None:
                 return constraint
             if domain_requirements:
@@ -244,7 +244,7 @@ class Topology:
         if index.counts_by_term:  # for each affinity term in the cluster, the per-node counts of the Pods that have it
             for namespace, labels, _ in self._pods_by_key:
                 term_counts = index.terms_selecting(namespace, dict(labels), objects.namespace_labels(namespace))
-                terms |= {each.term: [] for each in term_counts if each.size and each.term.kind == REQUIRED_ANTI}
+                terms |= {each.term: [] for each in term_counts if each.size and each.term.kind == REQUIRED_ANTI_AFFINITY}
         for pod in pods:
             for term in _required_anti_terms(pod):
                 terms.setdefault(term, []).append(pod)
@@ -261,7 +261,7 @@ class Topology:
 
 
 def _required_anti_terms(pod: Pod) -> list[AffinityTerm]:
-    return [term for term in pod.facts.terms(pod.info.namespace) if term.kind == REQUIRED_ANTI]
+    return [term for term in pod.facts.terms(pod.info.namespace) if term.kind == REQUIRED_ANTI_AFFINITY]
 
 
 def _counts_on_claim(rule: Rule, claim: Claim) -> bool:

@@ -83,7 +83,7 @@ class HostGroup:
         low, high = self._allowed_counts(incoming)
         return (low <= self._count_N) & (self._count_N <= high)
 
-    def demands(
+    def requirements_for_claim(
         self, incoming: IncomingPod, claim: Hashable, requirements: Requirements, break_tie: TieBreaker
     ) -> list[Requirement] | None:
         """Return the requirements to add to a claim so that it can take the Pod, or None if it cannot."""
@@ -133,7 +133,7 @@ class DomainGroup:
         is_open[list(map(self._values.find, self.allowed(incoming)))] = True
         return is_open[self._id_N]
 
-    def demands(
+    def requirements_for_claim(
         self, incoming: IncomingPod, claim: Hashable, requirements: Requirements, break_tie: TieBreaker
     ) -> list[Requirement] | None:
         """Return the requirements to add to a claim so that it can take the Pod, or None if it cannot.

@@ -88,10 +88,10 @@ class Connection:
         request.user = self.user
         attempt = RequestInfo(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource, "", version)
         injected = self._faults.hit(attempt)  # the effects of the active faults on this request
-        if injected.read_at and request.verb == "list":  # a stale read at an older revision
-            request.options = {"resourceVersion": str(injected.read_at), "resourceVersionMatch": "Exact"}
+        if injected.stale_read_revision and request.verb == "list":  # a stale read at an older revision
+            request.options = {"resourceVersion": str(injected.stale_read_revision), "resourceVersionMatch": "Exact"}
         outcome = injected.error
-        if outcome is None and not injected.breaks_before:  # no injected error or lost request, so the request reaches the apiserver
+        if outcome is None and not injected.loses_request:  # no injected error or lost request, so the request reaches the apiserver
             if injected.delay_ns or self.is_closed:  # the request is still on its way when the client gives up or dies
                 self.plane.kernel.after(injected.delay_ns, self.plane.send, request)
             else:
@@ -100,7 +100,7 @@ class Connection:
                     self._on_response(attempt, outcome if isinstance(outcome, ApiError) else None)
         if self.is_closed:
             raise Crashed
-        if outcome is None or injected.breaks_after:  # no response was sent, or a fault has dropped it
+        if outcome is None or injected.loses_response:  # no response was sent, or a fault has dropped it
             raise ApiError(504, "Timeout", "no response arrived; the request may or may not have been handled")
         if isinstance(outcome, ApiError):
             raise outcome

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from kubesim.errors import Error
 from kubesim.kernel.time import MINUTE, SECOND
 
-TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
+AWAITED_TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
 # A controller that manages its own timers counts as converged after this long without a change. This exceeds kopf's default back-off.
-QUIET_NS = 70 * SECOND
+IDLE_PERIOD_NS = 70 * SECOND
 RESTART_NS = 10 * SECOND  # the delay before an exited controller is restarted, equal to the kubelet's first back-off
 EXITS_MAX = 3  # how many times in a row an exited controller is restarted; injecting a new fault resets the count
 LOG_LINES_MAX = 10_000
@@ -65,7 +65,7 @@ class Controller:
     def before_run(self, until_ns: int) -> None:
         """Called whenever the cluster is about to run, at most until ``until_ns``."""
 
-    def linger(self) -> None:
+    def wait_in_real_time(self) -> None:
         """Wait in real time, so that a controller that runs on the real clock can finish pending work. By default, do nothing."""
 
     def close(self) -> None:

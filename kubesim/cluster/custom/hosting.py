@@ -52,7 +52,7 @@ class UserCodeMixin:
         previous = self.supervisor.controllers.get(name or "")
         if isinstance(previous, SpawnedFunction) and not previous.process.is_alive and not previous.process.is_crashed:
             self.supervisor.remove(previous.name)
-        name = self.supervisor.free_name(name, default_name(function))
+        name = self.supervisor.unused_name(name, default_name(function))
         process = ClusterProcess(self.supervisor, call, name, timeout, self.run_until)
         self.journal.abandon("a function was spawned in it")  # the reason why the cluster can no longer be forked
         self.supervisor.add(SpawnedFunction(self.supervisor, process))

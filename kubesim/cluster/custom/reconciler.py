@@ -20,7 +20,7 @@ from kubesim.client.workqueue import WorkQueue
 from kubesim.cluster.config import duration_ns
 from kubesim.cluster.custom.client import Client
 from kubesim.cluster.custom.connection import Connection, Crashed
-from kubesim.cluster.custom.contract import TIMER_NS_MAX, Controller, HotLoop
+from kubesim.cluster.custom.contract import AWAITED_TIMER_NS_MAX, Controller, HotLoop
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.names import resource_of
 from kubesim.kernel.loop import PRIORITY_LATE
@@ -55,7 +55,7 @@ class Reconciler(Controller):
     ) -> None:
         resolve = partial(resource_of, supervisor.plane.apiserver)
         self._resource = resolve(kind)
-        super().__init__(supervisor.free_name(name, f"{self._resource.kind.kind.lower()}-controller"))
+        super().__init__(supervisor.unused_name(name, f"{self._resource.kind.kind.lower()}-controller"))
         self._handlers: list[tuple[str, Callable[[Object], object]]] = [
             (self._resource.name, lambda obj: self._queue.add(meta.key_of(obj))),
             *((resolve(each).name, self._enqueue_owner) for each in ([owns] if isinstance(owns, str) else owns)),
@@ -69,7 +69,7 @@ class Reconciler(Controller):
         self._requeues: dict[str, _Requeue] = {}
         self._start_count = 0
         self._pause_count = 0  # the number of active pauses; the controller works only while this is 0
-        self.had_choice = False  # whether several objects were ever queued together, so that their order could have mattered
+        self.had_multiple_queued = False  # whether several objects were ever queued together, so that their order could have mattered
         # The errors of each key since its last success, as (time of the first, time of the last, count).
         self.failures: dict[str, tuple[int, int, int]] = {}
 
@@ -154,7 +154,7 @@ class Reconciler(Controller):
             return
         try:
             if self._start_watches_and_map_events(self._connection) and self._queue:
-                self.had_choice |= len(self._queue) > 1
+                self.had_multiple_queued |= len(self._queue) > 1
                 if self._supervisor.shuffles_work:  # take a random key next, as if there were several workers
                     self._queue.keys.rotate(self._kernel.rng(f"{self.name}/order").below(len(self._queue)))
                 self._reconcile_next(self._connection, self._queue)
@@ -209,13 +209,13 @@ class Reconciler(Controller):
             self._requeues.pop(key, None)
         if delay_ns := _delay_ns(result):
             self._queue.add_after(key, delay_ns, is_background=True)
-            if delay_ns <= TIMER_NS_MAX:  # convergence does not wait for a longer timer, such as an hourly resync
+            if delay_ns <= AWAITED_TIMER_NS_MAX:  # convergence does not wait for a longer timer, such as an hourly resync
                 requeue = _Requeue(now_ns + delay_ns, is_idle_poll and delay_ns >= HOT_LOOP_GAP_NS, changes_before)
                 self._requeues[key] = min(self._requeues.get(key, requeue), requeue)  # keep the one that is due first
 
     def _check_hot_loop(self, key: str) -> None:
         last_ns, count = self._rapid_reconciles.pop(key, (0, 0))
-        is_watch_delayed = self._supervisor.faults.held_until_ns > self._kernel.now_ns
+        is_watch_delayed = self._supervisor.faults.watch_delay_until_ns > self._kernel.now_ns
         count = count + 1 if self._kernel.now_ns - last_ns < HOT_LOOP_GAP_NS and not is_watch_delayed else 1
         if count >= HOT_LOOP_RECONCILES:
             raise HotLoop(f"hot loop: {self.name} reconciled {key} {count} times without a pause")

@@ -12,7 +12,7 @@ from typing import Any
 
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.custom.connection import Connection, Crashed
-from kubesim.cluster.custom.contract import EXITS_MAX, QUIET_NS, RESTART_NS, TIMER_NS_MAX, Controller
+from kubesim.cluster.custom.contract import AWAITED_TIMER_NS_MAX, EXITS_MAX, IDLE_PERIOD_NS, RESTART_NS, Controller
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.loop import Kernel
@@ -58,12 +58,12 @@ class ClusterProcess(Process):
         self._start_count += 1
         self._api = FunctionApi(self._supervisor, self)
         runtime.on_connect = self._api.on_connect
-        runtime.on_real_wait = self._api.accept_helpers
+        runtime.on_real_wait = self._api.start_if_connection_pending
         runtime.after_close.callback(self._api.close)
 
     def _environment(self) -> AbstractContextManager[object]:
         """Return a context in which the Kubernetes client libraries point at this process's endpoint."""
-        return self._api.turn()
+        return self._api.activated()
 
     def _run_round(self) -> None:
         """Let the function run, or wake it later if it is being rate-limited."""
@@ -89,7 +89,7 @@ class ClusterProcess(Process):
         self._fault_count_at_exit = fault_count
         is_failed_check = isinstance(error, AssertionError) or not isinstance(error, Exception)
         may_be_fault = fault_count > 0 or self._start_count > 1
-        return self._supervisor.restarts_functions and may_be_fault and self._exit_count <= EXITS_MAX and not is_failed_check
+        return self._supervisor.restarts_spawned_functions and may_be_fault and self._exit_count <= EXITS_MAX and not is_failed_check
 
     def _end(self) -> None:
         if self.is_alive:
@@ -154,21 +154,21 @@ class SpawnedFunction(Controller):
     def busy_until_ns(self) -> int:
         """Return the time until which the cluster must not count as converged because of this function's timers, or 0 if it has none.
 
-        That is ``QUIET_NS`` after the cluster's last change, or later if a timer that was pending at that change fires later. Timers that
-        are more than ``TIMER_NS_MAX`` away are ignored.
+        That is ``IDLE_PERIOD_NS`` after the cluster's last change, or later if a timer that was pending at that change fires later. Timers
+        that are more than ``AWAITED_TIMER_NS_MAX`` away are ignored.
         """
         runtime, changes = self.process.runtime, self._supervisor.progress
         if runtime is None or self.process.is_paused:
             return 0
         now_ns = self._supervisor.kernel.now_ns
-        timers = [each for each in runtime.timers_ns() if each <= now_ns + TIMER_NS_MAX]
+        timers = [each for each in runtime.timers_ns() if each <= now_ns + AWAITED_TIMER_NS_MAX]
         if self._seen_change_count != changes.count or changes.time_ns == now_ns:
             self._seen_change_count = changes.count
             self._last_awaited_timer_ns = max(timers, default=0)
         if not timers:
             return 0
-        # A fault may delay watch events until ``held_until_ns``, so the quiet period cannot start earlier.
-        quiet_until_ns = max(changes.time_ns, self._supervisor.faults.held_until_ns) + QUIET_NS
+        # A fault may delay watch events until ``watch_delay_until_ns``, so the quiet period cannot start earlier.
+        quiet_until_ns = max(changes.time_ns, self._supervisor.faults.watch_delay_until_ns) + IDLE_PERIOD_NS
         return max(quiet_until_ns, self._last_awaited_timer_ns)
 
     def close(self) -> None:

@@ -1,7 +1,8 @@
 """Run the controllers that a user adds to a ``Cluster``: start them, crash and restart them for faults, and decide when they are idle.
 
 A cluster has *converged* when nothing is left to do, so it cannot converge until these controllers are idle. The supervisor also carries
-out the side effects of injected API faults, in ``restart`` and ``touch``. ``kernel`` is the simulation's event loop and clock.
+out the side effects of injected API faults, in ``restart`` and ``simulate_concurrent_write``. ``kernel`` is the simulation's event loop and
+clock.
 """
 
 from collections import Counter, deque
@@ -33,20 +34,22 @@ class Supervisor:
         self.plane = plane
         kernel = self.kernel = plane.kernel
         self.faults = faults or Faults(kernel.rng, _CurrentStoreProxy(plane), lambda: kernel.now_ns)
-        self.faults.effects = self  # injected faults call ``restart`` and ``touch`` on this object
+        self.faults.effects = self  # injected faults call ``restart`` and ``simulate_concurrent_write`` on this object
         self.controllers: dict[str, Controller] = {}
         self.progress = Progress(self.controllers, kernel.now_ns)
         self.blocking: deque[Callable[[], object]] = deque()
         self.response_observers: list[Callable[[RequestInfo, ApiError | None], object]] = []
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
-        self.restarts_functions = False  # restart a function of ``Cluster.spawn`` that raises after a fault, like a crashed operator
+        self.restarts_spawned_functions = (
+            False  # restart a function of ``Cluster.spawn`` that raises after a fault, like a crashed operator
+        )
         self._crash_counts: Counter[Controller] = Counter()  # the number of active crash faults of each controller
         self._ignore_timers_at_change_count = -1  # pending timers do not delay convergence while ``progress.count`` equals this
         self._gc_deletions_before_lag = 0  # how many objects the garbage collector had deleted when no watch was last found lagging
         self._failure: BaseException | None = None  # the exception given to ``fail``, until it is raised
         self._is_driving = False  # whether ``drive`` is running the simulation
 
-    def free_name(self, wanted: str | None, default: str) -> str:
+    def unused_name(self, wanted: str | None, default: str) -> str:
         """Return an unused name for a new controller. Raises ValueError if ``wanted`` is taken or invalid."""
         taken = {*self.controllers, *CONTROL_PLANE, *self.plane.controller_names, "kubelet", "kubectl"}
         if wanted is not None and (wanted in taken or not wanted or "+" in wanted or "," in wanted):
@@ -109,7 +112,7 @@ class Supervisor:
         if user in self.controllers:
             self.kernel.after(down_ns, self.crash(user))
 
-    def touch(self, attempt: RequestInfo) -> None:
+    def simulate_concurrent_write(self, attempt: RequestInfo) -> None:
         """Simulate a concurrent writer: add a label to the object of a request and remove it again, which changes its resourceVersion.
 
         Webhooks are skipped, because both writes must complete before the intercepted request.
@@ -127,7 +130,7 @@ class Supervisor:
         While its lagging cache still shows a deleted owner, a correct controller keeps recreating the objects that the garbage collector
         deletes. Without a limit, this would be reported as a hot loop.
         """
-        lag_ns = self.faults.held_until_ns - self.kernel.now_ns  # how much longer a fault delays watch events
+        lag_ns = self.faults.watch_delay_until_ns - self.kernel.now_ns  # how much longer a fault delays watch events
         if lag_ns <= 0:
             self._gc_deletions_before_lag = self.progress.collected_count
         return lag_ns if self.progress.collected_count - self._gc_deletions_before_lag > GC_DELETIONS_MAX else 0
@@ -167,7 +170,7 @@ class Supervisor:
         """Whether no controller is expected to act before something else changes."""
         return not self.blocking and self.busy_until_ns() <= self.kernel.now_ns
 
-    def settle(self, until_ns: int, run_to: Callable[[int], object], run_until_idle: Callable[[], object]) -> None:
+    def run_pending_timers(self, until_ns: int, run_to: Callable[[int], object], run_until_idle: Callable[[], object]) -> None:
         """Run until the controllers' timers have fired without changing anything, or until ``until_ns``.
 
         ``run_to(time_ns)`` advances the simulation to a time, and ``run_until_idle()`` runs it until the built-in components are idle.

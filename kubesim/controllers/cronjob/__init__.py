@@ -17,9 +17,9 @@ from kubesim.api.kinds.parts.cron import Schedule, parse
 from kubesim.api.meta import controller_of, controller_reference
 from kubesim.api.zones import Zone, rfc1123, rfc3339, zone
 from kubesim.apiserver.requests import Request, create, delete, get, update
-from kubesim.client.informer import IndexFunction, looks_at
+from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
-from kubesim.controllers.cronjob.schedule import MISSED_MANY, Due, first_due, most_recent, next_time
+from kubesim.controllers.cronjob.schedule import MISSED_RUNS_WARNING_THRESHOLD, Due, first_due, most_recent, next_time
 from kubesim.controllers.job.sync import finished_type
 from kubesim.controllers.replicaset import by_controller
 from kubesim.kernel.time import MILLISECOND, SECOND, format_time, parse_time
@@ -30,7 +30,7 @@ SCHEDULE_DELTA_NS = 100 * MILLISECOND  # upstream's nextScheduleDelta
 SCHEDULED_AT_ANNOTATION = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 
 
-@looks_at("status.conditions", "metadata.ownerReferences")
+@reads_fields("status.conditions", "metadata.ownerReferences")
 def job_to_cronjobs(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the owning CronJob when a Job is created, deleted, finished or changes its controller."""
     job = new if new is not None else old
@@ -174,7 +174,7 @@ class _Sync:
         except ValueError as error:
             self.record_event("Warning", "InvalidSchedule", f"invalid schedule: {self.spec['schedule']} : {error}")
             return None
-        if due.missed > MISSED_MANY:
+        if due.missed > MISSED_RUNS_WARNING_THRESHOLD:
             text = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew"
             self.record_event("Warning", "TooManyMissedTimes", text)
         self.requeue_for_next_run(schedule, time_zone, due)

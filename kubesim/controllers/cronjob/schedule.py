@@ -16,7 +16,7 @@ from kubesim.kernel.time import SECOND, parse_time
 MINUTE_SECONDS, HOUR_SECONDS, DAY_SECONDS = 60, 3600, 86400
 SEARCH_YEARS_MAX = 5
 CACHE_SIZE = 8192  # a sync repeats the same few queries, and many CronJobs share a schedule
-MISSED_MANY = 100  # more missed runs than this cause a TooManyMissedTimes warning
+MISSED_RUNS_WARNING_THRESHOLD = 100  # more missed runs than this cause a TooManyMissedTimes warning
 
 
 class Due(NamedTuple):

@@ -59,8 +59,9 @@ from kubesim.controllers.daemonset.state import (
 from kubesim.controllers.daemonset.template import Template
 from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_since_ns
 from kubesim.controllers.replicaset import by_controller, pod_mapper
+from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.revision_history import (
-    POD_LABEL,
+    REVISION_HASH_LABEL,
     CurrentRevisionCache,
     by_revision,
     next_number,
@@ -68,7 +69,6 @@ from kubesim.controllers.revision_history import (
     patch_of,
     with_equal_data,
 )
-from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.template_hash import template_hash
 from kubesim.controllers.view import DAEMON_NODES
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
@@ -175,7 +175,7 @@ def _revision_action(daemon_set: Object, revisions: Sequence[Object], equal_revi
         return update(REVISIONS, {**equal_revision, "revision": number})
     status = daemon_set.get("status") or {}
     hash_ = template_hash(daemon_set["spec"]["template"], status.get("collisionCount"))
-    labels = {**((daemon_set["spec"]["template"].get("metadata") or {}).get("labels") or {}), POD_LABEL: hash_}
+    labels = {**((daemon_set["spec"]["template"].get("metadata") or {}).get("labels") or {}), REVISION_HASH_LABEL: hash_}
     revision_metadata: Object = {"name": f"{metadata['name']}-{hash_}", "namespace": metadata["namespace"], "labels": labels}
     if metadata.get("annotations"):
         revision_metadata["annotations"] = metadata["annotations"]
@@ -204,9 +204,9 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
     uid, namespace = metadata["uid"], metadata["namespace"]
     selector = selector_of(daemon_set)
     owned = view.derived(OwnedPods)
-    own_pods = owned.group(uid)  # ``labels_all`` has the distinct label sets of the DaemonSet's Pods, and ``states`` their keys
+    own_pods = owned.group(uid)  # ``count_by_labels`` has the distinct label sets of the DaemonSet's Pods, and ``states`` their keys
     candidates = owned.orphans_matching(namespace, selector.matches)
-    if own_pods is not None and any(not selector.matches(dict(labels)) for labels in own_pods.labels_all):
+    if own_pods is not None and any(not selector.matches(dict(labels)) for labels in own_pods.count_by_labels):
         candidates += _existing_pods(view, own_pods.states)  # some of them no longer match, and must be released
     actions: list[Action] = []
     adoptions: list[Request] = []
@@ -237,7 +237,7 @@ class _Sync:
         self.now_ns = now_ns
         self.uid: str = daemon_set["metadata"]["uid"]
         self.namespace: str = daemon_set["metadata"]["namespace"]
-        self.hash: str = (revisions[-1]["metadata"].get("labels") or {}).get(POD_LABEL) or revisions[-1]["metadata"]["name"]
+        self.hash: str = (revisions[-1]["metadata"].get("labels") or {}).get(REVISION_HASH_LABEL) or revisions[-1]["metadata"]["name"]
         self.template = controller.template(daemon_set, self.hash)
         self.min_ready_seconds = daemon_set["spec"].get("minReadySeconds", 0)
         self.events: list[Action] = []
@@ -411,21 +411,23 @@ class _Sync:
         max_unavailable = _resolve_int_or_percent(self.rolling.get("maxUnavailable", 1), desired)
         if not max_surge and not max_unavailable:
             max_unavailable = 1
-        forced, candidates = list(state.by_rolling[FORCED]), list(state.by_rolling[CANDIDATE])
+        forced, candidates = list(state.nodes_by_update_state[FORCED]), list(state.nodes_by_update_state[CANDIDATE])
         if not max_surge:  # delete old Pods; a later sync creates the new ones
-            allowed_count = max(max_unavailable - len(state.by_rolling[UNAVAILABLE]) - len(forced), 0)
+            allowed_count = max(max_unavailable - len(state.nodes_by_update_state[UNAVAILABLE]) - len(forced), 0)
             nodes = forced + candidates[:allowed_count]
             return [], [state.node_states[node].old_pod for node in nodes][:BURST_REPLICAS]
         # With a surge, create the new Pods first, and delete only the old Pods that are no longer needed.
-        allowed_count = max(max_surge - len(state.by_rolling[SURGED]), 0)
-        misplaced = list(state.by_rolling[MISPLACED])
+        allowed_count = max(max_surge - len(state.nodes_by_update_state[SURGED]), 0)
+        misplaced = list(state.nodes_by_update_state[MISPLACED])
         excess_available = max(available + len(misplaced) - desired, 0)
-        keys_to_delete = [state.node_states[node].old_pod for node in (*state.by_rolling[REPLACED], *misplaced[:excess_available])]
+        keys_to_delete = [
+            state.node_states[node].old_pod for node in (*state.nodes_by_update_state[REPLACED], *misplaced[:excess_available])
+        ]
         return (forced + candidates[:allowed_count])[:BURST_REPLICAS], keys_to_delete
 
     def is_updated(self, pod: Object) -> bool:
         """Whether a Pod has the current revision hash."""
-        return (pod["metadata"].get("labels") or {}).get(POD_LABEL) == self.hash
+        return (pod["metadata"].get("labels") or {}).get(REVISION_HASH_LABEL) == self.hash
 
     def is_available(self, pod: Object) -> bool:
         """Whether a Pod has been ready for minReadySeconds."""
@@ -490,8 +492,8 @@ class _Sync:
         if surplus <= 0:
             return []
         group = self.view.derived(OwnedPods).group(self.uid)
-        hashes_in_use = {dict(labels).get(POD_LABEL) for labels in group.labels_all} if group is not None else set()
-        unused = [revision for revision in old if (revision["metadata"].get("labels") or {}).get(POD_LABEL) not in hashes_in_use]
+        hashes_in_use = {dict(labels).get(REVISION_HASH_LABEL) for labels in group.count_by_labels} if group is not None else set()
+        unused = [revision for revision in old if (revision["metadata"].get("labels") or {}).get(REVISION_HASH_LABEL) not in hashes_in_use]
         return [delete(REVISIONS, self.namespace, revision["metadata"]["name"]) for revision in unused[:surplus]]
 
 

@@ -7,7 +7,7 @@ nodes, so a Pod event costs the same with 5,000 nodes as with five. A dict whose
 from typing import NamedTuple
 
 from kubesim.api.meta import controller_of
-from kubesim.client.informer import Informer, looks_at
+from kubesim.client.informer import Informer, reads_fields
 from kubesim.controllers.daemonset.template import target_node
 from kubesim.controllers.view import DAEMON_NODES, Caches
 from kubesim.types import Object
@@ -51,7 +51,7 @@ READY = NodeState(desired=True, scheduled=True, ready=True, available=True, upda
 class DaemonState:
     """The per-node states of one DaemonSet, with their totals."""
 
-    __slots__ = ("by_rolling", "counts", "create", "delete", "dirty", "node_states", "pods_on", "recheck_times", "signature")
+    __slots__ = ("counts", "create", "delete", "dirty", "node_states", "nodes_by_update_state", "pods_on", "recheck_times", "signature")
 
     def __init__(self) -> None:
         self.pods_on: dict[str, dict[str, None]] = {}  # node -> Pod keys
@@ -61,7 +61,7 @@ class DaemonState:
         self.counts = [0] * 6  # desired, scheduled, misscheduled, ready, available, updated
         self.create: dict[str, None] = {}  # the nodes that need a Pod
         self.delete: dict[str, tuple[str, ...]] = {}  # node -> keys of the Pods to delete
-        self.by_rolling: list[dict[str, None]] = [{} for _ in range(MISPLACED + 1)]  # rolling update state -> nodes
+        self.nodes_by_update_state: list[dict[str, None]] = [{} for _ in range(MISPLACED + 1)]  # rolling update state -> nodes
         self.recheck_times: dict[str, int] = {}  # node -> when to recompute it even without an event
 
     def set(self, node: str, new: NodeState) -> None:
@@ -70,9 +70,9 @@ class DaemonState:
         if new is not old:
             self.counts = [count + now - before for count, now, before in zip(self.counts, new.flags, old.flags)]
         if old.rolling:
-            self.by_rolling[old.rolling].pop(node, None)
+            self.nodes_by_update_state[old.rolling].pop(node, None)
         if new.rolling:
-            self.by_rolling[new.rolling][node] = None
+            self.nodes_by_update_state[new.rolling][node] = None
         self.create.pop(node, None)
         self.delete.pop(node, None)
         self.recheck_times.pop(node, None)
@@ -91,7 +91,9 @@ class DaemonState:
             assert self.counts[index] == sum(node_state.flags[index] for node_state in self.node_states.values()), (index, self.counts)
         assert set(self.create) == {node for node, node_state in self.node_states.items() if node_state.create}
         for rolling in range(1, MISPLACED + 1):
-            assert set(self.by_rolling[rolling]) == {node for node, node_state in self.node_states.items() if node_state.rolling == rolling}
+            assert set(self.nodes_by_update_state[rolling]) == {
+                node for node, node_state in self.node_states.items() if node_state.rolling == rolling
+            }
 
 
 class DaemonPods:
@@ -126,7 +128,7 @@ class DaemonPods:
         if state is not None and not state.pods_on:
             del self.states[uid]
 
-    @looks_at(  # the informer skips updates that change none of these fields
+    @reads_fields(  # the informer skips updates that change none of these fields
         "metadata.labels",
         "metadata.ownerReferences",
         "metadata.deletionTimestamp",
@@ -166,7 +168,7 @@ class DaemonPods:
             state.dirty[node] = None
             self._owner_and_node_of[key] = new_entry
 
-    @looks_at("metadata.labels", "spec")
+    @reads_fields("metadata.labels", "spec")
     def on_node(self, name: str, old: Object | None, new: Object | None) -> None:
         """Mark a node dirty in every DaemonSet when it is added, deleted, or changes its labels or taints."""
         if old is not None and new is not None:

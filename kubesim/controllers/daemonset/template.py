@@ -12,7 +12,7 @@ from typing import Any
 from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
 from kubesim.api.meta import controller_reference
 from kubesim.api.selectors import Selector, node_requirement
-from kubesim.controllers.revision_history import POD_LABEL
+from kubesim.controllers.revision_history import REVISION_HASH_LABEL
 from kubesim.controllers.taint_eviction import tolerates
 from kubesim.types import Object
 
@@ -50,7 +50,7 @@ class Template:
         self._node_terms = _parse_node_terms((self._affinity.get("nodeAffinity") or {}).get(REQUIRED))
         generation = (daemon_set["metadata"].get("annotations") or {}).get(TEMPLATE_GENERATION)
         template_metadata = template.get("metadata") or {}
-        labels = {**(template_metadata.get("labels") or {}), POD_LABEL: hash_}  # controller-revision-hash
+        labels = {**(template_metadata.get("labels") or {}), REVISION_HASH_LABEL: hash_}  # controller-revision-hash
         if generation:
             labels[TEMPLATE_GENERATION_LABEL] = generation
         metadata: Object = {"generateName": f"{daemon_set['metadata']['name']}-", "namespace": daemon_set["metadata"]["namespace"]}

@@ -41,8 +41,8 @@ from kubesim.controllers.deployment.rollout import (
     is_rolling,
     progress_deadline_seconds,
     replicas_of,
-    spec_sum,
     status_of,
+    total_replicas,
 )
 from kubesim.controllers.deployment.scaling import is_scaling_event, resize_if_changed, scale
 from kubesim.controllers.deployment.status import (
@@ -191,7 +191,7 @@ def _create_new(rollout: Rollout, view: View) -> Result:
     deployment = rollout.deployment
     revision = next_revision(rollout.old)
     replica_set = new_replica_set(deployment, revision)
-    size = rolling.new_size(deployment, spec_sum(rollout.old), 0)
+    size = rolling.new_size(deployment, total_replicas(rollout.old), 0)
     replica_set["spec"]["replicas"] = size
     name = replica_set["metadata"]["name"]
 

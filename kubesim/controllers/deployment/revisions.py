@@ -146,7 +146,7 @@ def rolled_back(deployment: Object, replica_set: Object) -> Object:
     return with_annotations({**deployment, "spec": spec}, annotations)
 
 
-def former_revision(replica_sets: Iterable[Object], to_revision: int) -> Object | None:
+def replica_set_of_revision(replica_sets: Iterable[Object], to_revision: int) -> Object | None:
     """Return the ReplicaSet of a revision; 0 means the previous revision."""
     ordered = sorted(replica_sets, key=revision_of)
     if to_revision:

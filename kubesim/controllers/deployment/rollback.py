@@ -11,8 +11,8 @@ from kubesim.controllers.contract import Action, RecordEvent, RequestBatch
 from kubesim.controllers.deployment.revisions import (
     ROLLBACK_TO,
     annotations_of,
-    former_revision,
     int_annotation,
+    replica_set_of_revision,
     revision_of,
     rolled_back,
     with_annotations,
@@ -34,7 +34,7 @@ def roll_back(rollout: Rollout) -> list[Action]:
     deployment = rollout.deployment
     name = deployment["metadata"]["name"]
     to_revision = int_annotation(deployment, ROLLBACK_TO) or 0
-    target_replica_set = former_revision(rollout.all, to_revision)
+    target_replica_set = replica_set_of_revision(rollout.all, to_revision)
     if target_replica_set is None:
         message = "Unable to find the revision to rollback to." if to_revision else "Unable to find last revision."
         return [RecordEvent(deployment, "Warning", "DeploymentRollbackRevisionNotFound", message), _update_without_annotation(deployment)]

@@ -19,8 +19,8 @@ from kubesim.controllers.deployment.rollout import (
     max_unavailable,
     replicas_of,
     resolve_fenceposts,
-    spec_sum,
     status_of,
+    total_replicas,
 )
 from kubesim.controllers.deployment.scaling import resize_if_changed
 from kubesim.types import Object
@@ -47,7 +47,7 @@ def _resize_new(rollout: Rollout, new: Object) -> list[Action]:
     desired, size = replicas_of(rollout.deployment), replicas_of(new)
     if size == desired:
         return []
-    target = desired if size > desired else new_size(rollout.deployment, spec_sum(rollout.all), size)
+    target = desired if size > desired else new_size(rollout.deployment, total_replicas(rollout.all), size)
     return resize_if_changed(rollout.deployment, new, target)
 
 
@@ -57,7 +57,7 @@ def _shrink_old(rollout: Rollout, new: Object) -> list[Action]:
         return []
     available_min = replicas_of(rollout.deployment) - max_unavailable(rollout.deployment)
     new_unavailable = replicas_of(new) - status_of(new, "availableReplicas")
-    removals_max = spec_sum(rollout.all) - available_min - new_unavailable
+    removals_max = total_replicas(rollout.all) - available_min - new_unavailable
     if removals_max <= 0:
         return []
     return _shrink_unhealthy(rollout, old, removals_max) or _shrink_healthy(rollout, old, available_min)

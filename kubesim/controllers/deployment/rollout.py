@@ -41,7 +41,7 @@ def status_of(obj: Object, field: str) -> int:
     return int((obj.get("status") or {}).get(field) or 0)
 
 
-def spec_sum(replica_sets: Iterable[Object]) -> int:
+def total_replicas(replica_sets: Iterable[Object]) -> int:
     """Return the sum of ``spec.replicas``."""
     return sum([replicas_of(replica_set) for replica_set in replica_sets])
 

@@ -26,8 +26,8 @@ from kubesim.controllers.deployment.rollout import (
     is_rolling,
     max_surge,
     replicas_of,
-    spec_sum,
     status_of,
+    total_replicas,
 )
 from kubesim.types import Object
 
@@ -81,7 +81,7 @@ def proportional_sizes(deployment: Object, replica_sets: Sequence[Object]) -> li
     """Return (ReplicaSet, new size) pairs that sum to the desired replicas plus maxSurge, in the order to write them. O(n log n)."""
     desired = replicas_of(deployment)
     allowed = desired + max_surge(deployment) if desired > 0 else 0
-    to_add = allowed - spec_sum(replica_sets)
+    to_add = allowed - total_replicas(replica_sets)
     # Largest first; among equals the newest when growing, the oldest when shrinking.
     ordered = sorted(sorted(replica_sets, key=by_age, reverse=to_add > 0), key=replicas_of, reverse=True)
     sizes: list[int] = []

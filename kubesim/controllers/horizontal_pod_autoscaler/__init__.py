@@ -7,8 +7,8 @@ Upstream evaluates each HPA in full every 15 s. Here a full ``Evaluation`` runs 
 only the simulated load on the Pods can change. A ``SteadyState`` keeps the last evaluation's sums over the Pods, and uses them to
 decide cheaply whether a new full evaluation is needed.
 
-Two decorators let the informers skip calls: ``@looks_at`` lists the fields that a function reads, and ``@only_while_any`` names a resource
-that must have objects for the function to matter. A ``View`` is the controller's read access to the informer caches.
+Two decorators let the informers skip calls: ``@reads_fields`` lists the fields that a function reads, and ``@only_while_any`` names a
+resource that must have objects for the function to matter. A ``View`` is the controller's read access to the informer caches.
 
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go).
 """
@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from kubesim.api.meta import key_of, labels_of
 from kubesim.api.selector_index import SelectorIndex
-from kubesim.client.informer import IndexFunction, looks_at, only_while_any
+from kubesim.client.informer import IndexFunction, only_while_any, reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import PERIOD_NS, History
 from kubesim.controllers.horizontal_pod_autoscaler.evaluation import AMBIGUOUS, RESOURCE, SCALABLE_RESOURCES, Evaluation
@@ -26,14 +26,14 @@ from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage
 from kubesim.types import Object
 
 
-@looks_at("spec")
+@reads_fields("spec")
 def by_target(autoscaler: Object) -> tuple[str, ...]:
     """Index function: the kind and key of what an autoscaler scales."""
     reference = autoscaler["spec"]["scaleTargetRef"]
     return (f"{reference['kind']} {autoscaler['metadata']['namespace']}/{reference['name']}",)
 
 
-@looks_at("status.conditions")
+@reads_fields("status.conditions")
 def namespace_if_ambiguous(autoscaler: Object) -> tuple[str, ...]:
     """Index function: the namespace of an HPA whose status reports AmbiguousSelector."""
     conditions = (autoscaler.get("status") or {}).get("conditions") or ()
@@ -41,7 +41,7 @@ def namespace_if_ambiguous(autoscaler: Object) -> tuple[str, ...]:
 
 
 @only_while_any(RESOURCE)
-@looks_at("spec")
+@reads_fields("spec")
 def target_to_autoscalers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the HPAs of a workload that was added or deleted, or whose replicas or selector changed."""
     obj = new if new is not None else old
@@ -130,7 +130,7 @@ class HorizontalController(ControllerBase):
         return self._invalidate([key, *overlapping, *view.indexed(RESOURCE, "ambiguous", namespace)])
 
     @only_while_any(RESOURCE)
-    @looks_at("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")
+    @reads_fields("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")
     def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         """Enqueue the HPAs that select a changed Pod, for a full evaluation."""
         return self._invalidate(self.hpas_selecting(filter(None, (old, new))))

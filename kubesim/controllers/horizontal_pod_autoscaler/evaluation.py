@@ -33,7 +33,7 @@ from kubesim.controllers.horizontal_pod_autoscaler.replicas import (
     cpu_sample_counts_later,
 )
 from kubesim.controllers.horizontal_pod_autoscaler.steady import SteadyState
-from kubesim.controllers.owned_pods import ENDED
+from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -153,7 +153,7 @@ class Evaluation:
             return None
         usage, now_ns = self.controller.usage, self.now_ns
         self.depends_on_time = any(
-            usage.changes_later(pod, now_ns) or cpu_sample_counts_later(pod, now_ns) for pod in pods if not _has_ended(pod)
+            usage.base_usage_will_change(pod, now_ns) or cpu_sample_counts_later(pod, now_ns) for pod in pods if not _has_ended(pod)
         )
         proposals = [(metric, self.propose_for_metric(metric, pods, target)) for metric in self.spec.get("metrics") or ()]
         valid = [(metric, proposal) for metric, proposal in proposals if not proposal.error]
@@ -294,7 +294,7 @@ class Evaluation:
 
 
 def _has_ended(pod: Object) -> bool:
-    return pod["status"].get("phase") in ENDED
+    return pod["status"].get("phase") in TERMINAL_PHASES
 
 
 def _metric_name(metric: Object) -> str:

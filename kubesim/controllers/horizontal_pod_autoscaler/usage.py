@@ -54,7 +54,7 @@ class Usage:
         curves = ((container, curve) for name, container, curve in _curves(pod) if name == metric)
         return {container or first_container: Sample(in_thousandths(metric, curve.at(age_ns))) for container, curve in curves}
 
-    def changes_later(self, pod: Object, now_ns: int) -> bool:
+    def base_usage_will_change(self, pod: Object, now_ns: int) -> bool:
         """Whether the ``base`` of a Pod's samples will change as time passes."""
         return any(curve.changes_after(_age_ns(pod, now_ns)) for _, _, curve in _curves(pod))
 

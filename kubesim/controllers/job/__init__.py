@@ -3,9 +3,9 @@
 Pod events are batched for one second, as upstream. A work queue key is either a Job's key, or "orphan <Pod key>" for a Pod whose Job is
 deleted or finished and whose tracking finalizer must be removed. Jobs that name another controller in ``spec.managedBy`` are ignored.
 
-The functions that map watch events to keys have a decorator that filters the events: ``@looks_at`` passes updates only if the named fields
-change, and ``@triggered_by(OWNED_PODS["Job"])`` passes the Pod events that may concern a Job. ``OwnedPods`` is an index that groups Pods by
-their controller. A Pod ``is_tracked`` while it has the tracking finalizer.
+The functions that map watch events to keys have a decorator that filters the events: ``@reads_fields`` passes updates only if the named
+fields change, and ``@triggered_by(OWNED_PODS["Job"])`` passes the Pod events that may concern a Job. ``OwnedPods`` is an index that groups
+Pods by their controller. A Pod ``is_tracked`` while it has the tracking finalizer.
 
 Upstream: pkg/controller/job/job_controller.go; the sync itself is in ``sync.py``.
 """
@@ -17,7 +17,7 @@ from kubesim._core.support.pod_counts import state_of
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import get, patch
-from kubesim.client.informer import looks_at, triggered_by
+from kubesim.client.informer import reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, release_request
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
 from kubesim.controllers.job.pod_index import PodIndex
@@ -84,7 +84,7 @@ def _is_unfinished(job: Object | None) -> bool:
     return job is not None and not finished_type(job)
 
 
-@looks_at("metadata.generation")
+@reads_fields("metadata.generation")
 def job_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Job on creation or a spec change. On deletion, also enqueue its Pods that still have the finalizer."""
     if new is not None:
@@ -92,7 +92,7 @@ def job_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[
     return (key_of(old), *_orphan_keys(view, old)) if old is not None else ()
 
 
-@looks_at("status")
+@reads_fields("status")
 def status_change_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Job on a status change or, if it has just finished, its Pods that still have the finalizer."""
     if old is None or new is None:

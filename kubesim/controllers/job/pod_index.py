@@ -10,23 +10,32 @@ from kubesim.api.selectors import from_object
 from kubesim.controllers.contract import View
 from kubesim.controllers.job.indexes import index_of
 from kubesim.controllers.job.pods import is_tracked, phase_of, restarts_of
-from kubesim.controllers.owned_pods import ENDED, is_ready
+from kubesim.controllers.owned_pods import TERMINAL_PHASES, is_ready
 from kubesim.types import Object
 
 
 class PodIndex:
     """A Job's Pods by key, the most recently changed last."""
 
-    __slots__ = ("_selector", "active", "active_of_index", "ended", "mismatched", "ready", "restarts", "tracked")
+    __slots__ = (
+        "_selector",
+        "active",
+        "active_count_by_index",
+        "mismatched",
+        "ready",
+        "restarts",
+        "terminating_or_uncounted",
+        "tracked_uids",
+    )
 
     def __init__(self, job: Object) -> None:
         self._selector = from_object(job["spec"]["selector"])
         self.active: dict[str, Object] = {}
-        self.active_of_index: dict[int, int] = {}  # completion index -> number of active Pods
+        self.active_count_by_index: dict[int, int] = {}  # completion index -> number of active Pods
         self.ready = 0  # number of active Pods that are ready
-        self.ended: dict[str, Object] = {}  # terminating Pods, and terminal ones that still have the finalizer
+        self.terminating_or_uncounted: dict[str, Object] = {}  # terminating Pods, and terminal ones that still have the finalizer
         self.mismatched: dict[str, Object] = {}  # owned Pods that no longer match the (immutable) selector
-        self.tracked: dict[str, None] = {}  # of the Pods with the tracking finalizer
+        self.tracked_uids: dict[str, None] = {}  # of the Pods with the tracking finalizer
         self.restarts: dict[str, int] = {}  # container restarts of each Running or Pending Pod that has any
 
     def update(self, keys: Iterable[str], view: View) -> None:
@@ -39,7 +48,7 @@ class PodIndex:
 
     def all(self) -> Iterator[Object]:
         """Yield the terminating and uncounted terminal Pods, then the active ones."""
-        yield from self.ended.values()
+        yield from self.terminating_or_uncounted.values()
         yield from self.active.values()
 
     def _add(self, key: str, pod: Object) -> None:
@@ -48,13 +57,13 @@ class PodIndex:
         if not self._selector.matches(metadata.get("labels") or {}):
             self.mismatched[key] = pod
         if tracked:
-            self.tracked[metadata["uid"]] = None
-        if phase_of(pod) in ENDED:
+            self.tracked_uids[metadata["uid"]] = None
+        if phase_of(pod) in TERMINAL_PHASES:
             if tracked:
-                self.ended[key] = pod
+                self.terminating_or_uncounted[key] = pod
             return
         if metadata.get("deletionTimestamp"):
-            self.ended[key] = pod
+            self.terminating_or_uncounted[key] = pod
         else:
             self.active[key] = pod
             self._count(pod, 1)
@@ -66,9 +75,9 @@ class PodIndex:
         pod = self.active.pop(key, None)
         if pod is not None:
             self._count(pod, -1)
-        pod = pod or self.ended.pop(key, None)
+        pod = pod or self.terminating_or_uncounted.pop(key, None)
         if pod is not None:
-            self.tracked.pop(pod["metadata"]["uid"], None)
+            self.tracked_uids.pop(pod["metadata"]["uid"], None)
         self.mismatched.pop(key, None)
         self.restarts.pop(key, None)
 
@@ -76,8 +85,8 @@ class PodIndex:
         """Add an active Pod to the counts (``sign`` 1) or subtract it (-1)."""
         self.ready += sign * is_ready(pod)
         index = index_of(pod)
-        count = self.active_of_index.get(index, 0) + sign
+        count = self.active_count_by_index.get(index, 0) + sign
         if count:
-            self.active_of_index[index] = count
+            self.active_count_by_index[index] = count
         else:
-            del self.active_of_index[index]
+            del self.active_count_by_index[index]

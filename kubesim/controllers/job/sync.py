@@ -108,11 +108,11 @@ class Sync:
         uncounted = self.status.get("uncountedTerminatedPods") or {}
         self.uncounted = {field: list(uncounted.get(field) or ()) for field in ("succeeded", "failed")}  # Pod uids
         # The terminating Pods, and the terminal ones that still have the tracking finalizer.
-        self.ended: list[Object] = list(pod_index.ended.values())
+        self.terminating_or_uncounted: list[Object] = list(pod_index.terminating_or_uncounted.values())
         # The Pod counts for the status. They are adjusted as this sync creates and deletes Pods.
         self.active_count = len(pod_index.active)
         self.ready_count = pod_index.ready
-        self.terminating_count = sum(1 for pod in self.ended if is_terminating(pod))
+        self.terminating_count = sum(1 for pod in self.terminating_or_uncounted if is_terminating(pod))
         self.requeue_ns: int | None = None
         self.interim_condition: Object | None = None  # SuccessCriteriaMet or FailureTarget, once the Job's outcome is decided
         self.needs_flush = False  # whether the status has changed and must be written
@@ -167,10 +167,10 @@ class Sync:
 
     def new_finished_pods(self, field: str, predicate: Callable[[Object], bool]) -> list[Object]:
         """Return the finished Pods that satisfy ``predicate`` and are neither counted nor listed in ``uncountedTerminatedPods[field]``."""
-        if not self.ended:
+        if not self.terminating_or_uncounted:
             return []
         listed_uids = self.uncounted[field]
-        tracked = [pod for pod in self.ended if is_tracked(pod) and pod["metadata"]["uid"] not in listed_uids]
+        tracked = [pod for pod in self.terminating_or_uncounted if is_tracked(pod) and pod["metadata"]["uid"] not in listed_uids]
         return [pod for pod in tracked if self.has_valid_index(pod) and predicate(pod)]
 
     def has_valid_index(self, pod: Object) -> bool:
@@ -208,7 +208,7 @@ class Sync:
             return
         policy = self.spec.get("podFailurePolicy")
         if policy:
-            for pod in self.ended:
+            for pod in self.terminating_or_uncounted:
                 message = match_failure_policy(policy, pod).message if is_failed(pod, self.job) else ""
                 if message:
                     self.interim_condition = self.new_condition("FailureTarget", "PodFailurePolicy", message)
@@ -239,7 +239,7 @@ class Sync:
         """Compute the succeeded and failed indexes, and decide the Job's outcome from them if possible."""
         completions = self.completions or 0
         self.succeeded_before = index_sets.parse(self.status.get("completedIndexes", ""), completions)
-        tracked = [pod for pod in self.ended if is_tracked(pod) and self.has_valid_index(pod)]
+        tracked = [pod for pod in self.terminating_or_uncounted if is_tracked(pod) and self.has_valid_index(pod)]
         newly_succeeded = {index_of(pod) for pod in tracked if phase_of(pod) == "Succeeded"}
         self.succeeded_indexes = self.succeeded_before | newly_succeeded
         if self.has_per_index_backoff:
@@ -268,7 +268,7 @@ class Sync:
 
     def failed_pods_awaiting_retry(self, tracked: Sequence[Object]) -> dict[int, Object]:
         """Return the last failed Pod of each index that awaits a retry. It is kept because it carries the index's failure count."""
-        active = self.pod_index.active_of_index
+        active = self.pod_index.active_count_by_index
         kept: dict[int, Object] = {}
         for pod in tracked:
             index = index_of(pod)
@@ -354,7 +354,7 @@ class Sync:
 
     def has_duplicate_or_invalid_index(self) -> bool:
         """Whether an indexed Job has an active Pod with a duplicate or invalid index."""
-        indexes = self.pod_index.active_of_index
+        indexes = self.pod_index.active_count_by_index
         return self.indexed and (len(indexes) < self.active_count or not all(0 <= index < (self.completions or 0) for index in indexes))
 
     def create_pods(self, count: int) -> None:
@@ -366,9 +366,9 @@ class Sync:
                 self.requeue_after(wait_ns)
                 return
         if self.indexed:
-            unavailable_indexes = self.succeeded_indexes | self.pod_index.active_of_index.keys() | self.failed_indexes
+            unavailable_indexes = self.succeeded_indexes | self.pod_index.active_count_by_index.keys() | self.failed_indexes
             if replaces_only_failed(self.job):
-                unavailable_indexes |= {index_of(pod) for pod in self.ended if is_terminating(pod)}
+                unavailable_indexes |= {index_of(pod) for pod in self.terminating_or_uncounted if is_terminating(pod)}
             indexes = self.indexes_past_backoff(index_sets.first_missing(unavailable_indexes, count, self.completions or 0))
         requests = [create("pods", self.namespace, self.build_pod(index)) for index in indexes]
         if not requests:
@@ -454,7 +454,7 @@ class Sync:
 
         They record the Pods as uncounted, remove their finalizers, move their uids into the counters, and finish the Job if it is over.
         """
-        may_have_pods_to_count = self.ended or self.indexed or any(self.uncounted.values())
+        may_have_pods_to_count = self.terminating_or_uncounted or self.indexed or any(self.uncounted.values())
         has_state_to_save = self.needs_flush or self.interim_condition or self.backoff != NO_BACKOFF
         if not may_have_pods_to_count and not has_state_to_save:
             return []
@@ -491,7 +491,7 @@ class Sync:
 
     def move_to_counters(self, status: Object, removed: Collection[str]) -> None:
         """Move the uncounted Pods that no longer have the finalizer into the status counters. ``removed`` uids have just lost it."""
-        tracked_uids = self.pod_index.tracked
+        tracked_uids = self.pod_index.tracked_uids
         for field in ("succeeded", "failed"):
             still_uncounted = [uid for uid in self.uncounted[field] if uid in tracked_uids and uid not in removed]
             newly_counted = len(self.uncounted[field]) - len(still_uncounted)
@@ -511,7 +511,9 @@ class Sync:
         policy = self.spec.get("podFailurePolicy")
         is_job_failing = self.interim_condition is not None and self.interim_condition["type"] == "FailureTarget"
         is_over = self.interim_condition is not None or bool(self.job["metadata"].get("deletionTimestamp"))
-        pods = list(self.pod_index.all()) if is_over else self.ended  # active Pods lose their finalizer only when the Job ends
+        pods = (
+            list(self.pod_index.all()) if is_over else self.terminating_or_uncounted
+        )  # active Pods lose their finalizer only when the Job ends
         pods = sorted(pods, key=index_of) if self.indexed else pods
         for pod in pods:
             if not is_tracked(pod):

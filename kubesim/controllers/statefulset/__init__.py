@@ -64,13 +64,13 @@ from kubesim.controllers.statefulset.pods import (
     INDEX_LABEL,
     NAME_LABEL,
     available_in_ns,
+    first_ordinal,
     identity_matches,
     new_pod,
     ordinal_of,
     pod_state_of,
     replicas_of,
     revision_of,
-    start_of,
 )
 from kubesim.types import Object
 
@@ -278,7 +278,7 @@ class _Sync:
             rolling = strategy.get("rollingUpdate")
             current_replicas = (self.stateful_set.get("status") or {}).get("currentReplicas", 0)
             limit = current_replicas if rolling is None else rolling.get("partition", 0)
-            if ordinal < start_of(self.stateful_set) + limit:
+            if ordinal < first_ordinal(self.stateful_set) + limit:
                 revision = self.current_revision
         template = self.stateful_set["spec"]["template"] if revision is self.update_revision else template_of(revision)
         return new_pod(self.stateful_set, template, revision["metadata"]["name"], ordinal)

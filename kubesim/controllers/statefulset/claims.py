@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from kubesim.api.meta import controller_reference
 from kubesim.apiserver.requests import Request, create, update
 from kubesim.controllers.contract import View
-from kubesim.controllers.statefulset.pods import claim_name, ordinal_of, replicas_of, selector_labels, start_of
+from kubesim.controllers.statefulset.pods import claim_name, first_ordinal, ordinal_of, replicas_of, selector_labels
 from kubesim.types import Object
 
 CLAIMS = "persistentvolumeclaims"
@@ -36,7 +36,7 @@ def deletion_flags(stateful_set: Object) -> tuple[bool, bool]:
 
 def in_range(stateful_set: Object, ordinal: int) -> bool:
     """Whether an ordinal is in the StatefulSet's desired range."""
-    start = start_of(stateful_set)
+    start = first_ordinal(stateful_set)
     return start <= ordinal < start + replicas_of(stateful_set)
 
 

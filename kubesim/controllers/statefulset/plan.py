@@ -22,7 +22,7 @@ from heapq import merge
 from typing import NamedTuple
 
 from kubesim.controllers.statefulset.pod_index import PodIndex
-from kubesim.controllers.statefulset.pods import ENDED, available_in_ns, pod_state_of, replicas_of, start_of
+from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, available_in_ns, first_ordinal, pod_state_of, replicas_of
 from kubesim.types import Object
 
 
@@ -54,7 +54,7 @@ class _Planner:
         self.now_ns = now_ns
         self.is_consistent = is_consistent
         self.may_create = may_create
-        self.start = start_of(stateful_set)
+        self.start = first_ordinal(stateful_set)
         self.end = self.start + replicas_of(stateful_set)
         self.is_ordered = spec.get("podManagementPolicy", "OrderedReady") == "OrderedReady"
         self.min_ready_seconds = spec.get("minReadySeconds", 0)
@@ -105,7 +105,7 @@ class _Planner:
         phase = pod_state.phase
         if not phase:
             return self.is_ordered
-        if phase in ENDED:
+        if phase in TERMINAL_PHASES:
             if not pod_state.is_terminating:
                 self.plan.delete.append(pod)
             return self.is_ordered

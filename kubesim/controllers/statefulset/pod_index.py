@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from kubesim.api.selectors import from_object
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.contract import View
-from kubesim.controllers.statefulset.pods import ENDED, PodState, ordinal_in, pod_state_of
+from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, PodState, pod_state_of, split_pod_name
 from kubesim.types import Object
 
 
@@ -54,7 +54,7 @@ class PodIndex:
                 self.mismatched.pop(key, None)
             else:
                 self.mismatched[key] = None
-            set_name, ordinal = ordinal_in(key.rpartition("/")[2])
+            set_name, ordinal = split_pod_name(key.rpartition("/")[2])
             if set_name != self._set_name or ordinal < 0:
                 continue
             old_pod = self.pods.pop(ordinal, None)
@@ -73,7 +73,7 @@ class PodIndex:
             yield self.unhealthy
         if pod_state.phase:
             self.created += sign
-            if pod_state.phase in ENDED or not pod_state.has_identity:
+            if pod_state.phase in TERMINAL_PHASES or not pod_state.has_identity:
                 yield self.needs_repair
             if pod_state.is_running_and_ready:
                 yield self.ready

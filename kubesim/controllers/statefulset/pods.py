@@ -8,17 +8,17 @@ from collections.abc import Mapping
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import controller_reference
 from kubesim.controllers.owned_pods import is_ready, ready_since_ns
-from kubesim.controllers.revision_history import POD_LABEL
+from kubesim.controllers.revision_history import REVISION_HASH_LABEL
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
 POD_STATE_CACHE_SIZE = 16_384
 ORDINAL_DIGITS_MAX = 10
-ENDED = ("Failed", "Succeeded")
+TERMINAL_PHASES = ("Failed", "Succeeded")
 NAME_LABEL, INDEX_LABEL = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"
 
 
-def start_of(stateful_set: Object) -> int:
+def first_ordinal(stateful_set: Object) -> int:
     """Return the StatefulSet's first ordinal."""
     return int((stateful_set["spec"].get("ordinals") or {}).get("start", 0))
 
@@ -33,7 +33,7 @@ def name_of(stateful_set: Object, ordinal: int) -> str:
     return f"{stateful_set['metadata']['name']}-{ordinal}"
 
 
-def ordinal_in(name: str) -> tuple[str, int]:
+def split_pod_name(name: str) -> tuple[str, int]:
     """Split a Pod name into (StatefulSet name, ordinal). The ordinal is -1 if there is none."""
     parent, _, digits = name.rpartition("-")
     is_ordinal = digits.isascii() and digits.isdigit() and len(digits) <= ORDINAL_DIGITS_MAX
@@ -48,8 +48,8 @@ class PodState:
     def __init__(self, pod: Object) -> None:
         metadata = pod["metadata"]
         labels = metadata.get("labels") or {}
-        self.parent, self.ordinal = ordinal_in(metadata["name"])
-        self.revision: str = labels.get(POD_LABEL, "")
+        self.parent, self.ordinal = split_pod_name(metadata["name"])
+        self.revision: str = labels.get(REVISION_HASH_LABEL, "")
         self.has_identity = bool(labels.get(NAME_LABEL) == metadata["name"])
         self.phase: str = (pod.get("status") or {}).get("phase", "")
         self.is_terminating = bool(metadata.get("deletionTimestamp"))
@@ -81,7 +81,7 @@ def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int)
     """Build the Pod for an ordinal from the template of the named revision."""
     name, namespace = name_of(stateful_set, ordinal), stateful_set["metadata"]["namespace"]
     template_metadata = template.get("metadata") or {}
-    labels = {**(template_metadata.get("labels") or {}), NAME_LABEL: name, INDEX_LABEL: str(ordinal), POD_LABEL: revision}
+    labels = {**(template_metadata.get("labels") or {}), NAME_LABEL: name, INDEX_LABEL: str(ordinal), REVISION_HASH_LABEL: revision}
     metadata: Object = {"name": name, "generateName": f"{stateful_set['metadata']['name']}-", "namespace": namespace, "labels": labels}
     for field in ("annotations", "finalizers"):
         if template_metadata.get(field):

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from kubesim.api import quantity
 from kubesim.api.selectors import from_object
-from kubesim.client.informer import looks_at, only_for
+from kubesim.client.informer import reads_fields, requires_spec_field
 from kubesim.types import Object
 
 VOLUMES, CLAIMS, CLASSES = "persistentvolumes", "persistentvolumeclaims", "storageclasses.storage.k8s.io"
@@ -109,8 +109,8 @@ def _is_free(volume: Object) -> bool:
 
 
 # The decorators let the informer skip Pods without volumes, and updates that leave ``spec.volumes`` unchanged.
-@only_for("volumes")
-@looks_at("spec.volumes")
+@requires_spec_field("volumes")
+@reads_fields("spec.volumes")
 def claims_of_pod(pod: Object) -> tuple[str, ...]:
     """Return the ``namespace/name`` keys of a Pod's PVCs, including those of its ephemeral volumes. Informers index Pods by these."""
     volumes = pod["spec"].get("volumes")

@@ -9,15 +9,15 @@ from collections import Counter
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.api.storage_driver import SHARED_BY, TOTAL, StorageDriver
-from kubesim.client.informer import looks_at
+from kubesim.api.storage_driver import SHARED_BY_ANNOTATION, TOTAL, StorageDriver
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.volume import PROVISIONED_BY, VOLUMES, annotations_of
 from kubesim.types import Object
 
 DriverSegment = tuple[str, str]  # (driver name, topology segment); the segment is "" for a driver without a topology label
 
 
-def segment_of(volume: Object) -> str:
+def topology_segment_of(volume: Object) -> str:
     """Return the topology segment of a provisioned volume, which is the first value in its node affinity, or "" if it has none."""
     terms = ((volume["spec"].get("nodeAffinity") or {}).get("required") or {}).get("nodeSelectorTerms") or ()
     values = (value for term in terms[:1] for each in term.get("matchExpressions", ()) for value in each.get("values", ()))
@@ -43,7 +43,7 @@ class Usage:
 
     def used_bytes_of(self, capacity: Object) -> int:
         """Return the bytes that volumes use of a supplied CSIStorageCapacity."""
-        classes = str(annotations_of(capacity).get(SHARED_BY, capacity["storageClassName"])).split(",")
+        classes = str(annotations_of(capacity).get(SHARED_BY_ANNOTATION, capacity["storageClassName"])).split(",")
         segments = segments_of(capacity) or (None,)  # None stands for the total over all segments
         return sum(self._class_bytes[name, segment] for name in classes for segment in segments)
 
@@ -60,7 +60,7 @@ class Usage:
             location, storage_class, size = self._by_volume.pop(name)
             self._add_bytes(location, storage_class, -size)
         if volume is not None and PROVISIONED_BY in annotations_of(volume):
-            location = (annotations_of(volume)[PROVISIONED_BY], segment_of(volume))
+            location = (annotations_of(volume)[PROVISIONED_BY], topology_segment_of(volume))
             storage_class = volume["spec"].get("storageClassName", "")
             size = quantity.value(volume["spec"].get("capacity", {}).get("storage", "0"))
             self._by_volume[name] = (location, storage_class, size)
@@ -79,7 +79,7 @@ class ProvisionedStorage(Usage):
         super().__init__()
         caches.informer(VOLUMES).add_keyed_handler(self._on_volume)
 
-    @looks_at("spec.capacity")
+    @reads_fields("spec.capacity")
     def _on_volume(self, key: str, old: Object | None, new: Object | None) -> None:
         self.record_volume(new, key)
 
@@ -99,7 +99,7 @@ class TopologySegments:
         """Return the number of distinct values of each label."""
         return {label: len(values) for label, values in self._counts.items()}
 
-    @looks_at("metadata.labels")
+    @reads_fields("metadata.labels")
     def _on_node(self, key: str, old: Object | None, new: Object | None) -> None:
         for node, change in ((old, -1), (new, 1)):
             for label, value in ((node or {"metadata": {}})["metadata"].get("labels") or {}).items():

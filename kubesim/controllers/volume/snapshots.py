@@ -1,13 +1,13 @@
 """The CustomResourceDefinitions of VolumeSnapshot, VolumeSnapshotClass and VolumeSnapshotContent, and a helper to read snapshots.
 
-``mapping(required, **properties)`` builds the OpenAPI schema of an object. A printer column is given as (name, type, JSON path).
+``object_schema(required, **properties)`` builds the OpenAPI schema of an object. A printer column is given as (name, type, JSON path).
 
 Upstream: kubernetes-csi/external-snapshotter, client/config/crd.
 """
 
 from typing import Any
 
-from kubesim.api.crd.build import FLAG, TEXT, TEXT_BY_TEXT, WHOLE, definition, mapping
+from kubesim.api.crd.build import BOOLEAN, NON_NEGATIVE_INT, STRING, STRING_MAP, definition, object_schema
 from kubesim.controllers.contract import View
 from kubesim.controllers.discovery import Discovery
 from kubesim.types import Object
@@ -16,15 +16,17 @@ GROUP = "snapshot.storage.k8s.io"
 SNAPSHOTS, CONTENTS, CLASSES = (f"{plural}.{GROUP}" for plural in ("volumesnapshots", "volumesnapshotcontents", "volumesnapshotclasses"))
 QUANTITY = {"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": True}
 TIMESTAMP = {"type": "string", "format": "date-time"}
-ERROR = mapping(message=TEXT, time=TIMESTAMP)
+ERROR = object_schema(message=STRING, time=TIMESTAMP)
 POLICY = {"type": "string", "enum": ["Delete", "Retain"]}
-REFERENCE = mapping(apiVersion=TEXT, fieldPath=TEXT, kind=TEXT, name=TEXT, namespace=TEXT, resourceVersion=TEXT, uid=TEXT)
+REFERENCE = object_schema(
+    apiVersion=STRING, fieldPath=STRING, kind=STRING, name=STRING, namespace=STRING, resourceVersion=STRING, uid=STRING
+)
 
 
 def _one_of(first: str, second: str) -> Object:
     """Return the schema of an object that has exactly one of two string fields."""
     rule = {"rule": f"has(self.{first}) != has(self.{second})", "message": f"exactly one of {first} and {second} must be set"}
-    return {**mapping(**{first: TEXT, second: TEXT}), "x-kubernetes-validations": [rule]}
+    return {**object_schema(**{first: STRING, second: STRING}), "x-kubernetes-validations": [rule]}
 
 
 def _define(kind: str, fields: dict[str, Any], **options: Any) -> Object:
@@ -37,11 +39,11 @@ DEFINITIONS = (
     _define(
         "VolumeSnapshot",
         {
-            "spec": mapping(
-                ("source",), source=_one_of("persistentVolumeClaimName", "volumeSnapshotContentName"), volumeSnapshotClassName=TEXT
+            "spec": object_schema(
+                ("source",), source=_one_of("persistentVolumeClaimName", "volumeSnapshotContentName"), volumeSnapshotClassName=STRING
             ),
-            "status": mapping(
-                boundVolumeSnapshotContentName=TEXT, creationTime=TIMESTAMP, error=ERROR, readyToUse=FLAG, restoreSize=QUANTITY
+            "status": object_schema(
+                boundVolumeSnapshotContentName=STRING, creationTime=TIMESTAMP, error=ERROR, readyToUse=BOOLEAN, restoreSize=QUANTITY
             ),
         },
         columns=(
@@ -57,7 +59,7 @@ DEFINITIONS = (
     ),
     _define(
         "VolumeSnapshotClass",
-        {"driver": TEXT, "deletionPolicy": POLICY, "parameters": TEXT_BY_TEXT},
+        {"driver": STRING, "deletionPolicy": POLICY, "parameters": STRING_MAP},
         namespaced=False,
         columns=(
             ("Driver", "string", ".driver"),
@@ -68,17 +70,21 @@ DEFINITIONS = (
     _define(
         "VolumeSnapshotContent",
         {
-            "spec": mapping(
+            "spec": object_schema(
                 ("deletionPolicy", "driver", "source", "volumeSnapshotRef"),
                 deletionPolicy=POLICY,
-                driver=TEXT,
+                driver=STRING,
                 source=_one_of("volumeHandle", "snapshotHandle"),
-                sourceVolumeMode=TEXT,
-                volumeSnapshotClassName=TEXT,
+                sourceVolumeMode=STRING,
+                volumeSnapshotClassName=STRING,
                 volumeSnapshotRef=REFERENCE,
             ),
-            "status": mapping(
-                creationTime={"type": "integer", "format": "int64"}, error=ERROR, readyToUse=FLAG, restoreSize=WHOLE, snapshotHandle=TEXT
+            "status": object_schema(
+                creationTime={"type": "integer", "format": "int64"},
+                error=ERROR,
+                readyToUse=BOOLEAN,
+                restoreSize=NON_NEGATIVE_INT,
+                snapshotHandle=STRING,
             ),
         },
         namespaced=False,

@@ -22,7 +22,7 @@ from kubesim.etcd.raft import NONE
 from kubesim.etcd.service import Service
 from kubesim.etcd.state import State
 from kubesim.etcd.txn import OPERATIONS_MAX
-from kubesim.etcd.unavailable import LeaderChanged, LearnerRefuses, NoLeader, RequestTooLarge
+from kubesim.etcd.unavailable import LeaderChanged, NoLeader, NotSupportedForLearner, RequestTooLarge
 from kubesim.etcd.watch import WatchHub
 from kubesim.etcd.wire.codec import Fields, encode
 from kubesim.etcd.wire.schema import MESSAGES
@@ -75,7 +75,7 @@ class Context:
         self.forwarder = Forwarder(member, service)
         self.hub: WatchHub  # the watches on the member's current store
         self.on_state: list[Callable[[], object]] = []  # called after a start or a snapshot has replaced the state
-        self.storage_old_until_ns = 0  # until this time the member reports storage version 3.5, as etcd does right after joining
+        self.old_storage_version_until_ns = 0  # until this time the member reports storage version 3.5, as etcd does right after joining
         self.leader_changes = 0
         self.disk_error: EtcdError | None = None  # set while the log cannot be written
         self._last_leader_id = NONE
@@ -141,7 +141,7 @@ class Context:
         """Raise LearnerRefuses for a call that learners do not serve, and NoLeader for one that requires a leader if there is none."""
         raft = self.member.node.raft
         if raft.learner and not serves_learner:
-            raise LearnerRefuses
+            raise NotSupportedForLearner
         if call.needs_leader and raft.lead == NONE:
             raise NoLeader
 
@@ -150,7 +150,7 @@ class Context:
     @property
     def storage_version(self) -> str:
         """The version of the storage, as etcd would report it."""
-        return "3.5.0" if self.member.clock.now_ns < self.storage_old_until_ns else f"{CLUSTER_VERSION}.0"
+        return "3.5.0" if self.member.clock.now_ns < self.old_storage_version_until_ns else f"{CLUSTER_VERSION}.0"
 
     def base_header(self) -> Fields:
         """Return a response header with the cluster ID, the member ID and the term, but no revision."""

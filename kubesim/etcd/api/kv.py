@@ -1,7 +1,8 @@
 """The handlers of etcd's KV service. Each takes a request message as a dict (``Fields``) and returns the response message.
 
 Reads are executed on this member. Writes are validated here, proposed to Raft, and executed by ``replicated.py`` once they are committed.
-``records`` converts between messages and named tuples. A proposal has its named tuple under the key ``RECORD``, to save parsing it again.
+``records`` converts between messages and named tuples. A proposal has its named tuple under the key ``PARSED_REQUEST_KEY``, to save parsing
+it again.
 
 Upstream: etcd ``server/etcdserver/api/v3rpc/key.go``, ``quota.go``, ``v3_server.go``.
 """
@@ -11,7 +12,7 @@ from kubesim.etcd.alarms import NOSPACE, NoSpace
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import OldAuthRevision
-from kubesim.etcd.replicated import COSTS, RECORD
+from kubesim.etcd.replicated import PARSED_REQUEST_KEY, QUOTA_COST_FUNCTIONS
 from kubesim.etcd.txn import Operation, TxnRequest, check_txn, execute_txn
 from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
@@ -19,10 +20,10 @@ from kubesim.etcd.wire.codec import Fields
 
 def fits_quota(context: Context, kind: str, message: Fields) -> bool:
     """Whether the backend stays within its storage quota after a request of this ``kind``, such as "put" or "txn"."""
-    return context.state.backend.fits_quota(COSTS[kind](message))
+    return context.state.backend.fits_quota(QUOTA_COST_FUNCTIONS[kind](message))
 
 
-async def refuse_for_space(context: Context, call: Call) -> None:
+async def raise_no_space(context: Context, call: Call) -> None:
     """Raise NoSpace, after activating this member's NOSPACE alarm if it is not active yet."""
     member_id = context.member.member_id
     if (NOSPACE, member_id) not in context.state.alarms.active:
@@ -45,10 +46,10 @@ async def range_(context: Context, call: Call, message: Fields) -> Fields:
 async def put(context: Context, call: Call, message: Fields) -> Fields:
     """Write a key."""
     if not fits_quota(context, "put", message):
-        await refuse_for_space(context, call)
+        await raise_no_space(context, call)
     request = records.put_record(message)
     kv.check_put(request)
-    return context.with_header(await context.propose(call, "put", {**message, RECORD: request}))
+    return context.with_header(await context.propose(call, "put", {**message, PARSED_REQUEST_KEY: request}))
 
 
 async def delete_range(context: Context, call: Call, message: Fields) -> Fields:
@@ -60,11 +61,11 @@ async def delete_range(context: Context, call: Call, message: Fields) -> Fields:
 async def txn(context: Context, call: Call, message: Fields) -> Fields:
     """Execute a transaction; one that only reads does not go through the log."""
     if not fits_quota(context, "txn", message):
-        await refuse_for_space(context, call)
+        await raise_no_space(context, call)
     request = records.txn_record(message)
     check_txn(request, context.settings.operations_max)
     if not _is_read_only(request):
-        return context.with_header(await context.propose(call, "txn", {**message, RECORD: request}))
+        return context.with_header(await context.propose(call, "txn", {**message, PARSED_REQUEST_KEY: request}))
     if not _is_serializable(message):
         await context.read_barrier()
     state = context.state

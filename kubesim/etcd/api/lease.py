@@ -6,7 +6,7 @@ Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go``, ``v3_server.go``.
 """
 
 from kubesim.etcd.api.context import Call, Context
-from kubesim.etcd.api.kv import fits_quota, refuse_for_space
+from kubesim.etcd.api.kv import fits_quota, raise_no_space
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import OldAuthRevision
 from kubesim.etcd.auth.store import READ, WRITE
@@ -16,7 +16,7 @@ from kubesim.etcd.wire.codec import Fields
 async def grant(context: Context, call: Call, message: Fields) -> Fields:
     """Grant a lease. For an ID of 0 the server chooses one."""
     if not fits_quota(context, "lease_grant", message):
-        await refuse_for_space(context, call)
+        await raise_no_space(context, call)
     context.require_user(call)
     if not message.get("ID"):
         message = {**message, "ID": context.service.free_lease_id()}

@@ -1,12 +1,12 @@
 """The etcd methods for users, shared by ``Store`` (a single in-process etcd) and the client of a ``Quorum`` (a simulated etcd cluster).
 
-Each method validates its arguments and builds a request tuple (see ``etcd/requests.py``), which the subclass executes. The helpers ``span``
-and ``selection`` turn a key, two bounds or a prefix into etcd's (key, range_end).
+Each method validates its arguments and builds a request tuple (see ``etcd/requests.py``), which the subclass executes. The helpers
+``key_range`` and ``key_or_range`` turn a key, two bounds or a prefix into etcd's (key, range_end).
 """
 
 from typing import Any, NamedTuple
 
-from kubesim._core.store.plain_calls import KeyValues, key_values, selection, span, to_bytes, to_key
+from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_bytes, to_key
 from kubesim._core.store.records import KeyValue
 from kubesim.etcd.errors import LeaseNotFound
 from kubesim.etcd.library.transactions import Conditions, Operations, Text, Txn, TxnResult, lease_id, whole_number
@@ -62,12 +62,12 @@ class Keyspace:
         The result is a list with two attributes: ``revision`` is the store's current revision, and ``total`` is the number of keys in
         the range regardless of ``limit``.
         """
-        found = self._execute(("range", *span(start, end, prefix), whole_number("revision", revision), whole_number("limit", limit)))
+        found = self._execute(("range", *key_range(start, end, prefix), whole_number("revision", revision), whole_number("limit", limit)))
         return key_values(found.kvs, found.revision, found.count)
 
     def delete(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> int:
         """Delete a key, the keys in [key, end), or those with a ``prefix``, in one revision. Return how many there were."""
-        return int(self._execute(("delete_range", *selection(key, end, prefix))).deleted)
+        return int(self._execute(("delete_range", *key_or_range(key, end, prefix))).deleted)
 
     def txn(self, compare: Conditions = (), success: Operations = (), failure: Operations = ()) -> TxnResult:
         """Run ``success`` if all conditions hold, and ``failure`` otherwise, atomically and in one revision.
@@ -84,7 +84,7 @@ class Keyspace:
 
     def watch(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None, revision: int = 0) -> Watch:
         """Watch a key, the keys in [key, end), or those with a ``prefix``. Events start now, or at ``revision`` inclusive."""
-        first, range_end = selection(key, end, prefix)
+        first, range_end = key_or_range(key, end, prefix)
         if range_end not in (None, b"\0") and first >= range_end:
             raise ValueError(f"the range from {first!r} to {range_end!r} is empty; expected an end after the key")
         if whole_number("revision", revision) < 0:

@@ -1,12 +1,13 @@
 """``kubesim.Store``: an in-memory etcd for direct use from Python, without Raft or a network.
 
-Its methods come from ``Keyspace``. The compiled base class ``PlainCalls`` overrides the most frequent of them with faster versions.
+Its methods come from ``Keyspace``. The compiled base class ``CompiledStoreMethods`` overrides the most frequent of them with faster
+versions.
 """
 
 from typing import Any, Self
 
 from kubesim._core.kernel.event_queue import TIME_NS_MAX
-from kubesim._core.store.plain_calls import PlainCalls
+from kubesim._core.store.plain_calls import CompiledStoreMethods
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.library.keyspace import Keyspace
@@ -18,7 +19,7 @@ from kubesim.kernel.durations import Duration, duration_ns
 from kubesim.kernel.loop import Kernel
 
 
-class Store(PlainCalls, Keyspace):
+class Store(CompiledStoreMethods, Keyspace):
     """etcd's multi-version key-value store, in memory and without a network. It has the methods of ``kubesim.etcd.Keyspace``.
 
     Its clock moves only in ``run_for`` and ``Watch.wait``, so that is where leases expire. It is not thread-safe.

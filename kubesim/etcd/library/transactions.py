@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from numbers import Integral
 from typing import Any, NoReturn
 
-from kubesim._core.store.plain_calls import KeyValues, key_values, selection, span, to_bytes, to_key
+from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_bytes, to_key
 from kubesim._core.store.records import KeyValue
 from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse
 from kubesim.etcd.txn import Compare, TxnRequest, TxnResponse
@@ -80,7 +80,7 @@ class Key:
     __slots__ = ("_selection",)
 
     def __init__(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> None:
-        self._selection = selection(key, end, prefix)  # etcd's (key, range_end)
+        self._selection = key_or_range(key, end, prefix)  # etcd's (key, range_end)
 
     @property
     def value(self) -> Field:
@@ -156,7 +156,7 @@ class Range(Operation):
     def __init__(
         self, start: Text | None = None, end: Text | None = None, *, prefix: Text | None = None, revision: int = 0, limit: int = 0
     ) -> None:
-        self.request = RangeRequest(*span(start, end, prefix), whole_number("revision", revision), whole_number("limit", limit))
+        self.request = RangeRequest(*key_range(start, end, prefix), whole_number("revision", revision), whole_number("limit", limit))
 
     def result(self, response: RangeResponse) -> KeyValues:
         """The key-values in key order."""
@@ -169,7 +169,7 @@ class Delete(Operation):
     __slots__ = ()
 
     def __init__(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> None:
-        self.request = DeleteRequest(*selection(key, end, prefix))
+        self.request = DeleteRequest(*key_or_range(key, end, prefix))
 
     def result(self, response: DeleteResponse) -> int:
         """The number of deleted keys."""

@@ -45,8 +45,8 @@ def to_json_object(message: Message, value: Fields) -> Fields:
         if field.is_repeated:
             if item:
                 json_object[field.name] = [_json_value(field, element) for element in item]
-        elif item or field.in_union or field.kind == "message":  # a member of a oneof is written even at its default value
-            if field.kind == "enum" and _is_default(field, item) and not field.in_union:
+        elif item or field.in_oneof or field.kind == "message":  # a member of a oneof is written even at its default value
+            if field.kind == "enum" and _is_default(field, item) and not field.in_oneof:
                 continue
             json_object[field.name] = _json_value(field, item)
     return json_object
@@ -132,7 +132,7 @@ def from_json_object(message: Message, json_object: Any, depth: int = 0) -> Fiel
         field = message.by_name.get(name) or message.by_name.get(_snake_case(name))
         if field is None or item is None:
             continue
-        if field.in_union and any(other in value for other in message.union):
+        if field.in_oneof and any(other in value for other in message.union):
             raise JsonError(f"proto: (line 1:2): error parsing {_excerpt(name)}, oneof is already set")
         if field.is_repeated:
             if not isinstance(item, list):
@@ -140,7 +140,7 @@ def from_json_object(message: Message, json_object: Any, depth: int = 0) -> Fiel
             value[field.name] = [_read(field, element, depth) for element in item]
         else:
             parsed = _read(field, item, depth)
-            if parsed or field.in_union or field.kind == "message":
+            if parsed or field.in_oneof or field.kind == "message":
                 value[field.name] = parsed
     return value
 

@@ -13,13 +13,13 @@ INTEGERS = ("int64", "uint64", "uint32", "bool")
 class Field:
     """One field. ``kind`` is int64, uint64, uint32, bool, bytes, string, enum or message."""
 
-    __slots__ = ("enum", "enum_numbers", "in_union", "is_repeated", "kind", "message", "name", "number", "tag")
+    __slots__ = ("enum", "enum_numbers", "in_oneof", "is_repeated", "kind", "message", "name", "number", "tag")
 
-    def __init__(self, name: str, number: int, kind: str, in_union: bool, is_repeated: bool) -> None:
+    def __init__(self, name: str, number: int, kind: str, in_oneof: bool, is_repeated: bool) -> None:
         self.name = name
         self.number = number
         self.kind = kind
-        self.in_union = in_union  # a member of a oneof is sent even at its default value
+        self.in_oneof = in_oneof  # a member of a oneof is sent even at its default value
         self.is_repeated = is_repeated
         self.enum: tuple[str, ...] = ()
         self.enum_numbers: dict[str, int] = {}
@@ -68,7 +68,7 @@ def schema(messages_text: str, enums_text: str = "") -> dict[str, Message]:
         message.fields.sort(key=lambda field: field.number)
         for field in message.fields:
             nested = field.message.layout if field.message is not None else None
-            message.layout.add(field.name, field.number, field.kind, field.in_union, field.is_repeated, field.enum, nested)
+            message.layout.add(field.name, field.number, field.kind, field.in_oneof, field.is_repeated, field.enum, nested)
     return messages
 
 
@@ -76,9 +76,9 @@ def _add_field(message: Message, text: str, messages: dict[str, Message], enums:
     """Parse one field, such as ``kvs=2 KeyValue*``, and add it to the message. ``Type*`` is repeated, and ``?Type`` is in a oneof."""
     label, kind = text.split(" ")
     name, number = label.split("=")
-    in_union, is_repeated = kind.startswith("?"), kind.endswith("*")
+    in_oneof, is_repeated = kind.startswith("?"), kind.endswith("*")
     kind = kind.strip("?*")
-    field = Field(name, int(number), kind, in_union, is_repeated)
+    field = Field(name, int(number), kind, in_oneof, is_repeated)
     if kind in enums:
         field.kind = "enum"
         field.enum = enums[kind]
@@ -93,7 +93,7 @@ def _add_field(message: Message, text: str, messages: dict[str, Message], enums:
     if wire_type == VARINT and is_repeated:
         message.by_tag[field.number << 3 | BYTES] = field  # repeated integers may also arrive packed
     message.by_name[name] = field
-    if in_union:
+    if in_oneof:
         message.union.append(name)
 
 

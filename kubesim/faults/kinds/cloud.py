@@ -22,7 +22,7 @@ def _no_undo() -> None:
 
 def _stock_out(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     provider = target.provider()
-    return _no_undo if provider is None else provider.sell_out(*(parameters[name] for name in OFFERING_FIELDS))
+    return _no_undo if provider is None else provider.exhaust_capacity(*(parameters[name] for name in OFFERING_FIELDS))
 
 
 def _interrupt(target: Target, parameters: Parameters, stream: Stream) -> Undo:
@@ -46,7 +46,7 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
     if provider is None:
         target.warn(Problem("faults", "stock-out and spot-interruption have no effect without an autoscaler"))
         return
-    offerings = list(provider.places())  # tuples of OFFERING_FIELDS; narrowed down by each parameter in turn
+    offerings = list(provider.offering_keys())  # tuples of OFFERING_FIELDS; narrowed down by each parameter in turn
     for index, name in enumerate(OFFERING_FIELDS):
         known = list(dict.fromkeys(offering[index] for offering in offerings))
         value = parameters.get(name)

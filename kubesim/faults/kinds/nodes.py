@@ -1,7 +1,7 @@
 """Faults of worker nodes: power loss, network partitions, missed heartbeats, and full or slow disks and memory.
 
 Each fault function returns a function that ends the fault. A ``NodeAgent`` is the simulated kubelet of one node. Most faults choose their
-nodes with the ``NODE_SET`` parameters: by name, zone or label selector.
+nodes with the ``NODE_SET_PARAMETERS`` parameters: by name, zone or label selector.
 """
 
 from collections.abc import Callable, Iterator
@@ -9,7 +9,7 @@ from functools import partial
 
 from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, factor, node, percent
 from kubesim.faults.effects import combine_undos
-from kubesim.faults.node_sets import NODE_SET, apply_to_nodes, check_node_set, existing_agents
+from kubesim.faults.node_sets import NODE_SET_PARAMETERS, apply_to_nodes, check_node_set, existing_agents
 from kubesim.faults.node_states import ABRUPT, GRACEFUL
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
@@ -20,12 +20,12 @@ NodeFault = Callable[[Target, Parameters, Stream, NodeAgent], Undo]
 
 
 def _on_each_node(name: str, summary: str, apply: NodeFault, *extra_parameters: Parameter) -> Kind:
-    """Return a kind of fault that calls ``apply`` for each selected node. It takes ``NODE_SET`` and ``extra_parameters``."""
+    """Return a kind of fault that calls ``apply`` for each selected node. It takes ``NODE_SET_PARAMETERS`` and ``extra_parameters``."""
 
     def begin(target: Target, parameters: Parameters, stream: Stream) -> Undo:
         return apply_to_nodes(name, target, parameters, partial(apply, target, parameters, stream))
 
-    return Kind(name, summary, begin, (*NODE_SET, *extra_parameters), check=check_node_set)
+    return Kind(name, summary, begin, (*NODE_SET_PARAMETERS, *extra_parameters), check=check_node_set)
 
 
 def _power_off(kind: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> Undo:
@@ -38,7 +38,7 @@ def _stop_launches(target: Target, parameters: Parameters) -> list[Undo]:
     provider = target.provider()
     if provider is None or parameters["zone"] is None or parameters["selector"] is not None:
         return []
-    return [provider.sell_out(pool="", zone=parameters["zone"], capacity_type="")]  # "" matches any
+    return [provider.exhaust_capacity(pool="", zone=parameters["zone"], capacity_type="")]  # "" matches any
 
 
 def _partition(target: Target, parameters: Parameters, stream: Stream) -> Undo:
@@ -114,12 +114,12 @@ def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> Undo |
 FILL = Parameter("fill", percent, 95)
 PHASES = (Parameter("down", duration, 20 * SECOND), Parameter("up", duration, 30 * SECOND))
 LINK = (Parameter("from", node, required=True), Parameter("to", node, required=True), Parameter("latency", duration, required=True))
-NodeSetKind = partial(Kind, parameters=NODE_SET, check=check_node_set)
+NodeSetKind = partial(Kind, parameters=NODE_SET_PARAMETERS, check=check_node_set)
 FAULTS = (
     NodeSetKind("fail-node", "nodes lose power", partial(_power_off, "fail-node", ABRUPT)),
     NodeSetKind("shutdown-node", "nodes shut down, gracefully if they are configured so", partial(_power_off, "shutdown-node", GRACEFUL)),
     NodeSetKind("partition", "nodes are cut off from the apiserver and from all other nodes", _partition),
-    Kind("flap-node", "nodes go down and up repeatedly", _flap, (*NODE_SET, *PHASES), needs_duration=True, check=_check_flap),
+    Kind("flap-node", "nodes go down and up repeatedly", _flap, (*NODE_SET_PARAMETERS, *PHASES), needs_duration=True, check=_check_flap),
     _on_each_node("lose-lease", "the Lease of a node is not renewed", _lose_lease),
     _on_each_node("disk-pressure", "the disk of a node is filled", partial(_fill, DISK), FILL),
     _on_each_node("memory-pressure", "the memory of a node is taken", partial(_fill, MEMORY), FILL),

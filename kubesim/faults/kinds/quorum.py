@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from itertools import combinations, product
 
 from kubesim.api import checker
-from kubesim.etcd.clock import PARTS, RATE_PPM_MAX
+from kubesim.etcd.clock import PPM_DENOMINATOR, RATE_PPM_MAX
 from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, ignoring_target
 from kubesim.faults.effects import combine_undos
 from kubesim.faults.hosts import Losses
@@ -36,7 +36,7 @@ def _lose_messages(target: Target, parameters: Parameters, stream: Stream) -> Un
 
 
 def _drift(target: Target, parameters: Parameters, stream: Stream) -> Undo:
-    rate_ppm = round(parameters["rate"] * PARTS)  # from a fraction to parts per million
+    rate_ppm = round(parameters["rate"] * PPM_DENOMINATOR)  # from a fraction to parts per million
     return target.host(parameters["host"]).processes["etcd"].member.drift_clock(rate_ppm)
 
 
@@ -50,7 +50,7 @@ LOSS = Parameter("loss", ignoring_target(checker.number(0, 1)), 0.1)
 DUPLICATION = Parameter("duplication", ignoring_target(checker.number(0, DUPLICATION_MAX)), 0.0)
 REORDER = Parameter("reorder", ignoring_target(checker.number(0, 1)), 0.0)
 # The fraction by which the clock runs fast, or slow if it is negative.
-RATE = Parameter("rate", ignoring_target(checker.number(-RATE_PPM_MAX / PARTS, RATE_PPM_MAX / PARTS)), required=True)
+RATE = Parameter("rate", ignoring_target(checker.number(-RATE_PPM_MAX / PPM_DENOMINATOR, RATE_PPM_MAX / PPM_DENOMINATOR)), required=True)
 FAULTS = (
     Kind("partition-members", "etcd members reach only their own group", _partition, (GROUPS,)),
     Kind("lossy-links", "Raft messages of a member are lost", _lose_messages, (HOST, LOSS, DUPLICATION, REORDER), check=_check_member),

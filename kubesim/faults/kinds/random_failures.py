@@ -17,7 +17,7 @@ from kubesim.api.node_labels import zone_of
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import parse
 from kubesim.faults.contract import Fault, Kind, Parameter, Parameters, Target, Undo, duration, ignoring_target, text
-from kubesim.faults.node_sets import NODE_SET, apply_to_nodes, check_node_set
+from kubesim.faults.node_sets import NODE_SET_PARAMETERS, apply_to_nodes, check_node_set
 from kubesim.faults.registry import all_kinds
 from kubesim.faults.scenario import from_value
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
@@ -28,7 +28,7 @@ from kubesim.kubelet.node_agent import NodeAgent
 KIND = "random-failures"
 NODE, ZONE = "node", "zone"
 DELAY_NS_MAX = 100 * 365 * DAY  # a later time would not fit the clock
-UNSET_NODE_PARAMETERS = dict.fromkeys(each.name for each in NODE_SET)  # the parameters that select nodes, all unset
+UNSET_NODE_PARAMETERS = dict.fromkeys(each.name for each in NODE_SET_PARAMETERS)  # the parameters that select nodes, all unset
 
 
 class _Unit:
@@ -117,7 +117,7 @@ def _unit_of(agent: NodeAgent, group_by: str, parameters: Parameters) -> tuple[s
 
 def _is_node_fault(kind: Kind) -> bool:
     """Whether a kind of fault acts on nodes, that is, whether it starts with the parameters that select nodes."""
-    return kind.parameters[: len(NODE_SET)] == NODE_SET
+    return kind.parameters[: len(NODE_SET_PARAMETERS)] == NODE_SET_PARAMETERS
 
 
 def _read_recurring_fault(value: Any, target: Target) -> Fault:
@@ -152,5 +152,5 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
 TIMES = (Parameter("mtbf", duration, required=True), Parameter("mttr", duration, required=True))
 REPAIR_TIMES = ("exponential", "fixed")
 REPAIR = Parameter("repair", ignoring_target(checker.satisfying(REPAIR_TIMES.__contains__, '"exponential" or "fixed"')), "exponential")
-PARAMETERS = (*TIMES, REPAIR, Parameter("of", _read_recurring_fault), Parameter("each", text), *NODE_SET)
+PARAMETERS = (*TIMES, REPAIR, Parameter("of", _read_recurring_fault), Parameter("each", text), *NODE_SET_PARAMETERS)
 FAULTS = (Kind(KIND, "a fault recurs at random, and is repaired each time", _begin, PARAMETERS, check=_check),)

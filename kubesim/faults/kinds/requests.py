@@ -65,4 +65,4 @@ def _parameters(verbs: tuple[str, ...]) -> tuple[Parameter, ...]:
     return tuple(Parameter(name, read) for name, read in readers.items())
 
 
-FAULTS = tuple(Kind(kind, summary, partial(_begin, kind), _parameters(verbs), check=_check) for kind, verbs, summary in api.TABLE)
+FAULTS = tuple(Kind(kind, summary, partial(_begin, kind), _parameters(verbs), check=_check) for kind, verbs, summary in api.KIND_TABLE)

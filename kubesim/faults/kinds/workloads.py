@@ -15,7 +15,7 @@ from kubesim.api.selectors import Selector
 from kubesim.faults.contract import Kind, Parameter, Parameters, Target, Undo, duration, number, selector, text
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
-from kubesim.kubelet.models.contract import Crashes, PodBehaviour
+from kubesim.kubelet.models.contract import CrashLoop, PodBehaviour
 from kubesim.kubelet.models.settings import COUNT_MAX
 from kubesim.kubelet.pod_state import RUNNING
 from kubesim.kubelet.pod_worker import PodWorker
@@ -31,7 +31,7 @@ def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> Undo:
 
     def undo() -> None:
         del errors[pattern]
-        target.kubelets.await_retries()
+        target.kubelets.expect_retries()
 
     # Several faults may name the same pattern. ``hold_level`` applies one of their errors, and calls ``undo`` when the last has ended.
     return target.effects.hold_level(("image", pattern), parameters["error"], partial(errors.__setitem__, pattern), undo)
@@ -77,7 +77,7 @@ def _oom(target: Target, parameters: Parameters, stream: Stream) -> None:
 
 def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> Undo:
     """Make the selected containers exit now, and again after each restart, until the fault ends."""
-    crashes = Crashes(starts=COUNT_MAX, after_ns=parameters["after"], code=parameters["code"])
+    crashes = CrashLoop(starts=COUNT_MAX, after_ns=parameters["after"], code=parameters["code"])
     name = parameters["container"]
 
     def add_crashes(pod: Object, behaviour: PodBehaviour) -> PodBehaviour:

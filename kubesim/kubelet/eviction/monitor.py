@@ -149,7 +149,7 @@ class NodeMonitor:
 
     def _threshold_crossing_ns(self, threshold: Threshold, now_ns: int) -> int:
         resource = RESOURCES[threshold.signal]
-        return self.usage.reaches(resource, now_ns, thresholds.usage_at_threshold(threshold, self.capacity(resource)))
+        return self.usage.time_of_reaching(resource, now_ns, thresholds.usage_at_threshold(threshold, self.capacity(resource)))
 
     def _tracked_pod_uids(self) -> list[str]:
         return list(dict.fromkeys(uid for uid, _ in self.usage.running))
@@ -274,7 +274,7 @@ class NodeMonitor:
         if not capacity:
             return
         high_threshold_bytes = -(-capacity * self.config.image_gc_high_percent // 100)  # rounded up
-        full_ns = self.usage.reaches(DISK, now_ns, high_threshold_bytes)
+        full_ns = self.usage.time_of_reaching(DISK, now_ns, high_threshold_bytes)
         would_fail_again = self._image_gc_failed and full_ns == now_ns and not self._unused_images()
         if full_ns < NEVER_NS and not would_fail_again:
             start_ns, period_ns = self.agent.registered_ns, self.config.image_gc_period_ns
@@ -318,7 +318,7 @@ class NodeMonitor:
         self._oom_timer = 0
         capacity = self.capacity(MEMORY)
         if capacity and self.usage.running:
-            time_ns = self.usage.reaches(MEMORY, now_ns, capacity)
+            time_ns = self.usage.time_of_reaching(MEMORY, now_ns, capacity)
             if time_ns < NEVER_NS:
                 self._oom_timer = self.kernel.at(time_ns, self._oom_kill)
 

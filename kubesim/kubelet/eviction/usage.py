@@ -61,7 +61,7 @@ class NodeUsage:
             used += self.images_bytes + sum(each.in_volumes(time_ns) for each in self.running.values())
         return used
 
-    def reaches(self, resource: str, from_ns: int, level: int) -> int:
+    def time_of_reaching(self, resource: str, from_ns: int, level: int) -> int:
         """Return the first time, from ``from_ns`` on, at which the node uses at least ``level`` bytes, or NEVER_NS if it never does."""
         return first_at_least(lambda time_ns: self.total(resource, time_ns), self.breaks(resource, from_ns), from_ns, level)
 
@@ -71,7 +71,7 @@ class NodeUsage:
             each.started_ns + offset_ns
             for each in self.running.values()
             for curve in each.curves_for(resource)
-            for offset_ns in curve.breaks_after(from_ns - each.started_ns)
+            for offset_ns in curve.breakpoints_after(from_ns - each.started_ns)
         }
         return sorted(times)
 

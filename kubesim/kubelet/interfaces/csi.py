@@ -11,9 +11,9 @@ from collections.abc import Callable
 
 from kubesim.api.csi import ATTACHMENTS, MIGRATED, CsiVolume, attachment_name, csi_volume, unique_name
 from kubesim.api.storage_driver import DRIVERS, storage_driver
-from kubesim.client.informer import InformerFactory, looks_at
+from kubesim.client.informer import InformerFactory, reads_fields
 from kubesim.kernel.loop import Kernel
-from kubesim.kubelet.interfaces.csi_in_use import Agents, VolumesInUse
+from kubesim.kubelet.interfaces.csi_in_use import KubeletLookup, VolumesInUse
 from kubesim.kubelet.interfaces.csi_resize import VolumeExpander, claim_key
 from kubesim.types import Object
 
@@ -29,7 +29,7 @@ class CsiPlugin:
     ``kernel`` is the simulation's event loop, and ``agents`` looks up a node's simulated kubelet by name.
     """
 
-    def __init__(self, kernel: Kernel, factory: InformerFactory, agents: Agents) -> None:
+    def __init__(self, kernel: Kernel, factory: InformerFactory, agents: KubeletLookup) -> None:
         self._kernel = kernel
         self._factory = factory
         self._expander = VolumeExpander(kernel, factory, agents)
@@ -144,7 +144,7 @@ class CsiPlugin:
 
         return on_change
 
-    @looks_at("status.phase")
+    @reads_fields("status.phase")
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
         """Release the volumes of a Pod that has finished or was deleted."""
         if old is None or not self._published or (new is not None and (new.get("status") or {}).get("phase") not in TERMINAL_PHASES):

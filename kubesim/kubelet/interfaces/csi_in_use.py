@@ -9,19 +9,19 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kubesim.apiserver.requests import patch
-from kubesim.client.informer import InformerFactory, looks_at
+from kubesim.client.informer import InformerFactory, reads_fields
 from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent
 
-Agents = Callable[[str], "NodeAgent | None"]  # looks up a node's simulated kubelet by name
+KubeletLookup = Callable[[str], "NodeAgent | None"]  # looks up a node's simulated kubelet by name
 
 
 class VolumesInUse:
     """Tracks which Pods use each volume on each node."""
 
-    def __init__(self, factory: InformerFactory, agents: Agents) -> None:
+    def __init__(self, factory: InformerFactory, agents: KubeletLookup) -> None:
         self._factory = factory
         self._agents = agents
         self._pods_by_volume: dict[str, dict[str, dict[str, None]]] = {}  # node -> volume -> the uids of its Pods, as an ordered set
@@ -66,7 +66,7 @@ class VolumesInUse:
                 self._is_watching_nodes = True
                 self._factory.informer("nodes").add_handler(self._on_node)
 
-    @looks_at("status.conditions")  # the informer skips updates that leave this field unchanged
+    @reads_fields("status.conditions")  # the informer skips updates that leave this field unchanged
     def _on_node(self, old: Object | None, new: Object | None) -> None:
         if new is not None and new["metadata"]["name"] in self._unreported:
             self._report(new["metadata"]["name"])

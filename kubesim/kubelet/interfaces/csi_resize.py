@@ -7,7 +7,7 @@ from kubesim.apiserver.requests import update
 from kubesim.client.informer import InformerFactory
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
-from kubesim.kubelet.interfaces.csi_in_use import Agents
+from kubesim.kubelet.interfaces.csi_in_use import KubeletLookup
 from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
@@ -26,7 +26,7 @@ def claim_key(pod: Object, volume: Object) -> str:
 class VolumeExpander:
     """Tracks which Pods have each claim mounted, and expands the file systems of claims in the state NodeResizePending."""
 
-    def __init__(self, kernel: Kernel, factory: InformerFactory, agents: Agents) -> None:
+    def __init__(self, kernel: Kernel, factory: InformerFactory, agents: KubeletLookup) -> None:
         self._kernel = kernel
         self._factory = factory
         self._agents = agents  # looks up a node's simulated kubelet by name

@@ -19,7 +19,7 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from kubesim.api.crd.build import INT_OR_TEXT, LABEL_REQUIREMENT, TEXT_BY_TEXT, TEXTS, definition, listing, mapping
+from kubesim.api.crd.build import INT_OR_STRING, LABEL_REQUIREMENT, STRING_LIST, STRING_MAP, array_schema, definition, object_schema
 from kubesim.api.selectors import Selector, from_object
 from kubesim.client.informer import InformerFactory
 from kubesim.kubelet.models.annotations import PREFIX
@@ -29,12 +29,12 @@ from kubesim.types import Object
 
 SETTING_BY_FIELD = {re.sub("-(.)", lambda match: match[1].upper(), setting): setting for setting in SETTINGS}  # "runFor" -> "run-for"
 # The CRD and its schema.
-SELECTOR = mapping(namespaces=TEXTS, matchLabels=TEXT_BY_TEXT, matchExpressions=listing(LABEL_REQUIREMENT))
+SELECTOR = object_schema(namespaces=STRING_LIST, matchLabels=STRING_MAP, matchExpressions=array_schema(LABEL_REQUIREMENT))
 DEFINITION = definition(
     "Behavior",
     "kubesim.dev",
     "v1alpha1",
-    {"spec": mapping(selector=SELECTOR, containers=TEXTS, **dict.fromkeys(SETTING_BY_FIELD, INT_OR_TEXT))},
+    {"spec": object_schema(selector=SELECTOR, containers=STRING_LIST, **dict.fromkeys(SETTING_BY_FIELD, INT_OR_STRING))},
     namespaced=False,
 )
 RESOURCE: str = DEFINITION["metadata"]["name"]

@@ -21,7 +21,7 @@ class Image(NamedTuple):
     error: str = ""
 
 
-class Writes(NamedTuple):
+class PeriodicWrite(NamedTuple):
     """A container appends the line ``text`` to the file at ``path`` every ``period_ns``."""
 
     path: str
@@ -37,7 +37,7 @@ class Answer(NamedTuple):
     until_ns: int | None
 
 
-class Crashes(NamedTuple):
+class CrashLoop(NamedTuple):
     """A crash loop: for its first ``starts`` starts, a container exits with ``code`` after running for ``after_ns``."""
 
     starts: int
@@ -60,13 +60,13 @@ class ContainerBehaviour:
         self.explicit_settings: tuple[str, ...] = ()  # the settings that annotations give; they override what the command implies
         self.run_for_ns: IntOrDistribution | None = None
         self.exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
-        self.crashes: Crashes | None = None
+        self.crashes: CrashLoop | None = None
         self.ready_after_ns: Any = 0  # this and the next three may be distributions until ``sample`` draws from them
         self.live_for_ns: Any = None  # how long it runs before its liveness probe starts to fail
         self.start_delay_ns: Any = 0
         self.stop_delay_ns: Any = None  # the time from SIGTERM to its exit; NEVER_NS if it ignores SIGTERM
         self.stop_exit_code: int | None = None
-        self.writes: tuple[Writes, ...] = ()
+        self.writes: tuple[PeriodicWrite, ...] = ()
         self.tails: tuple[str, ...] = ()  # the paths of files whose lines appear in the container's log
         self.usage: dict[str, Curve] = {}  # by resource: memory and ephemeral-storage in bytes, cpu in millicores
         self.volumes: dict[str, Curve] = {}  # bytes written into emptyDir volumes, by name

@@ -33,7 +33,7 @@ from typing import Any
 from kubesim.api.curve import parse_curve
 from kubesim.kernel.time import read_duration
 from kubesim.kubelet.interfaces.volumes import NEVER_NS
-from kubesim.kubelet.models.contract import ContainerBehaviour, Crashes, Writes
+from kubesim.kubelet.models.contract import ContainerBehaviour, CrashLoop, PeriodicWrite
 from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution, parse_distribution
 
 COUNT_MAX = 1_000_000  # the largest COUNT of a crash loop, which also stands for "always"
@@ -72,7 +72,7 @@ def _duration_or_never(never_value: Any) -> Callable[[str], Any]:
     return lambda text: never_value if text == "never" else _parse_duration(text)
 
 
-def _parse_crash_loop(text: str) -> Crashes:
+def _parse_crash_loop(text: str) -> CrashLoop:
     words = text.split()
     if not 2 <= len(words) <= 3:
         raise ValueError('expected "COUNT AFTER [CODE]"')
@@ -80,15 +80,15 @@ def _parse_crash_loop(text: str) -> Crashes:
         raise ValueError(f"{words[0]!r} is not a count; expected a number from 0 to {COUNT_MAX}, or always")
     count = COUNT_MAX if words[0] == "always" else int(words[0])
     code = parse_code(words[2]) if len(words) == 3 else 1
-    return Crashes(count, parse_span(words[1]), code)
+    return CrashLoop(count, parse_span(words[1]), code)
 
 
-def _parse_writes(text: str) -> tuple[Writes, ...]:
+def _parse_writes(text: str) -> tuple[PeriodicWrite, ...]:
     path, period, line = text.split(" ", 2)
     period_ns = parse_span(period)
     if not path.startswith("/") or not period_ns:
         raise ValueError("expected an absolute PATH, a PERIOD above zero and a TEXT")
-    return (Writes(path, period_ns, line),)
+    return (PeriodicWrite(path, period_ns, line),)
 
 
 def _parse_volume_usage(text: str) -> dict[str, Any]:

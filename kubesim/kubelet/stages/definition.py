@@ -2,41 +2,43 @@
 
 kwok (Kubernetes WithOut Kubelet) simulates nodes and Pods. A Stage selects objects, waits for a delay, and then changes or deletes them.
 
-The keyword arguments of ``mapping`` are the object's fields, and its optional first argument lists the required ones.
+The keyword arguments of ``object_schema`` are the object's fields, and its optional first argument lists the required ones.
 """
 
-from kubesim.api.crd.build import FLAG, TEXT, TEXT_BY_TEXT, TEXTS, WHOLE, definition, listing, mapping
+from kubesim.api.crd.build import BOOLEAN, NON_NEGATIVE_INT, STRING, STRING_LIST, STRING_MAP, array_schema, definition, object_schema
 
-REQUIREMENT = {"key": TEXT, "operator": TEXT, "values": TEXTS}
-EXPRESSION = mapping(expression=TEXT)
-SOURCE = mapping(expressionFrom=TEXT, jq=EXPRESSION, cel=EXPRESSION)
-SELECTOR = mapping(
-    matchLabels=TEXT_BY_TEXT,
-    matchAnnotations=TEXT_BY_TEXT,
-    matchExpressions=listing(mapping(**REQUIREMENT, expression=TEXT, jq=mapping(**REQUIREMENT), cel=EXPRESSION)),
+REQUIREMENT = {"key": STRING, "operator": STRING, "values": STRING_LIST}
+EXPRESSION = object_schema(expression=STRING)
+SOURCE = object_schema(expressionFrom=STRING, jq=EXPRESSION, cel=EXPRESSION)
+SELECTOR = object_schema(
+    matchLabels=STRING_MAP,
+    matchAnnotations=STRING_MAP,
+    matchExpressions=array_schema(object_schema(**REQUIREMENT, expression=STRING, jq=object_schema(**REQUIREMENT), cel=EXPRESSION)),
 )
-DELAY = mapping(durationMilliseconds=WHOLE, durationFrom=SOURCE, jitterDurationMilliseconds=WHOLE, jitterDurationFrom=SOURCE)
-IMPERSONATION = mapping(("username",), username=TEXT)
-PATCH = mapping(
-    subresource=TEXT, root=TEXT, template=TEXT, type={**TEXT, "enum": ["json", "merge", "strategic"]}, impersonation=IMPERSONATION
+DELAY = object_schema(
+    durationMilliseconds=NON_NEGATIVE_INT, durationFrom=SOURCE, jitterDurationMilliseconds=NON_NEGATIVE_INT, jitterDurationFrom=SOURCE
 )
-FINALIZER = listing(mapping(value=TEXT))
+IMPERSONATION = object_schema(("username",), username=STRING)
+PATCH = object_schema(
+    subresource=STRING, root=STRING, template=STRING, type={**STRING, "enum": ["json", "merge", "strategic"]}, impersonation=IMPERSONATION
+)
+FINALIZER = array_schema(object_schema(value=STRING))
 ACTIONS = {
-    "event": mapping(type=TEXT, reason=TEXT, message=TEXT),
-    "finalizers": mapping(add=FINALIZER, remove=FINALIZER, empty=FLAG),
-    "delete": FLAG,
+    "event": object_schema(type=STRING, reason=STRING, message=STRING),
+    "finalizers": object_schema(add=FINALIZER, remove=FINALIZER, empty=BOOLEAN),
+    "delete": BOOLEAN,
 }
-NEXT = mapping(**ACTIONS, patches=listing(PATCH), statusTemplate=TEXT, statusSubresource=TEXT, statusPatchAs=IMPERSONATION)
-SPEC = mapping(
+NEXT = object_schema(**ACTIONS, patches=array_schema(PATCH), statusTemplate=STRING, statusSubresource=STRING, statusPatchAs=IMPERSONATION)
+SPEC = object_schema(
     ("resourceRef",),
-    resourceRef=mapping(("kind",), apiGroup={**TEXT, "default": "v1"}, kind=TEXT),
+    resourceRef=object_schema(("kind",), apiGroup={**STRING, "default": "v1"}, kind=STRING),
     selector=SELECTOR,
-    weight=WHOLE,
+    weight=NON_NEGATIVE_INT,
     weightFrom=SOURCE,
     delay=DELAY,
     next=NEXT,
-    steps=listing(mapping(**ACTIONS, patch=PATCH)),
-    immediateNextStage=FLAG,
+    steps=array_schema(object_schema(**ACTIONS, patch=PATCH)),
+    immediateNextStage=BOOLEAN,
 )
 DEFINITION = definition(
     "Stage",

@@ -11,12 +11,12 @@ from kubesim.api.cel.values import Duration
 from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
 
-Outputs = Callable[[Object], list[Any] | None]  # a compiled expression: returns its results, or None if it fails
-Test = Callable[[Object], bool]
+CompiledExpression = Callable[[Object], list[Any] | None]  # a compiled expression: returns its results, or None if it fails
+Predicate = Callable[[Object], bool]
 OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
 
 
-def read_jq(source: str) -> Outputs:
+def compile_jq(source: str) -> CompiledExpression:
     """Compile a jq expression into a function that returns all its outputs. Raises ValueError."""
     query = jq.parse(source)
 
@@ -29,7 +29,7 @@ def read_jq(source: str) -> Outputs:
     return run
 
 
-def read_cel(source: str) -> Outputs:
+def compile_cel(source: str) -> CompiledExpression:
     """Compile a CEL expression, in which ``self`` is the object. Raises ValueError."""
     try:
         program = cel.compile_expression(source, ["self"])
@@ -45,13 +45,13 @@ def read_cel(source: str) -> Outputs:
     return run
 
 
-def requirement(key: str, operator: str, values: Sequence[str]) -> Test:
+def requirement(key: str, operator: str, values: Sequence[str]) -> Predicate:
     """Compile a requirement of ``matchExpressions``, whose ``key`` is a jq expression. Raises ValueError."""
     if operator not in OPERATORS:
         raise ValueError(f"{operator!r}: expected {', '.join(OPERATORS)}")
     if (operator in ("In", "NotIn")) != bool(values):
         raise ValueError(f"{operator} with {len(values)} values: expected {'at least one' if operator in ('In', 'NotIn') else 'none'}")
-    expression, wanted = read_jq(key), frozenset(values)
+    expression, wanted = compile_jq(key), frozenset(values)
 
     def matches(obj: Object) -> bool:
         results = expression(obj) or ()
@@ -68,7 +68,7 @@ def _as_string(value: Any) -> str | None:
     return str(value) if isinstance(value, int | str) else None
 
 
-def evaluate_int(expression: Outputs, obj: Object, default: int | None) -> int | None:
+def evaluate_int(expression: CompiledExpression, obj: Object, default: int | None) -> int | None:
     """Evaluate an expression to an integer, parsing a string result. Return ``default`` if it has no result, None if that is invalid."""
     results = expression(obj)
     value = results[0] if results else None
@@ -80,7 +80,7 @@ def evaluate_int(expression: Outputs, obj: Object, default: int | None) -> int |
     return int(value) if isinstance(value, int | float) else default
 
 
-def evaluate_duration_ns(expression: Outputs, obj: Object, default: int | None, now_ns: int) -> int | None:
+def evaluate_duration_ns(expression: CompiledExpression, obj: Object, default: int | None, now_ns: int) -> int | None:
     """Evaluate an expression to a duration in nanoseconds. A timestamp gives the time from now until then.
 
     Return None for an empty string, and ``default`` for any other result that is no duration.

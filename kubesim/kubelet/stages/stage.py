@@ -12,7 +12,15 @@ from typing import Any, NamedTuple
 from kubesim.api.go_template import Template, TemplateError
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MILLISECOND
-from kubesim.kubelet.stages.expression import Outputs, Test, evaluate_duration_ns, evaluate_int, read_cel, read_jq, requirement
+from kubesim.kubelet.stages.expression import (
+    CompiledExpression,
+    Predicate,
+    compile_cel,
+    compile_jq,
+    evaluate_duration_ns,
+    evaluate_int,
+    requirement,
+)
 from kubesim.types import Object
 
 Functions = Mapping[str, Callable[..., Any]]  # the functions that a Stage's Go templates can call, by name
@@ -43,7 +51,7 @@ class Stage(NamedTuple):
     name: str
     api_version: str
     kind: str
-    predicates: tuple[Test, ...]  # the selector: an object matches if all these predicates are true
+    predicates: tuple[Predicate, ...]  # the selector: an object matches if all these predicates are true
     weight: Callable[[Object], int | None]  # returns None if the weight is invalid
     delay_ns: Callable[[Object, int, Stream], int]  # takes (object, now_ns, random stream), and returns the delay in ns
     steps: tuple[Step, ...]
@@ -73,8 +81,8 @@ class _StageParser:
         is_immediate = spec.get("immediateNextStage") is True
         return Stage(self.name, reference.get("apiGroup") or "v1", reference["kind"], predicates, weight, delay, steps, is_immediate)
 
-    def compile_selector(self, selector: Object) -> tuple[Test, ...]:
-        predicates: list[Test] = []
+    def compile_selector(self, selector: Object) -> tuple[Predicate, ...]:
+        predicates: list[Predicate] = []
         for field in ("matchLabels", "matchAnnotations"):
             wanted = (selector.get(field) or {}).items()
             if wanted:
@@ -87,14 +95,14 @@ class _StageParser:
                 self.problems.append((path, str(error)))
         return tuple(predicates)
 
-    def compile_expression(self, path: str, given: Object | None) -> Outputs | None:
+    def compile_expression(self, path: str, given: Object | None) -> CompiledExpression | None:
         """Compile the jq or CEL expression in a field such as ``weightFrom``. Return None if the field is absent or invalid."""
         if not given:
             return None
         cel_source = (given.get("cel") or {}).get("expression")
         jq_source = given.get("expressionFrom") or (given.get("jq") or {}).get("expression")
         try:
-            return read_cel(cel_source) if cel_source else read_jq(jq_source or "")
+            return compile_cel(cel_source) if cel_source else compile_jq(jq_source or "")
         except ValueError as error:
             self.problems.append((path, str(error)))
             return None
@@ -177,16 +185,16 @@ class _StageParser:
             return None
 
 
-def _metadata_predicate(part: str, wanted: Any) -> Test:
+def _metadata_predicate(part: str, wanted: Any) -> Predicate:
     """Return a predicate for whether an object's ``part`` ("labels" or "annotations") has all the ``wanted`` (key, value) pairs."""
     return lambda obj: wanted <= (obj["metadata"].get(part) or {}).items()
 
 
-def _expression_predicate(given: Object) -> Test:
+def _expression_predicate(given: Object) -> Predicate:
     """Compile one of ``matchExpressions``: a jq requirement or a CEL condition. Raises ValueError."""
     source = given.get("expression") or (given.get("cel") or {}).get("expression")
     if source:
-        outputs = read_cel(source)
+        outputs = compile_cel(source)
         return lambda obj: outputs(obj) == [True]
     by_jq = given.get("jq") or given
     return requirement(by_jq.get("key") or "", by_jq.get("operator") or "", by_jq.get("values") or ())

@@ -23,7 +23,7 @@ from kubesim.kubelet.pod_state import (
     Event,
     PodState,
 )
-from kubesim.kubelet.status import Host
+from kubesim.kubelet.status import HostAddresses
 from kubesim.types import Object
 
 STDOUT = "/dev/stdout"
@@ -34,7 +34,7 @@ class PodHost(Node, Protocol):
 
     user: str  # the kubelet's user name at the apiserver
     link: Link  # the API client
-    host: Host  # the node's IP addresses
+    host: HostAddresses  # the node's IP addresses
     model: Model  # decides the behaviour of Pods
     stream: Stream  # the node's seeded random numbers
     runtime: SimulatedRuntime
@@ -76,25 +76,25 @@ class PodContext:
     """
 
     __slots__ = (
-        "added_memory",
         "allocated",
         "api_uid",
         "behaviour",
         "empty_dirs",
-        "files",
-        "in_flight",
+        "file_closers",
+        "is_delete_pending",
         "is_static",
-        "mount_waits",
+        "is_status_in_flight",
+        "is_status_queued",
+        "mount_wait_messages",
         "name",
         "namespace",
         "node",
         "pod",
-        "queued",
         "state",
         "stdout",
         "sync_id",
+        "traffic_memory",
         "uid",
-        "wants_delete",
     )  # fmt: skip
 
     def __init__(self, node: PodHost, pod: Object, parsed: ParsedPodSpec, behaviour: PodBehaviour) -> None:
@@ -108,19 +108,19 @@ class PodContext:
         self.behaviour = behaviour
         self.state = PodState(pod, parsed)
         self.sync_id = 0
-        self.queued = self.in_flight = self.is_static = False
-        self.wants_delete = False  # whether to delete the API object once the final status is written
+        self.is_status_queued = self.is_status_in_flight = self.is_static = False
+        self.is_delete_pending = False  # whether to delete the API object once the final status is written
         self.allocated: ParsedPodSpec | None = None
-        self.mount_waits: tuple[str, ...] = ()  # one for each thing that the Pod's volumes wait for
+        self.mount_wait_messages: tuple[str, ...] = ()  # one for each thing that the Pod's volumes wait for
         self.empty_dirs: EmptyDirs | None = None
         self.stdout: dict[str, File] | None = None
         # By container index, the functions that stop the container's periodic writes to files.
-        self.files: dict[int, list[Callable[[int], None]]] | None = None
-        self.added_memory = ("", 0)  # (container name, bytes): extra memory that one container uses because of simulated traffic
+        self.file_closers: dict[int, list[Callable[[int], None]]] | None = None
+        self.traffic_memory = ("", 0)  # (container name, bytes): extra memory that one container uses because of simulated traffic
 
-    def added_bytes(self, container: str) -> int:
+    def traffic_memory_bytes(self, container: str) -> int:
         """Return the extra memory that a container uses because of simulated traffic."""
-        return self.added_memory[1] if self.added_memory[0] == container else 0
+        return self.traffic_memory[1] if self.traffic_memory[0] == container else 0
 
     @abstractmethod
     def handle(self, event: Event) -> None:
@@ -140,8 +140,8 @@ class PodContext:
 
     def queue_status(self) -> None:
         """If the status has changed, queue an update. It is sent after the ordinary events of the current virtual time."""
-        if not self.queued and self.state.dirty:
-            self.queued = True
+        if not self.is_status_queued and self.state.dirty:
+            self.is_status_queued = True
             self.node.kubelets.queue(self.write)
 
     def record(self, type_: str, reason: str, message: str, index: int | None = None) -> None:
@@ -157,8 +157,8 @@ class PodContext:
 
     def close_files(self, index: int, time_ns: int) -> None:
         """Stop the periodic writes of a container that has exited."""
-        if self.files is not None:
-            for close in self.files.pop(index, ()):
+        if self.file_closers is not None:
+            for close in self.file_closers.pop(index, ()):
                 close(time_ns)
 
     def file(self, container: str, path: str) -> File:

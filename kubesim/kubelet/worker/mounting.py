@@ -1,8 +1,8 @@
 """Mount a Pod's volumes in the simulated kubelet, waiting for the ConfigMaps, Secrets and volume plugins that they depend on.
 
 Each Pod has a state machine (``pod_state``) and a *worker*, which carries out the calls that the state machine requests. ``mount`` handles
-the MOUNT call, and sends the VOLUMES event back once everything is mounted. Until then, ``worker.mount_waits`` has a message for each thing
-that is still missing. ``worker.state.parsed`` is the parsed Pod spec.
+the MOUNT call, and sends the VOLUMES event back once everything is mounted. Until then, ``worker.mount_wait_messages`` has a message for
+each thing that is still missing. ``worker.state.parsed`` is the parsed Pod spec.
 
 Upstream: pkg/kubelet/volumemanager.
 """
@@ -37,7 +37,7 @@ def mount(worker: PodContext, call: Call) -> None:
         return
     _try_mount(worker, worker.node.kernel.now_ns)
     plugin_volumes = [volume["name"] for volume in worker.state.parsed.plugin_volumes]
-    if worker.mount_waits and plugin_volumes:
+    if worker.mount_wait_messages and plugin_volumes:
         # A background timer, so that a Pod that is stuck does not keep the cluster from being idle.
         worker.node.kernel.after(MOUNT_TIMEOUT_NS, _mount_timed_out, worker, plugin_volumes, priority=PRIORITY_BACKGROUND)
 
@@ -50,12 +50,12 @@ def _try_mount(worker: PodContext, since_ns: int) -> None:
     missing = missing_objects(worker, parsed.volume_refs)
     for each in missing:
         worker.node.kubelets.await_object(each, lambda: _schedule_mount_retry(worker, since_ns))
-    previous_waits = worker.mount_waits
-    worker.mount_waits = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, parsed.plugin_volumes, since_ns))
-    if not worker.mount_waits:
+    previous_waits = worker.mount_wait_messages
+    worker.mount_wait_messages = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, parsed.plugin_volumes, since_ns))
+    if not worker.mount_wait_messages:
         worker.handle((VOLUMES,))
         return
-    for reason in worker.mount_waits:
+    for reason in worker.mount_wait_messages:
         # Record an Event for each new failure. Other messages only describe a wait.
         if reason.startswith("MountVolume") and reason not in previous_waits:
             worker.record("Warning", "FailedMount", reason)

@@ -31,7 +31,7 @@ def _do_nothing() -> None:
     """A timer callback whose only purpose is that the cluster does not count as idle before it fires."""
 
 
-def is_awaited(worker: PodContext) -> bool:
+def should_await_retry(worker: PodContext) -> bool:
     """Whether convergence must wait for the retry that is being scheduled, because it may succeed. Clears ``awaits_retry``."""
     state = worker.state
     cause_has_changed = state.awaits_retry

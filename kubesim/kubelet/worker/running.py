@@ -31,18 +31,18 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
     """Schedule what a started container does according to its behaviour: its exit, its usage and its writes to files."""
     container = worker.state.containers[index]
     behaviour = worker.behaviour.of(container.parsed.name)
-    plan_exit(worker, index, attempt, started_ns, keeps_running)
+    schedule_exit(worker, index, attempt, started_ns, keeps_running)
     if behaviour.usage or behaviour.volumes:
         track_usage(worker, index, attempt, started_ns)
     if behaviour.writes:
-        if worker.files is None:
-            worker.files = {}
-        worker.files[index] = [
+        if worker.file_closers is None:
+            worker.file_closers = {}
+        worker.file_closers[index] = [
             worker.file(container.parsed.name, path).stream(started_ns, period_ns, text) for path, period_ns, text in behaviour.writes
         ]
 
 
-def plan_exit(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool) -> None:
+def schedule_exit(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool) -> None:
     """Schedule the time at which a running container exits by itself. Cancels any exit that was scheduled before."""
     node, container = worker.node, worker.state.containers[index]
     behaviour = worker.behaviour.of(container.parsed.name)
@@ -74,14 +74,17 @@ def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int,
 def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
     """Return a container's usage of each resource as a function of the time since its start.
 
-    These are the curves of its behaviour, plus the memory that a simulated load adds (``worker.added_bytes``).
+    These are the curves of its behaviour, plus the memory that a simulated load adds (``worker.traffic_memory_bytes``).
     """
     curves = worker.behaviour.of(container).usage
-    added_bytes = worker.added_bytes(container)
-    if not added_bytes:
+    traffic_memory_bytes = worker.traffic_memory_bytes(container)
+    if not traffic_memory_bytes:
         return curves
     base_curve = curves.get(MEMORY, Curve(((0, 0),)))
-    return {**curves, MEMORY: base_curve._replace(points=tuple((time_ns, amount + added_bytes) for time_ns, amount in base_curve.points))}
+    return {
+        **curves,
+        MEMORY: base_curve._replace(points=tuple((time_ns, amount + traffic_memory_bytes) for time_ns, amount in base_curve.points)),
+    }
 
 
 def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -> None:
@@ -97,7 +100,7 @@ def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -
     memory = curves.get(MEMORY)
     limit = limit_of(parsed.spec, MEMORY)
     if memory is not None and limit:
-        breaks = [started_ns + each for each in memory.breaks_after(-1)]  # all times at which the slope changes
+        breaks = [started_ns + each for each in memory.breakpoints_after(-1)]  # all times at which the slope changes
         start_ns = max(started_ns, node.kernel.now_ns)
         time_ns = first_at_least(lambda now_ns: memory.at(now_ns - started_ns), breaks, start_ns, value(limit) + 1)
         if time_ns < NEVER_NS:

@@ -90,7 +90,7 @@ def _start_from(
                 continue
             message = _pulled_message(image, duration_ns, waited_ns, size_bytes)
         else:
-            message = container.present_message
+            message = container.image_present_message
         attempt = worker.state.containers[index].attempt + 1
         container_id, reason, error, duration_ns = node.runtime.start_container(worker.uid, worker.pod, container, attempt)
         time_ns += duration_ns

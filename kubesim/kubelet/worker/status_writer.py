@@ -26,25 +26,25 @@ class StatusWriter(PodContext):
 
     def write(self) -> None:
         """Send the status. If an update is in flight, this is called again after its response."""
-        self.queued = False
+        self.is_status_queued = False
         state, node = self.state, self.node
-        if self.in_flight or not state.dirty or not node.connected:
+        if self.is_status_in_flight or not state.dirty or not node.connected:
             return
         status = render(state, self.pod, node.host, node.kernel.now_ns)
-        self.in_flight = True
+        self.is_status_in_flight = True
         body = {**self.pod, "status": status}
         request = Request("update", "pods", self.namespace, self.name, body, "status", NO_OPTIONS, node.user)
         node.link.send(request, self._on_written)
 
     def _on_written(self, outcome: Any) -> None:
-        self.in_flight = False
+        self.is_status_in_flight = False
         if isinstance(outcome, ApiError):
             self._write_failed(outcome)
             return
         self.pod = outcome
         if self.state.dirty:
             self.queue_status()
-        elif self.wants_delete:
+        elif self.is_delete_pending:
             self._send_delete()
 
     def _write_failed(self, error: ApiError) -> None:
@@ -55,7 +55,7 @@ class StatusWriter(PodContext):
             raise AssertionError(f"the apiserver refuses the status of Pod {self.namespace}/{self.name}: {error}")
         self.state.dirty = True
         if error.reason == "Conflict":
-            self.in_flight = True
+            self.is_status_in_flight = True
             request = get("pods", self.namespace, self.name)
             request.user = self.node.user
             self.node.link.send(request, self._on_read_again)
@@ -63,7 +63,7 @@ class StatusWriter(PodContext):
             self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
 
     def _on_read_again(self, outcome: Any) -> None:
-        self.in_flight = False
+        self.is_status_in_flight = False
         if isinstance(outcome, ApiError):
             if outcome.reason != "NotFound":
                 self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
@@ -83,8 +83,8 @@ class StatusWriter(PodContext):
 
     def _delete(self, call: Call) -> None:
         """Delete the Pod from the API as soon as its final status has been written."""
-        self.wants_delete = True
-        if not self.state.dirty and not self.in_flight:
+        self.is_delete_pending = True
+        if not self.state.dirty and not self.is_status_in_flight:
             self._send_delete()
 
     def _send_delete(self) -> None:
@@ -97,5 +97,5 @@ class StatusWriter(PodContext):
         """Send the status update or the delete that was held back while the apiserver was unreachable."""
         if self.state.dirty:
             self.queue_status()
-        elif self.wants_delete:
+        elif self.is_delete_pending:
             self._send_delete()

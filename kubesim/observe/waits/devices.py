@@ -20,8 +20,8 @@ from kubesim.scheduler.plugins.devices import (
     fits,
     is_shared,
     is_tolerated,
+    matches_selectors,
     pool_conflict,
-    selected,
 )
 from kubesim.types import Object
 
@@ -138,7 +138,7 @@ def _pool_problem(pool: str, specs: list[Mapping[str, Any]]) -> str:
 def _matching(devices: list[Device], body: Object) -> list[Device]:
     def matches(device: Device) -> bool:
         try:
-            return selected(device, None, body.get("selectors") or (), "")
+            return matches_selectors(device, None, body.get("selectors") or (), "")
         except DeviceError:  # a selector may fail on a device that the scheduler never evaluated
             return False
 

@@ -18,7 +18,7 @@ import time_machine
 
 from kubesim._core.kernel import clock_hooks
 from kubesim.process.current import current
-from kubesim.process.patches.redirect import Function, Replacement, assigned, redirected
+from kubesim.process.patches.redirect import Function, Replacement, patched_attributes, redirected
 from kubesim.process.process_loop import ProcessLoop
 from kubesim.process.thread import ProcessThread
 
@@ -33,7 +33,7 @@ def installed() -> Iterator[None]:
         _redirect_wall_clock(stack)
         clock_hooks.install(_sleep, _monotonic, _monotonic_ns)
         stack.callback(clock_hooks.uninstall)
-        stack.enter_context(assigned([(uuid, "os", _os_of_uuid)]))
+        stack.enter_context(patched_attributes([(uuid, "os", _os_of_uuid)]))
         stack.enter_context(redirected(REPLACEMENTS))
         yield
 

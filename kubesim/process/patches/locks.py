@@ -21,8 +21,8 @@ from typing import Any
 
 from kubesim.process.clock import real_seconds
 from kubesim.process.current import Killed, current, open_runtimes, outside_process
-from kubesim.process.patches.redirect import Function, Replacement, assigned, redirected
-from kubesim.process.thread import ProcessThread, serves_forever
+from kubesim.process.patches.redirect import Function, Replacement, patched_attributes, redirected
+from kubesim.process.thread import ProcessThread, runs_socketserver
 
 WAIT_SLICE_SECONDS = 0.1
 # kr8s is a Kubernetes client library. Its blocking API hands each call to one thread that serves the whole interpreter, so that thread
@@ -145,7 +145,7 @@ def _start_thread(thread: ProcessThread, original: Function, new_thread: threadi
     runtime = thread.runtime
     if new_thread.ident is not None:  # it was started before, so the original method raises an error
         original(new_thread)
-    elif runtime.adopts_threads and not serves_forever(new_thread) and new_thread.name != KR8S_THREAD:
+    elif runtime.adopts_threads and not runs_socketserver(new_thread) and new_thread.name != KR8S_THREAD:
         runtime.adopt(new_thread, original)
     else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
         vars(new_thread)["run"] = partial(_run_until_killed, new_thread.run)
@@ -184,5 +184,5 @@ REPLACEMENTS: list[Replacement] = [  # (module or class, attribute name, replace
 @contextmanager
 def installed() -> Iterator[None]:
     """Apply the patches of this module for the duration of a ``with`` block."""
-    with assigned([(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]), redirected(REPLACEMENTS):
+    with patched_attributes([(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]), redirected(REPLACEMENTS):
         yield

@@ -44,7 +44,7 @@ class SharedPatches:
 
 
 @contextmanager
-def assigned(values: Iterable[tuple[Any, str, object]]) -> Iterator[None]:
+def patched_attributes(values: Iterable[tuple[Any, str, object]]) -> Iterator[None]:
     """Set each (owner, attribute name, value) for the duration of the block.
 
     ``unittest.mock.patch`` does the same, but is so slow that it would dominate the time to start a process.
@@ -68,7 +68,9 @@ def redirected(replacements: Iterable[Replacement], runtime_type: type = object)
 
     They apply only to the threads whose ``runtime``, the object that schedules a simulated process, is an instance of ``runtime_type``.
     """
-    return assigned((owner, name, _dispatcher(getattr(owner, name), function, runtime_type)) for owner, name, function in replacements)
+    return patched_attributes(
+        (owner, name, _dispatcher(getattr(owner, name), function, runtime_type)) for owner, name, function in replacements
+    )
 
 
 def _dispatcher(real: Function, replacement: Function, runtime_type: type) -> Function:

@@ -44,8 +44,10 @@ def dump(table: Table) -> str:
             _add_destination_rule(rule, ip, port_number, filters, nat)
         _, first_rule = entries[0]
         _add_port_chains(first_rule, {rule.kind for _, rule in entries}, chains, nat)
-    nat.append('-A KUBE-SERVICES -m comment --comment "kubernetes service nodeports; NOTE: this must be the last rule in this chain" '
-               "-m addrtype --dst-type LOCAL -j KUBE-NODEPORTS")
+    nat.append(
+        '-A KUBE-SERVICES -m comment --comment "kubernetes service nodeports; NOTE: this must be the last rule in this chain" '
+        "-m addrtype --dst-type LOCAL -j KUBE-NODEPORTS"
+    )
     filters += [
         "-A KUBE-FORWARD -m conntrack --ctstate INVALID -j DROP",
         '-A KUBE-FORWARD -m comment --comment "kubernetes forwarding rules" -m mark --mark 0x4000/0x4000 -j ACCEPT',
@@ -74,7 +76,7 @@ def _add_destination_rule(rule: Rule, ip: str, port_number: int, filters: list[s
     if not (rule.usable.cluster or rule.usable.local):
         table_chain = "KUBE-SERVICES" if rule.kind == CLUSTER_IP else "KUBE-EXTERNAL-SERVICES"
         local = "" if ip else " -m addrtype --dst-type LOCAL"
-        missing, verdict = ("has no local endpoints", "DROP") if rule.usable.has_any else ("has no endpoints", "REJECT")
+        missing, verdict = ("has no local endpoints", "DROP") if rule.usable.exists_on_any_node else ("has no endpoints", "REJECT")
         matches = f"{_proto_match(port)} {destination_match}"
         filters.append(f'-A {table_chain} -m comment --comment "{port.name} {missing}"{local} {matches} -j {verdict}')
         return
@@ -92,8 +94,10 @@ def _add_port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[s
     svc, svl, ext = chain("KUBE-SVC", port), chain("KUBE-SVL", port), chain("KUBE-EXT", port)
     if usable.cluster and (not port.internal_local or port.is_external):
         chains.append(svc)
-        nat.append(f'-A {svc} -m comment --comment "{port.name} cluster IP" {_proto_match(port)} -d {port.cluster_ip} --dport {port.port} '
-                   f"! -s {CLUSTER_CIDR} -j KUBE-MARK-MASQ")
+        nat.append(
+            f'-A {svc} -m comment --comment "{port.name} cluster IP" {_proto_match(port)} -d {port.cluster_ip} --dport {port.port} '
+            f"! -s {CLUSTER_CIDR} -j KUBE-MARK-MASQ"
+        )
         nat.extend(_balancing_rules(svc, port, usable.cluster))
     if port.uses_local_endpoints and usable.local:
         chains.append(svl)
@@ -102,10 +106,14 @@ def _add_port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[s
         chains.append(ext)
         if port.external_local:
             nat.append(f'-A {ext} -m comment --comment "pod traffic for {port.name} external destinations" -s {CLUSTER_CIDR} -j {svc}')
-            nat.append(f'-A {ext} -m comment --comment "masquerade LOCAL traffic for {port.name} external destinations" '
-                       "-m addrtype --src-type LOCAL -j KUBE-MARK-MASQ")
-            nat.append(f'-A {ext} -m comment --comment "route LOCAL traffic for {port.name} external destinations" '
-                       f"-m addrtype --src-type LOCAL -j {svc}")
+            nat.append(
+                f'-A {ext} -m comment --comment "masquerade LOCAL traffic for {port.name} external destinations" '
+                "-m addrtype --src-type LOCAL -j KUBE-MARK-MASQ"
+            )
+            nat.append(
+                f'-A {ext} -m comment --comment "route LOCAL traffic for {port.name} external destinations" '
+                f"-m addrtype --src-type LOCAL -j {svc}"
+            )
             if usable.local:
                 nat.append(f"-A {ext} -j {svl}")
         else:
@@ -130,8 +138,10 @@ def _balancing_rules(name: str, port: ServicePort, endpoints: Sequence[Endpoint]
     if port.affinity_seconds:
         for endpoint in endpoints:
             sep = chain("KUBE-SEP", port, endpoint.address)
-            yield (f'-A {name} -m comment --comment "{port.name} -> {endpoint.address}" -m recent --name {sep} --rcheck '
-                   f"--seconds {port.affinity_seconds} --reap -j {sep}")
+            yield (
+                f'-A {name} -m comment --comment "{port.name} -> {endpoint.address}" -m recent --name {sep} --rcheck '
+                f"--seconds {port.affinity_seconds} --reap -j {sep}"
+            )
     count = len(endpoints)
     for index, endpoint in enumerate(endpoints):
         share = f" -m statistic --mode random --probability {1 / (count - index):0.10f}" if index < count - 1 else ""

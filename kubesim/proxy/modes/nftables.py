@@ -1,7 +1,7 @@
 """The nftables mode of the simulated kube-proxy. It picks an endpoint at random, and renders its rules as ``nft list`` shows them.
 
 A ``Rule`` describes one destination (address, protocol, port); the address of a NodePort is empty. ``rule.usable`` has the endpoints that
-this node may use under the Cluster and the Local traffic policy, and ``has_any`` says whether any node has a usable endpoint.
+this node may use under the Cluster and the Local traffic policy, and ``exists_on_any_node`` says whether any node has a usable endpoint.
 
 Upstream: pkg/proxy/nftables/proxier.go. A chain is named prefix-hash-namespace/service/protocol/port, with a hash of 8 characters.
 """
@@ -36,7 +36,7 @@ def dump(table: Table) -> str:
         if rule.usable.cluster or rule.usable.local:
             (services if ip else node_ports).append(f"{destination} : goto {_target(rule)}")
         else:
-            verdict = "drop" if rule.usable.has_any else "goto reject-chain"
+            verdict = "drop" if rule.usable.exists_on_any_node else "goto reject-chain"
             (no_endpoint_services if ip else no_endpoint_ports).append(f'{destination} comment "{rule.port.name}" : {verdict}')
         for name, lines in _chains(rule):
             if name not in chain_names:
@@ -82,24 +82,30 @@ def _chains(rule: Rule) -> Iterator[tuple[str, list[str]]]:
     port, usable = rule.port, rule.usable
     if usable.cluster:
         name = chain("service", port)
-        masquerade = (f"ip daddr {port.cluster_ip} {port.protocol.lower()} dport {port.port} ip saddr != {CLUSTER_CIDR} "
-                      "jump mark-for-masquerade")
+        masquerade = (
+            f"ip daddr {port.cluster_ip} {port.protocol.lower()} dport {port.port} ip saddr != {CLUSTER_CIDR} jump mark-for-masquerade"
+        )
         yield name, [masquerade, *_balancing_rules(port, usable.cluster)]
     if port.uses_local_endpoints and usable.local:
         yield chain("local", port), list(_balancing_rules(port, usable.local))
     if rule.kind != CLUSTER_IP and (usable.cluster or usable.local):
         lines = ["jump mark-for-masquerade", f"goto {chain('service', port)}"]
         if port.external_local:
-            lines = [f"ip saddr {CLUSTER_CIDR} goto {chain('service', port)} comment \"short-circuit pod traffic\"",
-                     "fib saddr type local jump mark-for-masquerade comment \"masquerade local traffic\"",
-                     f"fib saddr type local goto {chain('service', port)} comment \"short-circuit local traffic\""]
+            lines = [
+                f'ip saddr {CLUSTER_CIDR} goto {chain("service", port)} comment "short-circuit pod traffic"',
+                'fib saddr type local jump mark-for-masquerade comment "masquerade local traffic"',
+                f'fib saddr type local goto {chain("service", port)} comment "short-circuit local traffic"',
+            ]
             lines += [f"goto {chain('local', port)}"] if usable.local else []
         yield chain("external", port), lines
     for endpoint in dict.fromkeys((*usable.cluster, *usable.local)):
-        yield chain("endpoint", port, endpoint.address), [
-            f"ip saddr {endpoint.ip} jump mark-for-masquerade",
-            f"meta l4proto {port.protocol.lower()} dnat to {endpoint.address}",
-        ]
+        yield (
+            chain("endpoint", port, endpoint.address),
+            [
+                f"ip saddr {endpoint.ip} jump mark-for-masquerade",
+                f"meta l4proto {port.protocol.lower()} dnat to {endpoint.address}",
+            ],
+        )
 
 
 def _balancing_rules(port: ServicePort, endpoints: Sequence[Endpoint]) -> Iterator[str]:

@@ -129,7 +129,7 @@ def _check_write(operation: Operation, entries: list[AppliedEntry]) -> AppliedEn
         raise _violation("K1", f"a write was executed {len(entries)} times, at revisions {[each.revision for each in entries]}", operation)
     outcome = operation.response if operation.error is None else operation.error
     # If the client cannot know the outcome, the write may or may not be in the log.
-    if operation.is_unknown or (may_be_retried and operation.error is not None):
+    if operation.is_outcome_unknown or (may_be_retried and operation.error is not None):
         return entries[0] if entries else None
     if not entries:
         if operation.error is None:

@@ -98,7 +98,7 @@ class StepChecks(Checks):
     """Also checks all of Raft's rules after every step and message of every member, and raises a violation at once."""
 
     def __init__(self) -> None:
-        super().__init__(Reference(compared_every=FULL_COMPARISON_INTERVAL))
+        super().__init__(Reference(full_comparison_interval=FULL_COMPARISON_INTERVAL))
         self.raft = RaftRules()
 
     def started(self, member: Member) -> None:

@@ -54,7 +54,7 @@ class Operation:
         return f"{self.called_ns / SECOND:.6f}s..{end}  {self.client}: {describe(self.request)}{local} -> {self._outcome()}"
 
     def _outcome(self) -> str:
-        if self.is_unknown:
+        if self.is_outcome_unknown:
             return "unknown" if self.error is None else f"unknown ({self.error})"
         if self.error is not None:
             return f"error ({self.error})"
@@ -69,9 +69,9 @@ class Operation:
         return at if self.revision else repr(self.response)
 
     @property
-    def is_unknown(self) -> bool:
+    def is_outcome_unknown(self) -> bool:
         """Whether the client cannot know if the operation took effect."""
-        return self.returned_ns is None or (isinstance(self.error, ClusterError) and self.error.is_unknown)
+        return self.returned_ns is None or (isinstance(self.error, ClusterError) and self.error.is_outcome_unknown)
 
     @property
     def is_read(self) -> bool:

@@ -64,19 +64,19 @@ class AppliedEntry(NamedTuple):
 class Reference:
     """The reference state. It starts as a copy of the state of ``member``, or empty if no member is given.
 
-    If ``compared_every`` is not 0, members' whole states are also compared at each entry whose index is a multiple of it.
+    If ``full_comparison_interval`` is not 0, members' whole states are also compared at each entry whose index is a multiple of it.
 
     Attributes:
         history: A store with the same changes that is never compacted.
         log: The entries since the start, in order.
     """
 
-    def __init__(self, member: Member | None = None, compared_every: int = 0) -> None:
+    def __init__(self, member: Member | None = None, full_comparison_interval: int = 0) -> None:
         self.state = State()
         self.history = RevisionStore()
         self.log: list[AppliedEntry] = []
         self._start_index = 0
-        self._compared_every = compared_every
+        self._compared_every = full_comparison_interval
         self._saved_states: dict[int, tuple[Any, ...]] = {}  # entry index -> the comparable state after that entry
         if member is not None:
             dump = member.state.dump()

@@ -19,7 +19,7 @@ from kubesim._core.scheduler.changes import RowChanges
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.framework.contract import Handle, Plugin
 from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, ProfileFilters, passes
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, required_incoming_terms
+from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI_AFFINITY, required_incoming_terms
 from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm
@@ -82,7 +82,7 @@ class TopologyFilter:
         terms = [entry.term for entry in pod_index.terms_selecting(pod.namespace, pod.labels, namespace_labels)]
         # Include the Pod's own terms: they apply to it as soon as another Pod of its class is placed.
         terms += [term for term in pod.facts.terms(pod.namespace) if term.matches(pod.namespace, pod.labels, namespace_labels)]
-        return {term: None for term in terms if term.kind == REQUIRED_ANTI}
+        return {term: None for term in terms if term.kind == REQUIRED_ANTI_AFFINITY}
 
     def is_current(self) -> bool:
         """Return whether the Pod can still stand for its class. A new affinity term or namespace may split the class."""

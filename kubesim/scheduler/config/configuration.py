@@ -178,7 +178,7 @@ def _extender(entry: ReadOnlyObject) -> Extender:
         preempt_verb=entry.get("preemptVerb") or "",
         weight=entry.get("weight") or 1,
         timeout_ns=parse_duration(entry["httpTimeout"]) if entry.get("httpTimeout") else TIMEOUT_NS,
-        knows_nodes=bool(entry.get("nodeCacheCapable")),
+        is_node_cache_capable=bool(entry.get("nodeCacheCapable")),
         is_ignorable=bool(entry.get("ignorable")),
         resources=tuple(resource["name"] for resource in entry.get("managedResources") or ()),
     )

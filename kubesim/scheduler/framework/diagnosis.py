@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from kubesim._core.scheduler.verdicts import record
+from kubesim._core.scheduler.verdicts import record_rejections
 from kubesim.scheduler.framework.contract import ERROR, UNRESOLVABLE, CycleError, Plugin, Rejection
 from kubesim.scheduler.state.arrays import Ints
 
@@ -94,7 +94,7 @@ class Diagnosis:
             if codes_N is None:
                 codes_N, rows = np.zeros_like(self.code_N), self.feasible_rows()
                 codes_N[rows] = plugin.filter(state, rows)
-            rejected_by_code = record(self.filter_N, self.code_N, codes_N, FITS, index)  # also updates the first two arrays
+            rejected_by_code = record_rejections(self.filter_N, self.code_N, codes_N, FITS, index)  # also updates the first two arrays
             for code, count in sorted(rejected_by_code.items()):
                 self._counts[index, code] = count
 
@@ -162,7 +162,7 @@ class Diagnosis:
             if index >= 0 and (rejection := self._rejection_of(index, code)).code == ERROR:
                 plugin = self._filters[index][0]
                 message = f'running "{plugin.name}" filter plugin: {", ".join(rejection.reasons)}'
-                return CycleError(message, (plugin.name,) if plugin.repeats_errors else ())
+                return CycleError(message, (plugin.name,) if plugin.waits_for_event_after_error else ())
         return None
 
     def resolvable_rows(self) -> Ints:

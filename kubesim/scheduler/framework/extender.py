@@ -49,7 +49,7 @@ class Extender:
     preempt_verb: str = ""
     weight: int = 1
     timeout_ns: int = TIMEOUT_NS
-    knows_nodes: bool = False  # requests carry node names instead of whole Node objects
+    is_node_cache_capable: bool = False  # requests carry node names instead of whole Node objects
     is_ignorable: bool = False
     resources: tuple[str, ...] = ()  # managedResources: it is called only for Pods that request one of these
 
@@ -154,7 +154,7 @@ class ExtenderPlugin(Plugin):
 
     def _call(self, verb: str, pod: Object, row_by_name: Mapping[str, int]) -> Any:
         body: Object = {"pod": pod}
-        if self.extender.knows_nodes:
+        if self.extender.is_node_cache_capable:
             body["nodenames"] = list(row_by_name)
         else:
             body["nodes"] = {"items": [self.table.nodes[row] for row in row_by_name.values()]}

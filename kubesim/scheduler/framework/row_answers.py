@@ -13,7 +13,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Scope
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.node_table import NodeTable
@@ -75,17 +75,17 @@ class RowResultCache:
         self, plugin: Plugin, pod: PodInfo, state: Any, compute: Callable[[Any, Any], Any], scope: Scope, dtype: type
     ) -> CachedRowResults:
         table, signature = self._table, plugin.signature(pod)
-        version: Hashable = table.layout
+        version: Hashable = table.array_epoch
         if scope is Scope.CLUSTER:
             plugin_version = plugin.version(state)
             signature = UNSIGNABLE if plugin_version is None else signature
-            version = (table.layout, table.node_epoch, table.index_of_pods.generation, plugin_version)
+            version = (table.array_epoch, table.node_epoch, table.index_of_pods.generation, plugin_version)
         key = (plugin.name, dtype, signature)
         entry = self._entries.get(key)
         if entry is None or entry.version != version:
             entry = CachedRowResults(compute, state, np.zeros(table.capacity, dtype), version)
             if signature is not UNSIGNABLE:
-                make_room(self._entries, CACHED_ARRAYS_MAX)
+                evict_if_full(self._entries, CACHED_ARRAYS_MAX)
                 self._entries[key] = entry
         entry.refresh(table, scope is Scope.ROW)
         if entry.state is not state and plugin.signature(pod) != signature:

@@ -75,7 +75,7 @@ class BindingCycles:
         info = queued.info
         framework = self._engine.frameworks[info.facts.scheduler_name]
         binding = Binding(queued, framework, self._kernel.now_ns)
-        if not self._engine.assumptions.acts_after(info):  # no Permit or PreBind plugin applies to this Pod
+        if not self._engine.assumptions.has_post_selection_plugins(info):  # no Permit or PreBind plugin applies to this Pod
             self._bind(binding)
             return
         outcome = framework.run_permit(info, binding.row, self._kernel.now_ns) if framework.permit else {}

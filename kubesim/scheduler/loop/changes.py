@@ -49,7 +49,7 @@ def assigned_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
     return events
 
 
-def waiting_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
+def pending_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
     """Return the cluster events for an update of a Pod that waits in the scheduling queue."""
     events = []
     if _differ(old["metadata"], new["metadata"], "labels"):

@@ -37,7 +37,7 @@ class GangTrial:
         self.placements: dict[QueuedPod, Candidate] = {}
         self._rejections: dict[QueuedPod, ScheduleResult] = {}
         # The random number generator is not rewound afterwards, because the nodes that are chosen here are really used.
-        with Trial(engine, restores_draws=False) as trial:
+        with Trial(engine, restores_selection_state=False) as trial:
             for index, queued in enumerate(members):
                 untried_count = len(members) - index
                 cannot_fit = self._rejections and len(self.placements) + untried_count < missing

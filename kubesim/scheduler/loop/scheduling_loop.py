@@ -3,7 +3,7 @@
 A subclass feeds the loop with changes: ``Scheduler`` in a cluster, or the replay of a job trace that runs without an apiserver. The work is
 divided among these objects:
 
-- ``Batches`` (compiled) pops the Pods and decides the simple cases itself. For all others it calls ``_attempt``.
+- ``BatchRunner`` (compiled) pops the Pods and decides the simple cases itself. For all others it calls ``_attempt``.
 - ``SchedulingEngine`` runs the plugins to choose a node.
 - ``Outcomes`` then assumes, reserves or rejects the Pod, and a ``Publisher`` reports the result.
 
@@ -15,7 +15,7 @@ Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 
 from collections.abc import Callable, Iterable, Sequence
 
-from kubesim._core.scheduler.batches import Batches
+from kubesim._core.scheduler.batches import BatchRunner
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.outcomes import Outcomes, Publisher
 from kubesim.kernel.loop import Kernel
@@ -52,7 +52,7 @@ class SchedulingLoop:
 
     Attributes:
         paused_pod (QueuedPod | None): The popped Pod at which the loop has paused. External code may choose its node with ``resume``.
-        on_pause (Callable): Called after ``held`` is set. By default it stops the event loop.
+        on_pause (Callable): Called after ``paused_pod`` is set. By default it stops the event loop.
     """
 
     def __init__(
@@ -65,14 +65,14 @@ class SchedulingLoop:
         plugins: Iterable[type[Plugin]] = (),
         transport: Transport = no_transport,
         name: str = "kube-scheduler",
-        has_whole_gangs: bool = False,
+        gangs_are_atomic: bool = False,
     ) -> None:
         self.kernel, self.link, self.publisher = kernel, link, publisher
         self.engine = engine = SchedulingEngine(
             config, stream=kernel.rng(f"{name}/ties"), scheduler_plugins=plugins, extender_transport=transport, copies_input=False
         )
         self.config = engine.config
-        self._has_whole_gangs = has_whole_gangs
+        self._has_whole_gangs = gangs_are_atomic
         # ``BacklogScreen`` skips those retries of unschedulable Pods that are certain to fail. If a cycle takes time, such retries delay
         # other Pods, so they must run.
         self.screen = BacklogScreen(engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
@@ -82,11 +82,11 @@ class SchedulingLoop:
         self.outcomes = Outcomes(kernel, self.queue, engine.assumptions, publisher, self.bindings)
         # The compiled scheduling cycle of each profile, which can be used only if cycles take no time.
         cycles = {} if self.config.cycle_ns else {name: placer.compiled for name, placer in engine.placers.items()}
-        whole_gangs = engine.gangs if has_whole_gangs else None
-        self.batches = Batches(kernel, engine.table, self.outcomes, cycles, self._attempt, whole_gangs, self.config.batch_max)
+        gang_index = engine.gangs if gangs_are_atomic else None
+        self.batches = BatchRunner(kernel, engine.table, self.outcomes, cycles, self._attempt, gang_index, self.config.batch_max)
         self.wakeup = self.batches.wakeup  # ``wakeup.set()`` schedules a run of the loop
-        self.held: QueuedPod | None = None
-        self.on_hold: Callable[[], object] = kernel.stop
+        self.paused_pod: QueuedPod | None = None
+        self.on_pause: Callable[[], object] = kernel.stop
 
     def _new_queue(self) -> SchedulingQueue:
         frameworks = self.engine.frameworks.values()
@@ -119,13 +119,13 @@ class SchedulingLoop:
         return self.outcomes.failed_count
 
     @property
-    def pauses(self) -> bool:
-        """Whether the loop stops at each popped Pod, stores it in ``held``, and waits for ``resume``."""
-        return self.batches.pauses
+    def may_pause(self) -> bool:
+        """Whether the loop stops at each popped Pod, stores it in ``paused_pod``, and waits for ``resume``."""
+        return self.batches.may_pause
 
-    @pauses.setter
-    def pauses(self, pauses: bool) -> None:
-        self.batches.pauses = pauses
+    @may_pause.setter
+    def may_pause(self, pauses: bool) -> None:
+        self.batches.may_pause = pauses
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
 
@@ -143,7 +143,7 @@ class SchedulingLoop:
         if old is None and self.engine.table.node_count == 1:
             self.batches.set_timer()
 
-    def pending_removed(self, info: PodInfo) -> None:
+    def on_pending_pod_removed(self, info: PodInfo) -> None:
         """Handle the deletion of a Pod that has no node."""
         engine = self.engine
         self.bindings.drop(info.uid)
@@ -169,41 +169,41 @@ class SchedulingLoop:
 
         ``count_max`` limits the number of identical Pods that are scheduled together.
         """
-        if self.batches.pauses:
-            self.held, self.batches.is_busy = queued, True
-            self.on_hold()
+        if self.batches.may_pause:
+            self.paused_pod, self.batches.is_busy = queued, True
+            self.on_pause()
         elif required_count := self._required_gang_size(queued.info):
             return self._attempt_gang(queued, required_count)
         elif self.config.cycle_ns:
             self.batches.is_busy = True
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, self._decide(queued))
-        elif self.queue.has_active() and (alike := self.queue.pop_alike(self.engine.alike(queued.info), count_max - 1)):
+        elif self.queue.has_active() and (alike := self.queue.pop_equivalent(self.engine.alike(queued.info), count_max - 1)):
             self._schedule_identical_pods([queued, *alike])
             return 1 + len(alike)
         else:
             self._apply(queued, self._decide(queued))
         return 1
 
-    def held_pods(self) -> list[PodInfo]:
+    def paused_pods(self) -> list[PodInfo]:
         """Return the Pod at which the loop has paused, or all Pods of its gang that are in the queue."""
-        assert self.held is not None
-        info = self.held.info
+        assert self.paused_pod is not None
+        info = self.paused_pod.info
         if not self._required_gang_size(info):
             return [info]
         members = map(self.queue.get, self.engine.gangs.members(info.namespace, info.facts.group))
         return [queued.info for queued in members if queued is not None]
 
     def resume(self, node_names: Sequence[str] | None) -> None:
-        """Continue the paused loop. Bind each of the ``held_pods`` to its entry in ``node_names``, or with None schedule them as usual.
+        """Continue the paused loop. Bind each of the ``paused_pods`` to its entry in ``node_names``, or with None schedule them as usual.
 
         The caller must have checked that the Pods fit on those nodes.
         """
-        queued = self.held
+        queued = self.paused_pod
         assert queued is not None
         if required_count := self._required_gang_size(queued.info):
             self._resume_gang(queued, required_count, node_names)
             return
-        self.held = None
+        self.paused_pod = None
         node_name = None if node_names is None else node_names[0]
         decision = self._decide(queued) if node_name is None else ScheduleResult(queued.info, SCHEDULED, node_name)
         if self.config.cycle_ns:
@@ -287,8 +287,8 @@ class SchedulingLoop:
         return required_count if required_count > 1 else 0
 
     def _resume_gang(self, popped: QueuedPod, required_count: int, node_names: Sequence[str] | None) -> None:
-        infos = self.held_pods()
-        self.held, self.batches.is_busy = None, False
+        infos = self.paused_pods()
+        self.paused_pod, self.batches.is_busy = None, False
         if node_names is None:
             self._attempt_gang(popped, required_count)
         for info, node_name in zip(infos, node_names or ()):

@@ -73,7 +73,7 @@ class Placer:
         self.compiled = CompiledCycle(source, availability, framework.objects, framework.gpu_devices is not None)
 
     def _new_scan(self) -> None:
-        self._layout = self._table.layout  # the version of the table's array layout for which the scan is built
+        self._layout = self._table.array_epoch  # the version of the table's array layout for which the scan is built
         self.scan = Scan(self._planner.resource_scores(self.is_portable), self._stream)
 
     def choose(self, pod: PodInfo) -> int:
@@ -83,7 +83,7 @@ class Placer:
             return row
         has_nominations = bool(self._nominations.nominator)
         if pod.facts.node_rules.selects_by_name and not has_nominations:  # as in a DaemonSet, the Pod may allow only one node
-            row = self._framework.only_row(pod)
+            row = self._framework.pinned_row(pod)
             if row >= 0:
                 if self._percentage != ALL:
                     self._sampler.restart()
@@ -152,7 +152,7 @@ class Placer:
 
     def _demands(self, pod: PodInfo) -> tuple[Demand, Demand | None]:
         """Return the Pod's requests, and the part of them that NodeResourcesFit checks. Also replace the scan if the table has grown."""
-        if self._layout != self._table.layout:
+        if self._layout != self._table.array_epoch:
             self._new_scan()
         demand = pod.facts.demand or self._table.demand(pod.facts)
         fit = self._planner.fit  # the NodeResourcesFit plugin, if it is enabled

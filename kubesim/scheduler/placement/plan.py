@@ -21,7 +21,7 @@ import numpy as np
 from kubesim._core.scheduler.resources import LEAST, ResourceScores
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject, Score
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import Normalization, Plugin, Prepared, Scope, Skip
 from kubesim.scheduler.plugins.image_locality import ImageLocality
 from kubesim.scheduler.plugins.inter_pod_affinity import InterPodAffinity
@@ -32,7 +32,7 @@ from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS
 from kubesim.scheduler.state.arrays import grown
 from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodInfo
+from kubesim.scheduler.state.pod_facts import SPEC_CACHE_ENTRIES_MAX, PodInfo
 
 # These are compared as exact types, because a subclass may override any method.
 FUSED_PLUGINS = (NodeResourcesFit, NodeResourcesBalancedAllocation)
@@ -168,7 +168,7 @@ class Planner:
             plan = self._extended(self._rules_plan(pod, by_rules), pod, stage)
             if plan is not None:
                 plan.version = self._template_version(pod)
-                make_room(plans, FACTS_MAX)
+                evict_if_full(plans, SPEC_CACHE_ENTRIES_MAX)
                 plans[pod.facts] = plan
         return plan
 

@@ -12,7 +12,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 
 def is_alike(custom: Sequence[Plugin], nominated: Container[str], first: PodInfo, other: PodInfo) -> bool:
     """Return whether ``other`` can join the run of ``first``, given the profile's custom plugins and the uids of nominated Pods."""
-    if not first.is_like(other) or first.uid in nominated or other.uid in nominated:
+    if not first.is_equivalent(other) or first.uid in nominated or other.uid in nominated:
         return False
     for plugin in custom:
         signature = plugin.signature(first)

@@ -24,7 +24,7 @@ ZONE_LABELS = ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io
 REGION_LABELS = ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region")
 
 
-def wanted_count(node_count: int, percentage: int) -> int:
+def feasible_nodes_to_find(node_count: int, percentage: int) -> int:
     """Return the number of feasible nodes at which the search stops.
 
     Below 100 nodes that is all of them. Otherwise it is ``nodes * percentage / 100``, but at least 100. A percentage of 0 selects the
@@ -138,5 +138,5 @@ class Sampler:
             is_allowed = self._table.named_N(node_names)  # one flag per row
             search_rows = search_rows[is_allowed[search_rows]]
         self._sample_filter.set_order(search_rows)
-        self._sample_filter.wanted = wanted_count(len(search_rows), percentage) if has_scores else 1
+        self._sample_filter.wanted = feasible_nodes_to_find(len(search_rows), percentage) if has_scores else 1
         return self._sample_filter

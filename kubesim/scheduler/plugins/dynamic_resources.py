@@ -45,7 +45,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
-from kubesim.scheduler.plugins.devices.inventory import FAILED, DeviceInventory, classes_of, preference
+from kubesim.scheduler.plugins.devices.inventory import FAILED, DeviceInventory, allocation_score, classes_of
 from kubesim.scheduler.plugins.devices.slices import DeviceError, NodeFailure, pools_of
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.node_selector import compile_terms, term_matches, term_matches_rows
@@ -90,7 +90,7 @@ class DynamicResources(Plugin):
     normalization = Normalization.BY_MAX
     needs_pre_filter = True  # PostFilter fails if PreFilter did not run
     may_fail = True  # Filter may return an error, which ends the cycle even if other nodes fit
-    repeats_errors = True  # after such an error, the Pod waits for one of ``events`` instead of a back-off
+    waits_for_event_after_error = True  # after such an error, the Pod waits for one of ``events`` instead of a back-off
     post_filter_is_shared = True  # Pods with an equal signature may share one PostFilter result
     gated_by = "resourceClaims"  # PreEnqueue is skipped for Pods without this spec field
 
@@ -224,7 +224,7 @@ class DynamicResources(Plugin):
     def score_row(self, state: ClaimState | None, row: int) -> int:
         if state is None or not state.unallocated or self.filter_row(state, row):
             return 0
-        return preference(state.unallocated, self._allocate_uncached(state.unallocated, row) or ())
+        return allocation_score(state.unallocated, self._allocate_uncached(state.unallocated, row) or ())
 
     # ---- PostFilter ----------------------------------------------------------------------------------------------------------
 
@@ -314,13 +314,13 @@ class DynamicResources(Plugin):
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {
             **dict.fromkeys((NODE_ADD, NODE_LABEL, NODE_ALLOCATABLE, *DEVICE_EVENTS), always),
-            **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), self._may_serve),
+            **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), self._claim_change_may_help),
             **dict.fromkeys((NODE_DELETE, SLICE_DELETE), lambda pod, old, new: pod.uid in self._failed_uids),
             CLAIM_DELETE: lambda pod, old, new: bool(_allocation(old)),
             POD_CLAIMS: lambda pod, old, new: not isinstance(self._claims_of(pod), str),
         }
 
-    def _may_serve(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
+    def _claim_change_may_help(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
         """Queueing hint: a claim released its devices, was allocated after this Pod's search failed, or belongs to this Pod and changed."""
         found = self._claims_of(pod)
         if isinstance(found, str):

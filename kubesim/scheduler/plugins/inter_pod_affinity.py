@@ -20,7 +20,7 @@ import numpy as np
 from kubesim._core.scheduler.counts import Counter, TermCounts
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import AffinityFilter, AffinityScore, AntiAffinityFilter
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
     ASSIGNED_POD_DELETE,
@@ -44,9 +44,9 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.state.affinity_terms import (
+    PREFERRED_TERM,
     REQUIRED_AFFINITY,
-    REQUIRED_ANTI,
-    WEIGHTED,
+    REQUIRED_ANTI_AFFINITY,
     IncomingTerm,
     affinity_terms_of,
     as_incoming_term,
@@ -141,7 +141,7 @@ class InterPodAffinity(Plugin):
         key = (id(affinity), pod.namespace, self.objects.version("namespaces"), self.table.index_of_pods.generation)
         found = self._incoming_terms_cache.get(key)
         if found is None:
-            make_room(self._incoming_terms_cache, CACHE_ENTRIES_MAX)
+            evict_if_full(self._incoming_terms_cache, CACHE_ENTRIES_MAX)
             found = self._incoming_terms_cache[key] = (self._compile(pod), affinity)
         return found[0]
 
@@ -155,7 +155,7 @@ class InterPodAffinity(Plugin):
             term = as_incoming_term(own_term, self.objects)
             if own_term.kind == REQUIRED_AFFINITY:
                 affinity.append(term)
-            elif own_term.kind == REQUIRED_ANTI:
+            elif own_term.kind == REQUIRED_ANTI_AFFINITY:
                 anti.append((term, counter(PodQuery((term.selector,)))))
             else:
                 preferred.append((term, counter(PodQuery((term.selector,)))))
@@ -215,7 +215,7 @@ class InterPodAffinity(Plugin):
 
     def _existing_anti_affinity(self, pod: PodInfo) -> tuple[TermCounts, ...]:
         """Return the required anti-affinity terms of existing Pods that select this Pod."""
-        return tuple(existing for existing in self._existing_terms_for(pod) if existing.term.kind == REQUIRED_ANTI)
+        return tuple(existing for existing in self._existing_terms_for(pod) if existing.term.kind == REQUIRED_ANTI_AFFINITY)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
         affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
@@ -223,7 +223,7 @@ class InterPodAffinity(Plugin):
         for term, counter in anti:
             steps.append(AntiAffinityFilter(counter, domains.of_key(term.topology_key)))
         for existing in self._existing_terms_for(pod):
-            if existing.term.kind == REQUIRED_ANTI:
+            if existing.term.kind == REQUIRED_ANTI_AFFINITY:
                 steps.append(AntiAffinityFilter(existing, domains.of_key(existing.term.topology_key)))
         if affinity_counter is not None:
             topologies = [domains.of_key(term.topology_key) for term in affinity]
@@ -279,7 +279,7 @@ class InterPodAffinity(Plugin):
         for term, _ in state.anti:
             if self._reference_match_count((term,), term.topology_key, labels.get(term.topology_key)):
                 return ANTI_AFFINITY_VIOLATED
-        if any(existing.kind == REQUIRED_ANTI for existing in self._reference_existing_terms(state.pod, labels)):
+        if any(existing.kind == REQUIRED_ANTI_AFFINITY for existing in self._reference_existing_terms(state.pod, labels)):
             return EXISTING_ANTI_AFFINITY_VIOLATED
         return 0
 
@@ -337,7 +337,7 @@ class InterPodAffinity(Plugin):
         for term, counter in preferred:
             score_terms.append((term.topology_key, term.weight, counter))
         for existing in self._existing_terms_for(pod):
-            if existing.term.kind == WEIGHTED:
+            if existing.term.kind == PREFERRED_TERM:
                 score_terms.append((existing.term.topology_key, existing.term.weight, existing))
             elif existing.term.kind == REQUIRED_AFFINITY and self._hard_affinity_weight > 0:
                 score_terms.append((existing.term.topology_key, self._hard_affinity_weight, existing))
@@ -361,7 +361,7 @@ class InterPodAffinity(Plugin):
         for term, _ in self._incoming_terms(pod).preferred:
             total += term.weight * self._reference_match_count((term,), term.topology_key, labels.get(term.topology_key))
         for existing in self._reference_existing_terms(pod, labels):
-            if existing.kind == WEIGHTED:
+            if existing.kind == PREFERRED_TERM:
                 total += existing.weight
             elif existing.kind == REQUIRED_AFFINITY:
                 total += self._hard_affinity_weight
@@ -399,7 +399,7 @@ class InterPodAffinity(Plugin):
             return False
         # It was deleted, and had anti-affinity against ``pod``.
         deleted_pod_terms = affinity_terms_of(old["spec"], old["metadata"].get("namespace") or "default")
-        return any(term.kind == REQUIRED_ANTI and _selects(term, pod.obj) for term in deleted_pod_terms)
+        return any(term.kind == REQUIRED_ANTI_AFFINITY and _selects(term, pod.obj) for term in deleted_pod_terms)
 
     def _hint_for_node(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject) -> bool:
         """Queueing hint: a node entered a domain of a required affinity term or left one of an anti-affinity term.
@@ -420,7 +420,7 @@ class InterPodAffinity(Plugin):
 def _required_terms(pod: PodInfo) -> tuple[list[AffinityTerm], list[AffinityTerm]]:
     """Return a waiting Pod's required affinity terms and its required anti-affinity terms."""
     terms = pod.facts.terms(pod.namespace)
-    return [term for term in terms if term.kind == REQUIRED_AFFINITY], [term for term in terms if term.kind == REQUIRED_ANTI]
+    return [term for term in terms if term.kind == REQUIRED_AFFINITY], [term for term in terms if term.kind == REQUIRED_ANTI_AFFINITY]
 
 
 def _selected_by_all(terms: list[AffinityTerm], obj: ReadOnlyObject | None) -> bool:

@@ -29,7 +29,7 @@ from kubesim.scheduler.framework.contract import (
 )
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.node_columns import collides
+from kubesim.scheduler.state.node_columns import addresses_overlap
 from kubesim.scheduler.state.pod_facts import HOST_PORTS, PodInfo, PortKey, host_ports
 from kubesim.types import Object
 
@@ -74,7 +74,7 @@ class NodePorts(Plugin):
 
 def _ports_conflict(one: PortKey, other: PortKey) -> bool:
     """Whether two Pods with these ports cannot share a node."""
-    return one[1:] == other[1:] and collides(one[0], other[0])  # a port is (address, protocol, number)
+    return one[1:] == other[1:] and addresses_overlap(one[0], other[0])  # a port is (address, protocol, number)
 
 
 def _frees_a_port(pod: PodInfo, old: Object, new: None) -> bool:

@@ -33,7 +33,7 @@ class NodeResourcesBalancedAllocation(Plugin):
         return tuple(pod.facts.requests.real.get(name, 0) for name, _ in self.resources)
 
     def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> ResourceColumns | Skip:
-        state = columns_for(pod, self.resources, self.table, is_nominal=False)
+        state = columns_for(pod, self.resources, self.table, uses_nonzero=False)
         return state if any(state.requests) else SKIP
 
     def score(self, state: ResourceColumns, rows: RowsOrAll) -> Ints:

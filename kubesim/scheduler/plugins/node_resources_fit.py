@@ -15,7 +15,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.placement import COLUMN_BIT, COUNT_BIT, HOPELESS_BIT, Demand, FitKernel
+from kubesim._core.scheduler.placement import SHORTAGE_BIT, TOO_MANY_PODS_BIT, UNRESOLVABLE_BIT, Demand, FitKernel
 from kubesim._core.scheduler.resources import LEAST, MOST, RATIO
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
@@ -49,9 +49,9 @@ SHAPE_SCORE_SCALE = 10  # the scores in ``requestedToCapacityRatio.shape`` go fr
 class NodeResourcesFit(Plugin):
     """Filters by free resources and scores by utilization. The filter's state is a ``Demand``: the Pod's requests by column.
 
-    The filter returns a bit mask for each node, which is 0 if the Pod fits. ``COUNT_BIT`` is set for too many Pods, and ``COLUMN_BIT + i``
-    if too little is free for the Pod's i-th request. ``HOPELESS_BIT`` is set if a request exceeds the node's allocatable amount, so that
-    preemption cannot help.
+    The filter returns a bit mask for each node, which is 0 if the Pod fits. ``TOO_MANY_PODS_BIT`` is set for too many Pods, and
+    ``SHORTAGE_BIT + i`` if too little is free for the Pod's i-th request. ``UNRESOLVABLE_BIT`` is set if a request exceeds the node's
+    allocatable amount, so that preemption cannot help.
     """
 
     name = "NodeResourcesFit"
@@ -77,7 +77,7 @@ class NodeResourcesFit(Plugin):
 
     def signature(self, pod: PodInfo) -> Hashable:
         requests = pod.facts.requests
-        return tuple(sorted(requests.real.items())), requests.nominal_scored
+        return tuple(sorted(requests.real.items())), requests.nonzero_scored
 
     # ---- filter --------------------------------------------------------------------------------------------------------------
 
@@ -108,26 +108,26 @@ class NodeResourcesFit(Plugin):
 
     def filter_row(self, state: Demand, row: int) -> int:
         table = self.table
-        code = int(table.pod_count_N[row] + 1 > table.pod_count_max_N[row]) << COUNT_BIT
+        code = int(table.pod_count_N[row] + 1 > table.pod_count_max_N[row]) << TOO_MANY_PODS_BIT
         for index, (column, amount) in enumerate(state.items()):
             allocatable = int(table.allocatable_NR[row, column])
             if amount > allocatable - int(table.used_NR[row, column]):
-                code |= 1 << (COLUMN_BIT + index)
+                code |= 1 << (SHORTAGE_BIT + index)
             if amount > allocatable:
-                code |= 1 << HOPELESS_BIT
+                code |= 1 << UNRESOLVABLE_BIT
         return code
 
     def rejection(self, state: Demand, code: int) -> Rejection:
-        reasons = ["Too many pods"] if code >> COUNT_BIT & 1 else []
+        reasons = ["Too many pods"] if code >> TOO_MANY_PODS_BIT & 1 else []
         for index, (column, _) in enumerate(state.items()):
-            if code >> (COLUMN_BIT + index) & 1:
+            if code >> (SHORTAGE_BIT + index) & 1:
                 reasons.append(f"Insufficient {self.table.columns[column]}")
-        return Rejection(UNRESOLVABLE if code >> HOPELESS_BIT & 1 else UNSCHEDULABLE, tuple(reasons))
+        return Rejection(UNRESOLVABLE if code >> UNRESOLVABLE_BIT & 1 else UNSCHEDULABLE, tuple(reasons))
 
     # ---- score ---------------------------------------------------------------------------------------------------------------
 
     def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> ResourceColumns:
-        return columns_for(pod, self.resources, self.table, is_nominal=True)
+        return columns_for(pod, self.resources, self.table, uses_nonzero=True)
 
     def score(self, state: ResourceColumns, rows: RowsOrAll) -> Ints:
         score_sum, weight_sum = np.zeros((2, len(self.table.index(rows))), np.int64)

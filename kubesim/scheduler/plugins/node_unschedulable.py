@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import (
     NODE_ADD,
     NODE_TAINT,
@@ -26,7 +26,7 @@ from kubesim.scheduler.framework.contract import (
     Skip,
 )
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodInfo
+from kubesim.scheduler.state.pod_facts import SPEC_CACHE_ENTRIES_MAX, PodInfo
 from kubesim.scheduler.state.toleration import UNSCHEDULABLE_TAINT, tolerated
 from kubesim.types import Object
 
@@ -39,7 +39,7 @@ _tolerates_cache: dict[Hashable, bool] = {}  # keyed by a Pod's tolerations
 def _tolerates_cordon(pod: PodInfo) -> bool:
     key = pod.facts.node_rules.tolerations
     if key not in _tolerates_cache:
-        make_room(_tolerates_cache, FACTS_MAX)
+        evict_if_full(_tolerates_cache, SPEC_CACHE_ENTRIES_MAX)
         _tolerates_cache[key] = tolerated(UNSCHEDULABLE_TAINT, pod.facts.spec.get("tolerations") or ())
     return _tolerates_cache[key]
 

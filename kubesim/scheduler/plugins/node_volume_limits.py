@@ -36,10 +36,18 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.plugins.volumes.claims import claim_of, claim_uses, handles_of, has_storage, migrated, not_found, uses_claim
+from kubesim.scheduler.plugins.volumes.claims import (
+    claim_of,
+    claim_uses,
+    csi_volumes_of,
+    has_storage,
+    migrated_driver_and_handle,
+    not_found,
+    uses_claim,
+)
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.objects import NOTHING
+from kubesim.scheduler.state.objects import NO_OBJECTS
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
 ATTACHMENT_DELETE = ClusterEvent("volumeattachments", "Delete")
@@ -75,7 +83,7 @@ class NodeVolumeLimits(Plugin):
         missing = self._missing_claim_number(state)
         if missing:
             return np.full(len(self.table.index(rows)), 1 + missing, np.int64)
-        volumes = dict.fromkeys(handles_of(state, self.objects))
+        volumes = dict.fromkeys(csi_volumes_of(state, self.objects))
         index = self.table.index(rows)
         codes_K = np.zeros(len(index), np.int64)
         if volumes:
@@ -87,7 +95,7 @@ class NodeVolumeLimits(Plugin):
         """Return an empty list of filters for the compiled fast path if the Pod fits everywhere, or None to run ``filter``."""
         if self._missing_claim_number(pod):
             return None
-        volumes = dict.fromkeys(handles_of(pod, self.objects)) if self.objects.version("csinodes") else {}
+        volumes = dict.fromkeys(csi_volumes_of(pod, self.objects)) if self.objects.version("csinodes") else {}
         return None if volumes and self._may_exceed_limit(volumes).any() else ()
 
     def _may_exceed_limit(self, volumes: Mapping[tuple[str, str], None]) -> Bools:
@@ -101,7 +109,7 @@ class NodeVolumeLimits(Plugin):
         """Return the number of VolumeAttachments of each row."""
         versions = (self.objects.version("volumeattachments"), self.table.label_epoch, self.table.row_count)
         if self._attachments[0] != versions:
-            attachments = map(self.objects.grouped("volumeattachments", _node_of).get, self.table.names, repeat(NOTHING))
+            attachments = map(self.objects.grouped("volumeattachments", _node_of).get, self.table.names, repeat(NO_OBJECTS))
             self._attachments = (versions, np.fromiter(map(len, attachments), np.int64))
         return self._attachments[1]
 
@@ -120,14 +128,14 @@ class NodeVolumeLimits(Plugin):
 
     def filter_row(self, state: PodInfo, row: int) -> int:
         missing = self._missing_claim_number(state)
-        return 1 + missing if missing else self._limit_code(dict.fromkeys(handles_of(state, self.objects)), row)
+        return 1 + missing if missing else self._limit_code(dict.fromkeys(csi_volumes_of(state, self.objects)), row)
 
     def _limit_code(self, volumes: Mapping[tuple[str, str], None], row: int) -> int:
         """Return 1 if adding ``volumes`` to the node would exceed a driver's limit, or else 0."""
         limits = limits_of(self.objects.get("csinodes", self.table.names[row] or ""))
         if not any(driver in limits for driver, _ in volumes):
             return 0
-        used = {handle: None for info in self.table.pods[row].values() for handle in handles_of(info, self.objects)}
+        used = {handle: None for info in self.table.pods[row].values() for handle in csi_volumes_of(info, self.objects)}
         on_node = {**used, **dict.fromkeys(self._attached_volumes(row))}
         for driver, limit in limits.items():
             # A volume adds nothing if a Pod on the node uses it already. One that is attached but unused counts twice, as upstream.
@@ -138,7 +146,7 @@ class NodeVolumeLimits(Plugin):
 
     def _attached_volumes(self, row: int) -> Iterator[tuple[str, str]]:
         """(driver, handle) of every VolumeAttachment of the node."""
-        for attachment in self.objects.grouped("volumeattachments", _node_of).get(self.table.names[row], NOTHING).values():
+        for attachment in self.objects.grouped("volumeattachments", _node_of).get(self.table.names[row], NO_OBJECTS).values():
             spec = attachment["spec"]
             volume = self.objects.get("persistentvolumes", (spec.get("source") or {}).get("persistentVolumeName") or "")
             source = volume["spec"].get("csi") if volume is not None else None
@@ -180,12 +188,14 @@ def _has_higher_limit(pod: PodInfo, old: Mapping[str, Any], new: Mapping[str, An
 def _has_attachable_volume(spec: Mapping[str, Any]) -> bool:
     """Whether any volume of a Pod is one that a driver attaches."""
     volumes = spec.get("volumes") or ()
-    return any("persistentVolumeClaim" in volume or "ephemeral" in volume or migrated(volume) is not None for volume in volumes)
+    return any(
+        "persistentVolumeClaim" in volume or "ephemeral" in volume or migrated_driver_and_handle(volume) is not None for volume in volumes
+    )
 
 
 def _hint_for_attachment_delete(pod: PodInfo, old: Mapping[str, Any], new: None) -> bool:
     """Queueing hint: the deleted VolumeAttachment may be of a driver that the Pod needs. A claim's driver is not looked up."""
-    drivers = [found[0] for volume in pod.facts.spec.get("volumes") or () if (found := migrated(volume)) is not None]
+    drivers = [found[0] for volume in pod.facts.spec.get("volumes") or () if (found := migrated_driver_and_handle(volume)) is not None]
     return bool(pod.facts.claims) or (old.get("spec") or {}).get("attacher") in drivers
 
 

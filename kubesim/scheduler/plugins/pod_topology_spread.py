@@ -20,7 +20,7 @@ import numpy as np
 
 from kubesim._core.scheduler.counts import Counts
 from kubesim._core.scheduler.scan import Step
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
@@ -46,7 +46,7 @@ from kubesim.scheduler.framework.contract import (
     Scope,
     Skip,
 )
-from kubesim.scheduler.plugins.taint_toleration import REJECTING, taints_of
+from kubesim.scheduler.plugins.taint_toleration import REJECTING_EFFECTS, taints_of
 from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import SPREAD, PodInfo
@@ -143,7 +143,7 @@ class PodTopologySpread(Plugin):
         key = (pod.group_key(), self.table.index_of_pods.generation, source)
         found = self._constraints_cache.get(key)
         if found is None:
-            make_room(self._constraints_cache, CACHE_ENTRIES_MAX)
+            evict_if_full(self._constraints_cache, CACHE_ENTRIES_MAX)
             hard = self._with_counters(pod, specified, HARD)
             soft = self._with_counters(pod, specified, SOFT)
             found = self._constraints_cache[key] = (hard, soft, specified)
@@ -251,7 +251,7 @@ class PodTopologySpread(Plugin):
         if constraint.honors_affinity and not pod.facts.node_rules.required.match(self.table.labels[row], node["metadata"]["name"]):
             return False
         tolerations = pod.facts.spec.get("tolerations") or ()
-        return not constraint.honors_taints or first_untolerated(taints_of(node), tolerations, REJECTING) is None
+        return not constraint.honors_taints or first_untolerated(taints_of(node), tolerations, REJECTING_EFFECTS) is None
 
     def _reference_row_count(self, constraint: Constraint, namespace: str, row: int) -> int:
         if not constraint.requirements:

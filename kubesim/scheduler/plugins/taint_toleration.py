@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import (
     NODE_ADD,
     NODE_TAINT,
@@ -27,7 +27,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodInfo
+from kubesim.scheduler.state.pod_facts import SPEC_CACHE_ENTRIES_MAX, PodInfo
 from kubesim.scheduler.state.toleration import (
     NO_EXECUTE,
     NO_SCHEDULE,
@@ -40,7 +40,7 @@ from kubesim.scheduler.state.toleration import (
 from kubesim.types import Object
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) had untolerated taint(s)",))
-REJECTING = (NO_SCHEDULE, NO_EXECUTE)
+REJECTING_EFFECTS = (NO_SCHEDULE, NO_EXECUTE)
 EFFECT = 2  # the index of the effect in a taint, which is (key, value, effect)
 
 
@@ -52,7 +52,7 @@ class Tolerations(NamedTuple):
 
     def filter_code(self, taints: tuple[Taint, ...]) -> int:
         """Return the filter's reason code: 1 if a NoSchedule or NoExecute taint is not tolerated, else 0."""
-        return int(first_untolerated(taints, self.all_effects, REJECTING) is not None)
+        return int(first_untolerated(taints, self.all_effects, REJECTING_EFFECTS) is not None)
 
     def intolerable_count(self, taints: tuple[Taint, ...]) -> int:
         """How many PreferNoSchedule taints are not tolerated."""
@@ -66,7 +66,7 @@ _tolerations_cache: dict[Hashable, Tolerations] = {}
 def _tolerations(pod: PodInfo) -> Tolerations:
     key = pod.facts.node_rules.tolerations
     if key not in _tolerations_cache:
-        make_room(_tolerations_cache, FACTS_MAX)
+        evict_if_full(_tolerations_cache, SPEC_CACHE_ENTRIES_MAX)
         tolerations = tuple(pod.facts.spec.get("tolerations") or ())
         for_scoring = tuple(t for t in tolerations if (t.get("effect") or PREFER_NO_SCHEDULE) == PREFER_NO_SCHEDULE)
         _tolerations_cache[key] = Tolerations(tolerations, for_scoring)

@@ -31,7 +31,7 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.plugins.volumes.claims import EXCLUSIVE, claim_of, claim_uses, has_storage, names_claim, not_found
+from kubesim.scheduler.plugins.volumes.claims import READ_WRITE_ONCE_POD, claim_of, claim_uses, has_storage, names_claim, not_found
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
@@ -72,7 +72,7 @@ class VolumeRestrictions(Plugin):
             claim = claim_of(self.objects, pod.namespace, use.name)
             if claim is None:
                 return Rejection(UNRESOLVABLE, (not_found("persistentvolumeclaim", use.name),))
-            if EXCLUSIVE in (claim["spec"].get("accessModes") or ()):
+            if READ_WRITE_ONCE_POD in (claim["spec"].get("accessModes") or ()):
                 exclusive_claims[f"{pod.namespace}/{use.name}"] = None
         disks = tuple(v for v in pod.facts.spec.get("volumes") or () if any(kind in v for kind in DISK_KINDS))
         if not disks and not any(self.table.claims.count(claim) for claim in exclusive_claims):

@@ -1,6 +1,6 @@
 """Preemption candidates: the lower-priority victims on each node, and the criteria for choosing among nodes.
 
-A ``PodInfo`` is the scheduler's record of a Pod. Its ``facts`` are the parsed spec, and ``start_number()`` orders Pods by start time.
+A ``PodInfo`` is the scheduler's record of a Pod. Its ``facts`` are the parsed spec, and ``start_sort_key()`` orders Pods by start time.
 
 Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreemption/default_preemption.go.
 """
@@ -31,7 +31,7 @@ class Candidate(NamedTuple):
         """The sort key, lowest first: PDB violations, highest victim priority, priority sum, victim count, negated start time."""
         highest_priority = self.victims[0].facts.priority
         priority_sum = sum(info.facts.priority + PRIORITY_OFFSET for info in self.victims)
-        earliest_start = min(info.start_number() for info in self.victims if info.facts.priority == highest_priority)
+        earliest_start = min(info.start_sort_key() for info in self.victims if info.facts.priority == highest_priority)
         return self.violation_count, highest_priority, priority_sum, len(self.victims), -earliest_start
 
 
@@ -80,7 +80,7 @@ class DisruptionBudgets:
 
 def importance(info: PodInfo) -> tuple[int, int]:
     """Return a key that sorts the more important Pod first: higher priority, then earlier start."""
-    return -info.facts.priority, info.start_number()
+    return -info.facts.priority, info.start_sort_key()
 
 
 def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) -> tuple[list[PodInfo], int]:

@@ -21,9 +21,7 @@ def preempting_extenders(pod: PodInfo, extenders: Iterable[ExtenderPlugin]) -> l
     return [plugin for plugin in extenders if plugin.extender.preempt_verb and plugin.is_interested(pod)]
 
 
-def call_extenders(
-    pod: PodInfo, candidates: Iterable[Candidate], extenders: Sequence[ExtenderPlugin], table: NodeTable
-) -> list[Candidate]:
+def call_extenders(pod: PodInfo, candidates: Iterable[Candidate], extenders: Sequence[ExtenderPlugin], table: NodeTable) -> list[Candidate]:
     """Pass the candidates through each extender; return the remaining ones in node table order. Raises ExtenderFailed."""
     remaining = {candidate.node_name: candidate for candidate in candidates}
     for plugin in extenders:
@@ -38,7 +36,7 @@ def call_extenders(
 
 
 def _call_preempt_verb(pod: PodInfo, remaining: Mapping[str, Candidate], plugin: ExtenderPlugin, table: NodeTable) -> dict[str, Candidate]:
-    if plugin.extender.knows_nodes:
+    if plugin.extender.is_node_cache_capable:
         meta_victims = {name: _victims_body(each, [{"uid": info.uid} for info in each.victims]) for name, each in remaining.items()}
         body: Object = {"pod": pod.obj, "nodeNameToMetaVictims": meta_victims}
     else:

@@ -16,7 +16,7 @@ import numpy as np
 from kubesim.api.selectors import selector_of
 from kubesim.scheduler.framework.contract import Scope
 from kubesim.scheduler.runtime.cycle import SignatureState
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, WEIGHTED
+from kubesim.scheduler.state.affinity_terms import PREFERRED_TERM, REQUIRED_ANTI_AFFINITY
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.spread_constraints import HARD, compile_constraints
@@ -89,13 +89,15 @@ def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) 
     if any(plugin.name not in modelled or plugin in state.framework.custom for plugin in pod_reading_plugins):
         return None
     selectors = [selector_of(constraint.requirements) for constraint in spread]
-    selectors += [selector_of(term.requirements) for term in pod.facts.terms(pod.namespace) if term.kind != WEIGHTED]
+    selectors += [selector_of(term.requirements) for term in pod.facts.terms(pod.namespace) if term.kind != PREFERRED_TERM]
 
     def may_affect_pod(other: PodInfo) -> bool:
         if (pod.facts.host_ports and other.facts.host_ports) or (pod.facts.volume_count and other.facts.volume_count):
             return True
         terms = other.facts.terms(other.namespace)
-        has_anti_affinity = any(term.kind == REQUIRED_ANTI and selector_of(term.requirements).matches(pod.labels) for term in terms)
+        has_anti_affinity = any(
+            term.kind == REQUIRED_ANTI_AFFINITY and selector_of(term.requirements).matches(pod.labels) for term in terms
+        )
         return has_anti_affinity or any(selector.matches(other.labels) for selector in selectors)
 
     return [state.table.find(name) for name in nominator.nodes() if any(map(may_affect_pod, nominator.on(name)))]

@@ -17,7 +17,7 @@ from typing import NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.placement import Rows
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.diagnosis import EXCLUDED, Diagnosis
 from kubesim.scheduler.preemption.node_check import NodeCheck, interfering_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
@@ -113,12 +113,12 @@ class Nominations:
         if self._on_change not in self.nominator.listeners:
             self.nominator.listeners.append(self._on_change)
         used_NR = np.zeros_like(table.used_NR)  # by row and resource
-        scored_N2 = np.zeros_like(table.nominal_used_N2)  # by row: the cpu and memory requests that scoring uses
+        scored_N2 = np.zeros_like(table.nonzero_used_N2)  # by row: the cpu and memory requests that scoring uses
         count_N = np.zeros_like(table.pod_count_N)
         usage = NominatedUsage(Rows(table.allocatable_NR, used_NR, scored_N2, count_N, table.pod_count_max_N, table.alive_N), count_N)
         for name in self.nominator.nodes():
             self._add(usage, [pod for pod in self.nominator.on(name) if pod.facts.priority >= priority], name, sign=1)
-        make_room(self._usage_by_priority, CACHED_PRIORITIES_MAX)
+        evict_if_full(self._usage_by_priority, CACHED_PRIORITIES_MAX)
         self._usage_by_priority[priority] = usage
         return usage
 

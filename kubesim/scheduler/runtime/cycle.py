@@ -121,7 +121,7 @@ class SignatureState:
             plugin.skip_version(pod) if isinstance(state, Skip) else plugin.version(state) for plugin, state in self._cluster_scoped
         ]
         cluster_version = (table.node_log.end, table.pod_log.end, pod.group_key()) if self._reads_cluster else False
-        return table.layout, table.index_of_pods.generation, versions, cluster_version
+        return table.array_epoch, table.index_of_pods.generation, versions, cluster_version
 
     def refresh(self, pod: PodInfo) -> None:
         """Switch to another Pod with the same signature, and run PreFilter again if the state is stale."""

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.report import Report, Section
-from kubesim.report.units import counted
+from kubesim.report.units import format_count
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -137,7 +137,7 @@ class Explanation:
     def report(self, top: int = TOP_DEFAULT, node: str | None = None, versus: str | None = None) -> Report:
         """Return a report of the ``top`` best nodes (0 for all). It always includes the Pod's node and the two that are compared."""
         state = f"is on {self.bound_to}" if self.bound_to else "is pending"
-        lines = [f"Pod {self.pod} {state}. {self.feasible_count:,} of {counted(len(self._rows), 'node')} can take it.", self.message]
+        lines = [f"Pod {self.pod} {state}. {self.feasible_count:,} of {format_count(len(self._rows), 'node')} can take it.", self.message]
         outcomes = {name: self.node(name) for name in (self.bound_to, *self._nodes_to_compare(node, versus)) if name}
         scored = {name: (outcome[0], outcome[1]) for name, outcome in outcomes.items() if isinstance(outcome[0], int)}
         scored |= {name: (total, points) for name, total, points in self.top(top or self.feasible_count)}

@@ -203,7 +203,7 @@ class Framework:
         """Return the Reserve, Permit and PreBind plugins for a Pod. At these points only its own spec decides which apply."""
         return self._active_by_features.get(pod.facts.features) or self._find_active(pod.facts.features)
 
-    def acts_after(self, pod: PodInfo) -> bool:
+    def has_post_selection_plugins(self, pod: PodInfo) -> bool:
         """Return whether any plugin acts on this Pod after its node is chosen: at Reserve, Permit or PreBind."""
         # This runs for every Pod, and a loop is twice as fast as any() over a generator.
         for plugin in self._plugins_for_binding(pod).after_selection:  # noqa: SIM110
@@ -211,7 +211,7 @@ class Framework:
                 return True
         return False
 
-    def only_row(self, pod: PodInfo) -> int:
+    def pinned_row(self, pod: PodInfo) -> int:
         """Return the row of the only node that PreFilter allows, if all filters pass there. Otherwise return -1.
 
         This is a shortcut for Pods that name their node, as those of a DaemonSet do. It costs O(plugins) instead of O(nodes).

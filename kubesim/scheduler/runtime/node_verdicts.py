@@ -17,7 +17,7 @@ import numpy as np
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject, Score
 from kubesim._core.scheduler.verdicts import Mask
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import Normalization, Plugin, Prepared, Rejection, Skip
 from kubesim.scheduler.plugins.node_affinity import NodeAffinity
 from kubesim.scheduler.plugins.node_unschedulable import NodeUnschedulable
@@ -144,7 +144,7 @@ class NodeVerdictCache:
         """The current verdicts for a Pod's node rules."""
         table, found = self._table, self._by_rules.get(pod.facts.node_rules)
         if found is None:
-            make_room(self._by_rules, CACHED_RULE_SETS_MAX)
+            evict_if_full(self._by_rules, CACHED_RULE_SETS_MAX)
             found = self._by_rules[pod.facts.node_rules] = NodeVerdicts(table, self._filters, self._weights, pod)
         elif found.position != table.node_log.end or len(found.open_N) != table.capacity:
             found.refresh()

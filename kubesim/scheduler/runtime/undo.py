@@ -93,7 +93,9 @@ class UndoRecorder:
 
     def after_reserve(self, pod: PodInfo) -> None:
         """Record that a Pod was assumed and has passed Reserve."""
-        if self._frameworks[pod.facts.scheduler_name].acts_after(pod):  # some plugin acts on it at Reserve, Permit or PreBind
+        if self._frameworks[pod.facts.scheduler_name].has_post_selection_plugins(
+            pod
+        ):  # some plugin acts on it at Reserve, Permit or PreBind
             self._reserved[pod.uid] = pod
             self._log.record(self._unreserve, pod)
 

@@ -1,6 +1,6 @@
 """The scheduler's view of the cluster: the node table, parsed Pods, the cache, nominations, gangs and other API objects."""
 
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, as_incoming_term, required_incoming_terms
+from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI_AFFINITY, as_incoming_term, required_incoming_terms
 from kubesim.scheduler.state.arrays import Bools, Floats, Ints
 from kubesim.scheduler.state.node_columns import LabelColumn
 from kubesim.scheduler.state.node_rules import PREFERRED, REQUIRED, NodeRules, Required
@@ -8,8 +8,8 @@ from kubesim.scheduler.state.node_selector import Requirement, Term, as_int64, c
 from kubesim.scheduler.state.pod_facts import (
     DEFAULT_SCHEDULER_NAME,
     DEVICES,
-    FACTS_MAX,
     POD_TERMS,
+    SPEC_CACHE_ENTRIES_MAX,
     SPREAD,
     PodFacts,
     host_ports,
@@ -23,14 +23,14 @@ from kubesim.scheduler.state.toleration import PREFER_NO_SCHEDULE, UNSCHEDULABLE
 __all__ = [
     "DEFAULT_SCHEDULER_NAME",
     "DEVICES",
-    "FACTS_MAX",
     "HARD",
     "POD_TERMS",
     "PREFERRED",
     "PREFER_NO_SCHEDULE",
     "REQUIRED",
-    "REQUIRED_ANTI",
+    "REQUIRED_ANTI_AFFINITY",
     "SOFT",
+    "SPEC_CACHE_ENTRIES_MAX",
     "SPREAD",
     "UNSCHEDULABLE_TAINT",
     "AffinityTerm",

@@ -17,8 +17,8 @@ from kubesim.scheduler.state.pod_index import AffinityTerm, PodSelector, namespa
 from kubesim.types import ReadOnlyObject
 
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
-# The values of ``AffinityTerm.kind``. ``WEIGHTED`` covers both preferred affinity and preferred anti-affinity.
-REQUIRED_AFFINITY, REQUIRED_ANTI, WEIGHTED = "required affinity", "required anti-affinity", "preferred"
+# The values of ``AffinityTerm.kind``. ``PREFERRED_TERM`` covers both preferred affinity and preferred anti-affinity.
+REQUIRED_AFFINITY, REQUIRED_ANTI_AFFINITY, PREFERRED_TERM = "required affinity", "required anti-affinity", "preferred"
 NO_TERMS: tuple[AffinityTerm, ...] = ()
 
 
@@ -42,11 +42,11 @@ def _terms(spec: ReadOnlyObject, kind: str, required_or_preferred: str) -> Seque
 
 def affinity_terms_of(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
     """Return a Pod's terms in the form that applies to later Pods."""
-    found = [_compile_term(term, namespace, REQUIRED_ANTI, 0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
+    found = [_compile_term(term, namespace, REQUIRED_ANTI_AFFINITY, 0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
     found += [_compile_term(term, namespace, REQUIRED_AFFINITY, 0) for term in _terms(spec, "podAffinity", REQUIRED)]
     for kind, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
         for weighted in _terms(spec, kind, PREFERRED):
-            found.append(_compile_term(weighted["podAffinityTerm"], namespace, WEIGHTED, sign * weighted["weight"]))
+            found.append(_compile_term(weighted["podAffinityTerm"], namespace, PREFERRED_TERM, sign * weighted["weight"]))
     return tuple(found)
 
 

@@ -14,7 +14,7 @@ import numpy as np
 from kubesim._core.scheduler.counts import Topology
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.node_table import NodeTable
 
@@ -45,7 +45,7 @@ class DomainCache:
         found: T | None = self._entries.get(key)
         if found is None:
             if len(self._entries) >= ENTRIES_MAX:
-                make_room(self._entries, ENTRIES_MAX)
+                evict_if_full(self._entries, ENTRIES_MAX)
                 self.plans.clear()
             found = self._entries[key] = compute(*arguments)
         return found

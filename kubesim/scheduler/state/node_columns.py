@@ -89,7 +89,7 @@ class PortTable:
             counts
             for address, protocol, port in ports
             for other, counts in self._in_use.get((protocol, port), {}).items()
-            if collides(address, other)
+            if addresses_overlap(address, other)
         ]
 
     def as_dict(self, row_count: int) -> dict[int, dict[PortKey, int]]:
@@ -102,7 +102,7 @@ class PortTable:
         return found
 
 
-def collides(address: str, other: str) -> bool:
+def addresses_overlap(address: str, other: str) -> bool:
     """Whether two addresses cannot share a port: 0.0.0.0 collides with all; "::" is an ordinary address."""
     return address == other or ANY_ADDRESS in (address, other)
 

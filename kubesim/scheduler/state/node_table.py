@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.placement import Demand, Rows
-from kubesim._core.scheduler.residents import Residents
+from kubesim._core.scheduler.residents import PodAccounting
 from kubesim._core.scheduler.resources import ROWS_PER_BLOCK
 from kubesim._core.scheduler.undo import UndoLog
 from kubesim.api.gpus import GPU, devices_of, share_of
@@ -55,13 +55,13 @@ class NodeTable:
         # Three version counters, by which caches detect that they are stale:
         self.node_epoch = 0  # incremented by each change to a node that can matter to plugins
         self.label_epoch = 0  # incremented when a node is added, removed or relabelled
-        self.layout = 0  # incremented when the arrays are replaced by longer ones
+        self.array_epoch = 0  # incremented when the arrays are replaced by longer ones
         self.columns: Interner[str] = Interner(FIXED_COLUMNS)  # numbers the resource names
         self.alive_N = np.zeros(self.capacity, np.uint8)
         self.allocatable_NR = np.zeros((self.capacity, INITIAL_COLUMNS), np.int64)
         self.used_NR = np.zeros((self.capacity, INITIAL_COLUMNS), np.int64)
         # The cpu and memory requests that scoring uses, with defaults for containers that request none (upstream's NonZeroRequested).
-        self.nominal_used_N2 = np.zeros((self.capacity, 2), np.int64)
+        self.nonzero_used_N2 = np.zeros((self.capacity, 2), np.int64)
         self.pod_count_N = np.zeros(self.capacity, np.int64)
         self.pod_count_max_N = np.zeros(self.capacity, np.int64)
         self.volume_count_N = np.zeros(self.capacity, np.int64)  # the sum of ``PodFacts.volume_count``
@@ -83,9 +83,9 @@ class NodeTable:
         self.pod_log = ChangeLog()
         self.start_log = ChangeLog()  # the rows where a Pod's start time became known; only preemption reads it
         # A Cython view of the arrays. ``rows.touch(row)`` tells it that a row has changed.
-        self.rows = Rows(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
+        self.rows = Rows(self.allocatable_NR, self.used_NR, self.nonzero_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
         self.rows.column_count = len(self.columns)
-        self.residents = Residents(self)  # the compiled part of ``add_pod`` and ``remove_pod``
+        self.pod_accounting = PodAccounting(self)  # the compiled part of ``add_pod`` and ``remove_pod``
         self.undo_log = UndoLog(self.rows)
         self.gpus = GpuColumns(self, GPU, share_of, devices_of)
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
@@ -101,7 +101,7 @@ class NodeTable:
 
     def has_pods_below(self, priority: int) -> bool:
         """Whether any Pod has a lower priority; O(different priorities)."""
-        return self.residents.has_pods_below(priority)
+        return self.pod_accounting.has_pods_below(priority)
 
     def find(self, name: str) -> int:
         """The row of a node that exists, or -1."""
@@ -156,8 +156,8 @@ class NodeTable:
     def demand(self, facts: PodFacts) -> Demand:
         """Return the requests of a parsed Pod spec by column: cpu, memory, ephemeral storage, then others by name. Cached in ``facts``."""
         demand = facts.demand
-        if demand is None and facts.like is not None:  # ``like`` is another parsed spec with the same containers
-            demand = facts.demand = self.demand(facts.like)
+        if demand is None and facts.same_requests_as is not None:  # ``same_requests_as`` is another parsed spec with the same containers
+            demand = facts.demand = self.demand(facts.same_requests_as)
         if demand is None:
             # The requests by name, and then two (cpu, memory) pairs for scoring, which have defaults in place of missing requests.
             requests, (cpu, memory), (scored_cpu, scored_memory) = facts.requests
@@ -293,7 +293,7 @@ class NodeTable:
         facts = info.facts
         if facts.demand is None:
             self.demand(facts)
-        self.residents.enter(info, row)
+        self.pod_accounting.add_to_row(info, row)
         if facts.host_ports:
             self.ports.add(row, facts.host_ports)
         if facts.volume_count:
@@ -305,16 +305,18 @@ class NodeTable:
     def update_pod_index(self, info: PodInfo) -> None:
         """Update the Pod index after a Pod's labels or deletion timestamp changed."""
         key = info.group_key()
-        if info.counted_as is not None and key != info.counted_as:  # ``counted_as`` is the key under which the index has the Pod
-            self.index_of_pods.add(info.row, info.counted_as, NO_TERMS, -1)
+        if (
+            info.indexed_group_key is not None and key != info.indexed_group_key
+        ):  # ``indexed_group_key`` is the key under which the index has the Pod
+            self.index_of_pods.add(info.row, info.indexed_group_key, NO_TERMS, -1)
             self.index_of_pods.add(info.row, key, NO_TERMS)
-            info.counted_as = key
+            info.indexed_group_key = key
             self.pod_log.append(info.row)
 
     def remove_pod(self, info: PodInfo) -> None:
         """Remove a Pod from its node. Raises KeyError if it is not there."""
         row = info.row
-        self.residents.leave(info)
+        self.pod_accounting.remove_from_row(info)
         if info.facts.host_ports:
             self.ports.add(row, info.facts.host_ports, -1)
         if info.facts.volume_count:
@@ -416,7 +418,7 @@ class NodeTable:
             "alive_N",
             "allocatable_NR",
             "used_NR",
-            "nominal_used_N2",
+            "nonzero_used_N2",
             "pod_count_N",
             "pod_count_max_N",
             "volume_count_N",
@@ -425,12 +427,12 @@ class NodeTable:
         ):
             setattr(self, name, grown(getattr(self, name), self.capacity))
         self._label_columns.grow(self.capacity)
-        self.layout += 1
+        self.array_epoch += 1
         self._rebind_arrays()
 
     def _rebind_arrays(self) -> None:
         """Point the compiled view ``rows`` at the current arrays, after they were replaced by larger ones."""
-        self.rows.bind(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
+        self.rows.bind(self.allocatable_NR, self.used_NR, self.nonzero_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
 
     def check(self) -> None:
         """Compare every array with one rebuilt from the nodes and the Pods. Raises AssertionError. O(everything)."""

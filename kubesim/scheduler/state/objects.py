@@ -13,7 +13,7 @@ from kubesim.api.selectors import Selector, from_labels, from_object
 from kubesim.types import Object
 
 Groups = dict[Hashable, dict[str, Object]]  # the result of a grouping function -> object key -> object
-NOTHING: dict[str, Object] = {}
+NO_OBJECTS: dict[str, Object] = {}
 # A Pod's *signature* is the key under which plugins cache their results for it. It depends on these resources, because default topology
 # spread constraints and namespace selectors read them.
 SIGNATURE_RESOURCES = ("namespaces", "services", "replicationcontrollers", "replicasets", "statefulsets")
@@ -133,11 +133,11 @@ class Objects:
 
     def get(self, resource: str, key: str) -> Object | None:
         """The object of a key, or None."""
-        return self._by_resource.get(resource, NOTHING).get(key)
+        return self._by_resource.get(resource, NO_OBJECTS).get(key)
 
     def all(self, resource: str) -> Iterator[Object]:
         """Return every object of a resource, in the order in which they were added."""
-        return iter(self._by_resource.get(resource, NOTHING).values())
+        return iter(self._by_resource.get(resource, NO_OBJECTS).values())
 
     def rank(self, resource: str, obj: Object) -> int:
         """Return a number that sorts objects as ``all`` does. Unlike the order within a group, it survives ``assume`` and ``restore``."""
@@ -148,7 +148,7 @@ class Objects:
         groups_by_function = self._groups.setdefault(resource, {})
         if group_of not in groups_by_function:
             groups = groups_by_function[group_of] = {}
-            for key, obj in self._by_resource.get(resource, NOTHING).items():
+            for key, obj in self._by_resource.get(resource, NO_OBJECTS).items():
                 groups.setdefault(group_of(obj), {})[key] = obj
         return groups_by_function[group_of]
 

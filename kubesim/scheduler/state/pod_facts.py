@@ -10,7 +10,7 @@ from typing import Any
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.pods import Facts, identity_key
 from kubesim._core.scheduler.pods import PodInfo as PodInfo  # noqa: PLC0414 - plugins import it from here
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.state.affinity_terms import NO_TERMS, affinity_terms_of, has_pod_terms
 from kubesim.scheduler.state.node_rules import NO_RULES, NodeRules, rules_of
 from kubesim.scheduler.state.pod_index import AffinityTerm
@@ -22,7 +22,7 @@ PortKey = tuple[str, str, int]  # (ip, protocol, port)
 DEFAULT_SCHEDULER_NAME = "default-scheduler"
 ANY_ADDRESS = "0.0.0.0"
 NO_LABELS: Mapping[str, str] = {}
-FACTS_MAX = 16384  # the most entries in a cache of parsed specs
+SPEC_CACHE_ENTRIES_MAX = 16384  # the most entries in a cache of parsed specs
 NODE_LOCAL_VOLUME_TYPES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
 # The bits of ``PodFacts.features``, which say what a Pod uses. The scheduler skips a built-in plugin for Pods without that plugin's bit.
 # IMAGES and NODE_NAME are not set here; ``Framework.features`` adds them.
@@ -50,15 +50,18 @@ _NO_TERMS_YET = ("", NO_TERMS)
 
 
 class PodFacts(Facts):
-    """A parsed Pod spec. ``like`` is an already parsed spec with the same containers, whose requests and host ports are reused."""
+    """A parsed Pod spec.
+
+    ``same_requests_as`` is an already parsed spec with the same containers, whose requests and host ports are reused.
+    """
 
     __slots__ = ()
 
-    def __init__(self, spec: Object, like: "PodFacts | None" = None, node_rules: NodeRules | None = None) -> None:
+    def __init__(self, spec: Object, same_requests_as: "PodFacts | None" = None, node_rules: NodeRules | None = None) -> None:
         self.spec = spec
-        self.like = like
-        self.requests: PodRequests = requests_of(spec) if like is None else like.requests
-        self.host_ports: tuple[PortKey, ...] = host_ports(spec) if like is None else like.host_ports
+        self.same_requests_as = same_requests_as
+        self.requests: PodRequests = requests_of(spec) if same_requests_as is None else same_requests_as.requests
+        self.host_ports: tuple[PortKey, ...] = host_ports(spec) if same_requests_as is None else same_requests_as.host_ports
         self.priority: int = spec.get("priority") or 0
         self.preemption_policy: str = spec.get("preemptionPolicy") or "PreemptLowerPriority"
         self.scheduler_name: str = spec.get("schedulerName") or DEFAULT_SCHEDULER_NAME
@@ -91,14 +94,14 @@ class PodFacts(Facts):
 
 
 class PodFactsCache:
-    """Parsed specs, keyed by the identity of their fields. Beyond ``FACTS_MAX`` entries the oldest are dropped."""
+    """Parsed specs, keyed by the identity of their fields. Beyond ``SPEC_CACHE_ENTRIES_MAX`` entries the oldest are dropped."""
 
     __slots__ = ("_by_fields", "_by_request_fields", "_by_spec", "_rules")
 
     def __init__(self) -> None:
         self._by_spec: dict[int, PodFacts] = {}  # keyed by id(spec); the value keeps the spec alive so that the id is not reused
         self._by_fields: dict[object, PodFacts] = {}  # keyed by SCHEDULING_FIELDS and SCALAR_FIELDS
-        self._by_request_fields: dict[object, PodFacts] = {}  # keyed by REQUEST_FIELDS; supplies the ``like`` of a new entry
+        self._by_request_fields: dict[object, PodFacts] = {}  # keyed by REQUEST_FIELDS; supplies the ``same_requests_as`` of a new entry
         self._rules: dict[tuple[int, ...], tuple[NodeRules, object]] = {}  # keyed by the fields' ids; the value keeps the fields alive
 
     def facts(self, spec: Object) -> PodFacts:
@@ -109,9 +112,9 @@ class PodFactsCache:
         key = identity_key(spec, SCHEDULING_FIELDS, SCALAR_FIELDS)
         facts = self._by_fields.get(key)
         if facts is None:
-            if len(self._by_fields) >= FACTS_MAX:
+            if len(self._by_fields) >= SPEC_CACHE_ENTRIES_MAX:
                 for entries in (self._by_spec, self._by_fields, self._by_request_fields):
-                    make_room(entries, FACTS_MAX)
+                    evict_if_full(entries, SPEC_CACHE_ENTRIES_MAX)
             request_key = identity_key(spec, REQUEST_FIELDS, ())
             facts = PodFacts(spec, self._by_request_fields.get(request_key), self._node_rules(spec))
             self._by_spec[id(spec)] = self._by_fields[key] = facts
@@ -124,7 +127,7 @@ class PodFactsCache:
             return NO_RULES
         key = tuple(map(id, fields))
         if key not in self._rules:
-            make_room(self._rules, FACTS_MAX)
+            evict_if_full(self._rules, SPEC_CACHE_ENTRIES_MAX)
             self._rules[key] = (rules_of(*fields), fields)
         return self._rules[key][0]
 

@@ -2,7 +2,7 @@
 
 There are three kinds of count, each with one value per row (a node's index in the node table):
 
-- A ``PodGroup`` counts the Pods with the same namespace, labels and terminating state. It is unrelated to the PodGroup API object.
+- A ``LabelGroup`` counts the Pods with the same namespace, labels and terminating state. It is unrelated to the PodGroup API object.
 - A ``Counter`` counts the Pods that match a ``PodQuery``. Each group lists the counters whose query it matches.
 - A ``TermCounts`` counts the Pods that have one affinity or anti-affinity term. ``PodIndex.counts_by_term`` maps each term to these counts.
 
@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from kubesim._core.scheduler.counts import Counter, PodGroup, TermCounts
+from kubesim._core.scheduler.counts import Counter, LabelGroup, TermCounts
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Requirement, selector_of
 
@@ -87,8 +87,8 @@ class PodIndex:
         self.has_counters = False  # while this is false, compiled code (residents.pyx) updates ``groups`` without calling ``add``
         self._sweep_threshold = SWEEP_MIN
         self.counts_by_term: dict[AffinityTerm, TermCounts] = {}
-        self.groups: dict[GroupKey, PodGroup] = {}
-        self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # label -> value -> groups; only for queried labels
+        self.groups: dict[GroupKey, LabelGroup] = {}
+        self._groups_by_label: dict[str, dict[str, dict[GroupKey, LabelGroup]]] = {}  # label -> value -> groups; only for queried labels
         self._counters: dict[PodQuery, Counter] = {}
         self._counters_by_selector: SelectorIndex[Counter] = SelectorIndex()  # by their first selector
         self._term_counts_by_selector: SelectorIndex[TermCounts] = SelectorIndex()
@@ -104,12 +104,12 @@ class PodIndex:
         if not group.size:
             self._drop_group(key)
 
-    def _new_group(self, key: GroupKey) -> PodGroup:
-        group = self.groups[key] = PodGroup()
+    def _new_group(self, key: GroupKey) -> LabelGroup:
+        group = self.groups[key] = LabelGroup()
         if self._counters:
             namespace, labels, is_terminating = key
             for counter in self._counters_by_selector.selecting(namespace, dict(labels)):
-                query = counter.question
+                query = counter.query
                 # The index has already matched the query's first selector.
                 if (len(query.selectors) == 1 and not is_terminating) or query.matches(key):
                     group.counters += (counter,)
@@ -127,7 +127,7 @@ class PodIndex:
                 if not by_value[value]:
                     del by_value[value]
 
-    def _groups_with(self, label: str, value: str) -> Mapping[GroupKey, PodGroup]:
+    def _groups_with(self, label: str, value: str) -> Mapping[GroupKey, LabelGroup]:
         by_value = self._groups_by_label.get(label)
         if by_value is None:
             by_value = self._groups_by_label[label] = {}

@@ -21,9 +21,9 @@ from kubesim.api.resources import (
     MEMORY_DEFAULT_BYTES,
     PODS,
     Amounts,
+    aggregate_containers,
     amount_of,
     amounts_of,
-    effective,
     is_pod_level,
     pod_requests,
     pod_scored_requests,
@@ -38,8 +38,8 @@ class PodRequests(NamedTuple):
     """A Pod's real requests by resource name, and its non-zero requests as pairs of (cpu millicores, memory bytes)."""
 
     real: Amounts
-    nominal_used: tuple[int, int]  # what the Pod adds to its node once it is there
-    nominal_scored: tuple[int, int]  # what counts while nodes are scored for the Pod
+    nonzero_used: tuple[int, int]  # what the Pod adds to its node once it is there
+    nonzero_scored: tuple[int, int]  # what counts while nodes are scored for the Pod
 
 
 def is_sidecar(container: Object) -> bool:
@@ -63,7 +63,7 @@ def _used_with_pod_level(spec: Object, pod_level: Amounts) -> Amounts:
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     requested_names = {name for container in containers for name in _container_requests(container)}
     missing = {name: amount for name, amount in DEFAULTS.items() if name not in requested_names and name not in pod_level}
-    used = effective(spec, lambda container: {**missing, **_container_requests(container)})
+    used = aggregate_containers(spec, lambda container: {**missing, **_container_requests(container)})
     used.update({name: amount for name, amount in pod_level.items() if is_pod_level(name)})
     for name, amount in amounts_of(spec.get("overhead")).items():
         used[name] = used.get(name, 0) + amount

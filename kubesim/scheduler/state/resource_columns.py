@@ -18,7 +18,7 @@ from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY
 if TYPE_CHECKING:
     from kubesim.scheduler.state.node_table import NodeTable
 
-NONZERO_COLUMNS = {CPU: 0, MEMORY: 1}  # the columns of ``nominal_used_N2``
+NONZERO_COLUMNS = {CPU: 0, MEMORY: 1}  # the columns of ``nonzero_used_N2``
 USE_REAL_REQUESTS = -1  # stands in for such a column
 DEFAULT_RESOURCES = ((CPU, 1), (MEMORY, 1))
 
@@ -29,7 +29,7 @@ class ResourceColumns(NamedTuple):
     columns: list[int]  # its column in the node table
     requests: list[int]  # the Pod's request
     weights: list[int]
-    nonzero_columns: list[int]  # its column in ``nominal_used_N2``, or ``USE_REAL_REQUESTS`` to read the usage from ``used_NR``
+    nonzero_columns: list[int]  # its column in ``nonzero_used_N2``, or ``USE_REAL_REQUESTS`` to read the usage from ``used_NR``
 
 
 def weighted_resources(specs: Iterable[Mapping[str, Any]] | None) -> tuple[tuple[str, int], ...]:
@@ -37,16 +37,16 @@ def weighted_resources(specs: Iterable[Mapping[str, Any]] | None) -> tuple[tuple
     return tuple((spec["name"], spec.get("weight") or 1) for spec in specs or ()) or DEFAULT_RESOURCES
 
 
-def columns_for(pod: PodInfo, resources: Iterable[tuple[str, int]], table: "NodeTable", is_nominal: bool) -> ResourceColumns:
+def columns_for(pod: PodInfo, resources: Iterable[tuple[str, int]], table: "NodeTable", uses_nonzero: bool) -> ResourceColumns:
     """Return the columns, requests and weights to score for a Pod. Extended resources that the Pod does not request are left out.
 
-    With ``is_nominal``, as for NodeResourcesFit, cpu and memory use the nonzero requests instead of the real ones.
+    With ``uses_nonzero``, as for NodeResourcesFit, cpu and memory use the nonzero requests instead of the real ones.
     """
     requests = pod.facts.requests
     found = ResourceColumns([], [], [], [])
     for name, weight in resources:
-        nonzero_column = NONZERO_COLUMNS.get(name, USE_REAL_REQUESTS) if is_nominal else USE_REAL_REQUESTS
-        request = requests.nominal_scored[nonzero_column] if nonzero_column != USE_REAL_REQUESTS else requests.real.get(name, 0)
+        nonzero_column = NONZERO_COLUMNS.get(name, USE_REAL_REQUESTS) if uses_nonzero else USE_REAL_REQUESTS
+        request = requests.nonzero_scored[nonzero_column] if nonzero_column != USE_REAL_REQUESTS else requests.real.get(name, 0)
         if not request and name not in (CPU, MEMORY, EPHEMERAL_STORAGE):
             continue
         found.columns.append(table.column(name))
@@ -60,7 +60,7 @@ def usage_of_rows(scored: ResourceColumns, table: "NodeTable", rows: RowsOrAll, 
     """Return (used, allocatable, weight) per resource, with int64 arrays over ``rows``. ``with_request`` adds the Pod's request."""
     found = []
     for column, request, weight, nonzero_column in zip(*scored):
-        used_N = table.used_NR[:, column] if nonzero_column == USE_REAL_REQUESTS else table.nominal_used_N2[:, nonzero_column]
+        used_N = table.used_NR[:, column] if nonzero_column == USE_REAL_REQUESTS else table.nonzero_used_N2[:, nonzero_column]
         used = table.take(used_N, rows)
         found.append((used + (request if with_request else 0), table.take(table.allocatable_NR[:, column], rows), weight))
     return found
@@ -71,7 +71,7 @@ def usage_of_row(scored: ResourceColumns, table: "NodeTable", row: int, with_req
     found = []
     for column, request, weight, nonzero_column in zip(*scored):
         allocatable = int(table.allocatable_NR[row, column])
-        used = int(table.used_NR[row, column] if nonzero_column == USE_REAL_REQUESTS else table.nominal_used_N2[row, nonzero_column])
+        used = int(table.used_NR[row, column] if nonzero_column == USE_REAL_REQUESTS else table.nonzero_used_N2[row, nonzero_column])
         if allocatable:
             found.append((used + (request if with_request else 0), allocatable, weight))
     return found

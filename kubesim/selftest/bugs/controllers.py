@@ -4,7 +4,7 @@ Most define a subclass with the bug, and use it in place of the real class if ``
 cluster, and returns the violations that it observed. ``fake/...`` annotations set the timing of a simulated Pod, in seconds.
 
 ``@scenario`` takes an id (usually a Kubernetes issue number), a title, the rule that is violated, and whether the cause is a "bug" or lies
-in Kubernetes' "design". ``lab.run`` takes seconds, and ``lab.hold`` stalls the controllers' watch of a resource.
+in Kubernetes' "design". ``lab.run`` takes seconds, and ``lab.stall_watch`` stalls the controllers' watch of a resource.
 """
 
 from collections.abc import Sequence
@@ -133,7 +133,7 @@ class _CacheTrustingCollector(GarbageCollector):
 def careless_collector(faulty: bool) -> list[str]:
     """Create a Secret whose owner is a ConfigMap that the collector's cache does not show yet."""
     lab = Lab(faulty=[_CacheTrustingCollector()] if faulty else [])
-    lab.hold("configmaps")
+    lab.stall_watch("configmaps")
     owner = lab.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owner"}})
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}
     metadata = {"name": "kept", "ownerReferences": [reference]}
@@ -220,7 +220,7 @@ def waits_for_the_gone(faulty: bool) -> list[str]:
     lab.create(workload("ReplicaSet", "web", replicas=2))
     lab.run(10)
     if faulty:
-        lab.hold("pods")  # the event of the deletion never comes
+        lab.stall_watch("pods")  # the event of the deletion never comes
     for pod in lab.active_pods()[:1]:
         lab.delete("pods", pod["metadata"]["name"], gracePeriodSeconds=0)
     lab.merge("replicasets.apps", "web", {"spec": {"replicas": 1}})

@@ -20,7 +20,7 @@ def _kubernetes_version(faulty: bool) -> str:
 def expired_expectations(faulty: bool) -> list[str]:
     """The watch of Pods stalls for six minutes; a change of the ReplicaSet wakes its controller."""
     lab = Lab(_kubernetes_version(faulty))
-    lab.hold("pods")
+    lab.stall_watch("pods")
     lab.create(workload("ReplicaSet", "web", replicas=3))
     lab.run(1)
     lab.run(5 * 60 + 5)
@@ -35,7 +35,7 @@ def duplicate_slices(faulty: bool) -> list[str]:
     """The watch of EndpointSlices lags while Pods become ready."""
     lab = Lab(_kubernetes_version(faulty))
     spec = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
-    lab.hold("endpointslices.discovery.k8s.io")
+    lab.stall_watch("endpointslices.discovery.k8s.io")
     lab.create({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec})
     lab.run(1)
     lab.create(workload("ReplicaSet", "web", replicas=2))
@@ -53,7 +53,7 @@ def job_makes_one_more(faulty: bool) -> list[str]:
     lab.create(job("once", {"fake/run-for": "6"}))
     lab.run_until(lambda: lab.get("jobs.batch", "once").get("status", {}).get("ready") == 1)
     lab.run(0.5)
-    lab.hold("jobs.batch")
+    lab.stall_watch("jobs.batch")
     lab.run(8)
     for pod in lab.all("pods"):
         lab.delete("pods", pod["metadata"]["name"])
@@ -66,7 +66,7 @@ def job_makes_one_more(faulty: bool) -> list[str]:
 def statefulset_storm(faulty: bool) -> list[str]:
     """The watch of Pods lags; every attempt gets AlreadyExists."""
     lab = Lab(_kubernetes_version(faulty))
-    lab.hold("pods")
+    lab.stall_watch("pods")
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))
     lab.run(60)
     count = sum((request.verb, request.resource) == ("create", "pods") for request in lab.link.requests)

@@ -1,8 +1,8 @@
 """Generates random test cases for the simulated etcd, and shrinks those that fail. ``tools/soak.py`` and the tests use it.
 
 A test case is a ``Schedule``: a number of members, the cluster's settings (``knobs``) and a list of steps. A step is an operation or a
-fault on a ``target`` (a member or client), followed by a wait. Its ``pace`` is the index of that wait in ``PACES_NS``. A ``Stream`` is a
-random number generator, and ``stream.below(n)`` returns an integer from 0 to n - 1.
+fault on a ``target`` (a member or client), followed by a wait. Its ``pace`` is the index of that wait in ``STEP_WAITS_NS``. A ``Stream`` is
+a random number generator, and ``stream.below(n)`` returns an integer from 0 to n - 1.
 
 Generation is swarm testing (Groce et al., 2012): each schedule uses only a random subset of the operations and faults, so rare combinations
 are tried often and no fault always hides another. Schedules may also contain *scenes*, which are prepared sequences of related steps.
@@ -19,7 +19,7 @@ from kubesim.kernel.time import MICROSECOND, MILLISECOND
 from kubesim.quorum.checks.rules import Broken
 from kubesim.selftest.etcd.actions import FAULTS, OPERATIONS
 from kubesim.selftest.etcd.scenes import SCENES
-from kubesim.selftest.etcd.schedules import PACES_NS, Knobs, Outcome, Schedule, Step, Undecided, run_schedule
+from kubesim.selftest.etcd.schedules import STEP_WAITS_NS, ClusterSettings, Outcome, Schedule, Step, Undecided, run_schedule
 
 T = TypeVar("T")
 
@@ -42,7 +42,7 @@ def draw_schedule(seed: int) -> Schedule:
     operations = ["put", *_random_subset(stream, OPERATIONS[1:], one_in=3)]
     faults = _random_subset(stream, FAULTS, one_in=4)
     fault_percent = stream.choice((15, 30, 50)) if faults else 0
-    paces = stream.choice(((0, 1, 2), (1, 2, 3, 4), tuple(range(len(PACES_NS)))))
+    paces = stream.choice(((0, 1, 2), (1, 2, 3, 4), tuple(range(len(STEP_WAITS_NS)))))
     targets = (0, *(stream.below(6) for _ in range(1 + stream.below(4))))
     keys_count = 1 + stream.below(8)
     scenes = _random_subset(stream, SCENES, one_in=2)
@@ -54,7 +54,7 @@ def draw_schedule(seed: int) -> Schedule:
             steps += stream.choice(scenes)(stream)
             continue
         kinds = faults if stream.below(100) < fault_percent else operations
-        pace = stream.below(len(PACES_NS)) if stream.below(8) == 0 else stream.choice(paces)
+        pace = stream.below(len(STEP_WAITS_NS)) if stream.below(8) == 0 else stream.choice(paces)
         steps.append(Step(kind=stream.choice(kinds), target=stream.choice(targets), key=stream.below(keys_count), pace=pace))
     member_count = stream.choice((1, 2, 3, 3, 3, 3, 4, 5))
     return Schedule(seed, member_count, _draw_settings(stream), tuple(steps))
@@ -65,9 +65,9 @@ def _random_subset(stream: Stream, kinds: tuple[T, ...], one_in: int) -> list[T]
     return [kind for kind in kinds if stream.below(one_in) == 0]
 
 
-def _draw_settings(stream: Stream) -> Knobs:
+def _draw_settings(stream: Stream) -> ClusterSettings:
     snapshot_count = stream.choice((10_000, 5, 15))
-    return Knobs(
+    return ClusterSettings(
         snapshot_count=snapshot_count,
         catch_up_count=stream.choice((5_000, 0, 3)),
         message_bytes_max=stream.choice((1 << 20, 200)),
@@ -137,7 +137,7 @@ def _simpler_schedules(current: Callable[[], Schedule]) -> Iterator[Schedule]:
     for member_count in (1, 3):
         if member_count < current().member_count:
             yield current()._replace(member_count=member_count)
-    for name, default in Knobs()._asdict().items():
+    for name, default in ClusterSettings()._asdict().items():
         if getattr(current().knobs, name) != default:
             yield current()._replace(knobs=current().knobs._replace(**{name: default}))
     for position in range(len(current().steps)):

@@ -9,7 +9,7 @@ of the rule:
 
 from typing import Any
 
-from kubesim.etcd.clock import PARTS
+from kubesim.etcd.clock import PPM_DENOMINATOR
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NORMAL, Entry
 from kubesim.kernel.time import SECOND
@@ -69,6 +69,6 @@ class LeaseChecks(StepChecks):
         if ttl_seconds and lease_id in self._renewed_ns:
             lived_ns = now_ns - self._renewed_ns[lease_id]
             # The TTL as measured by the fastest allowed clock.
-            lifetime_min_ns = ttl_seconds * SECOND * PARTS // (PARTS + SKEW_PPM_MAX) - EARLY_EXPIRY_NS_MAX
+            lifetime_min_ns = ttl_seconds * SECOND * PPM_DENOMINATOR // (PPM_DENOMINATOR + SKEW_PPM_MAX) - EARLY_EXPIRY_NS_MAX
             text = f"lease {lease_id:x} of {ttl_seconds} s ends {lived_ns / SECOND:.3f} s after its last renewal"
             require(lived_ns >= lifetime_min_ns, "L3", text)

@@ -30,14 +30,14 @@ HEALED_NS_MAX = 20 * SECOND  # once all faults have ended, every client must man
 STEP_EVENTS_MAX = 60_000  # the limit on simulation events in one step; duplicated messages can multiply without end
 CLIENT_TIMEOUT_NS = 4 * SECOND
 # The waits that can follow a step; ``Step.pace`` is an index into them.
-PACES_NS = (0, MILLISECOND, 20 * MILLISECOND, 150 * MILLISECOND, 400 * MILLISECOND, SECOND, 2500 * MILLISECOND)
+STEP_WAITS_NS = (0, MILLISECOND, 20 * MILLISECOND, 150 * MILLISECOND, 400 * MILLISECOND, SECOND, 2500 * MILLISECOND)
 
 
 class Undecided(Exception):
     """The schedule was abandoned because duplicated messages caused too many events. It has neither passed nor failed."""
 
 
-class Knobs(NamedTuple):
+class ClusterSettings(NamedTuple):
     """Settings of the members and the network, which are varied so that rare events become frequent."""
 
     snapshot_count: int = 10_000
@@ -51,7 +51,7 @@ class Knobs(NamedTuple):
 
 
 class Step(NamedTuple):
-    """One step: perform the action ``ACTIONS[kind]``, then wait ``PACES_NS[pace]``.
+    """One step: perform the action ``ACTIONS[kind]``, then wait ``STEP_WAITS_NS[pace]``.
 
     For a fault, ``target`` selects a member (0 is the current leader, and n > 0 the n-th member), and ``key`` sets the severity. For a
     client operation, ``target`` selects a client, and ``key`` selects one of a few keys.
@@ -68,7 +68,7 @@ class Schedule(NamedTuple):
 
     seed: int
     member_count: int
-    knobs: Knobs
+    knobs: ClusterSettings
     steps: tuple[Step, ...]
 
 
@@ -133,7 +133,7 @@ class Run:
     def perform(self, step: Step) -> None:
         """Do one step and wait."""
         ACTIONS[step.kind](self, step)
-        wait_ns = PACES_NS[step.pace % len(PACES_NS)]
+        wait_ns = STEP_WAITS_NS[step.pace % len(STEP_WAITS_NS)]
         if wait_ns:
             self.run_for(wait_ns)
 
@@ -196,6 +196,7 @@ class Run:
 
     def _write_until_done(self, number: int, waiting: set[int]) -> None:
         """Have client ``number`` retry a put until it succeeds, and then remove that number from ``waiting``."""
+
         def done(response: Any, error: Exception | None) -> None:
             if error is None:
                 waiting.discard(number)

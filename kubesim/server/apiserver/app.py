@@ -95,8 +95,10 @@ class App:
         self.disconnect_tasks: set[asyncio.Task[None]] = set()
         self.journal: Journal | None = None  # the write-ahead log, if there is a data directory
         self.remote: ExternalEtcd | None = None  # set when using an external etcd
-        self.faults: Faults | None = None  # the injected API faults; ``faults.is_armed`` is false while there is nothing to check
-        # Called with the outcome of each resource request that was handled, but only while ``faults.is_armed``.
+        self.faults: Faults | None = (
+            None  # the injected API faults; ``faults.has_faults_or_observers`` is false while there is nothing to check
+        )
+        # Called with the outcome of each resource request that was handled, but only while ``faults.has_faults_or_observers``.
         self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda request_info, error: None
         self.control: Control | None = None  # handles the test endpoints under /kubesim/
         self.audit: Audit | None = None
@@ -121,7 +123,7 @@ class App:
             if self.control is not None and call.path.startswith(CONTROL_PREFIX):
                 self.admit(call)
                 outcome = await self.control.respond(call)
-            elif self.faults is not None and self.faults.is_armed and call.target.is_resource:
+            elif self.faults is not None and self.faults.has_faults_or_observers and call.target.is_resource:
                 outcome = await self._handle_with_faults(call, scope)
             else:
                 outcome = await self._handle(call)
@@ -206,7 +208,7 @@ class App:
                 self.admit(call)
                 return await forward(call, backend, self.server)
             if call.path.startswith("/openapi/"):
-                self.pages.openapi.add(await fetch_backend_documents(services.backends, self.server.outside))
+                self.pages.openapi.add(await fetch_backend_documents(services.backends, self.server.outbound_client))
         if self.remote is not None and call.method in READ_METHODS and call.target.is_resource:
             await self.remote.wait_until_fresh(call.query.get("resourceVersion", ""))
             self.wake()
@@ -281,11 +283,11 @@ class App:
         fault_effects = self.faults.hit(request_info)
         if fault_effects.delay_ns:
             await self._sleep_on_cluster_clock(fault_effects.delay_ns)
-        if fault_effects.breaks_before:  # the connection drops before the request is handled
+        if fault_effects.loses_request:  # the connection drops before the request is handled
             return DroppedConnection(scope.get("kubesim.abort"))
         if fault_effects.error is not None:
             raise fault_effects.error
-        call.read_at = fault_effects.read_at  # the revision that a stale read sees, or 0
+        call.stale_read_revision = fault_effects.stale_read_revision  # the revision that a stale read sees, or 0
         try:
             outcome = await self._handle(call)
         except ApiError as error:
@@ -294,7 +296,7 @@ class App:
         self.on_response(request_info, None)
         if fault_effects.is_expired and isinstance(outcome, WatchStream):
             outcome.expire(too_old())
-        return DroppedConnection(scope.get("kubesim.abort")) if fault_effects.breaks_after else outcome
+        return DroppedConnection(scope.get("kubesim.abort")) if fault_effects.loses_response else outcome
 
     async def _sleep_on_cluster_clock(self, delay_ns: int) -> None:
         elapsed = asyncio.Event()
@@ -541,7 +543,9 @@ class App:
             options["fieldSelector"] = f"metadata.name={call.target.name}"
         elif view is not None:
             options["fieldSelector"] = view.field_selector(options.get("fieldSelector", ""))
-        stream = WatchStream(self.server, resource, call.target.namespace if resource.namespaced else "", options, encode, call.read_at)
+        stream = WatchStream(
+            self.server, resource, call.target.namespace if resource.namespaced else "", options, encode, call.stale_read_revision
+        )
         stream.deletion_gap_seconds = self.deletion_gap_seconds
         if isinstance(view, WebhookView):
             stream.convert_with(view)

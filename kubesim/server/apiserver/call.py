@@ -20,8 +20,28 @@ class Call:
     """One HTTP request. Header names are lower case. In ``headers`` and ``query``, the first value of a repeated name wins."""
 
     __slots__ = (
-        "_next_result", "_results", "audit", "authenticated", "body", "certificate", "client", "decision", "decoded", "header_list",
-        "headers", "method", "path", "query", "read_at", "response_format", "route", "start", "target", "uri", "user", "warnings",
+        "_next_result",
+        "_results",
+        "audit",
+        "authenticated",
+        "body",
+        "certificate",
+        "client",
+        "decision",
+        "decoded",
+        "header_list",
+        "headers",
+        "method",
+        "path",
+        "query",
+        "response_format",
+        "route",
+        "stale_read_revision",
+        "start",
+        "target",
+        "uri",
+        "user",
+        "warnings",
     )  # fmt: skip
 
     def __init__(
@@ -41,7 +61,7 @@ class Call:
         self.certificate = certificate  # the verified TLS client certificate
         self.body = b""
         self.decoded: Object | None = None  # the body as it was sent, if decoding dropped anything, such as empty lists
-        self.read_at = 0  # the old revision to read at, if a fault injects a stale read; otherwise 0
+        self.stale_read_revision = 0  # the old revision to read at, if a fault injects a stale read; otherwise 0
         self.user: User = ANONYMOUS_USER
         self.authenticated: User = ANONYMOUS_USER  # the real sender, when ``user`` is impersonated
         self.start = 0.0  # the arrival time, from time.perf_counter

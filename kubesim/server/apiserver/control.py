@@ -20,8 +20,8 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.conditions import is_in_state, parse_condition
 from kubesim.cluster.durations import duration_ns, unit_warning
 from kubesim.cluster.names import resource_of
-from kubesim.drive.guest import Guest
-from kubesim.drive.stepped import Stepped
+from kubesim.drive.guest import RealTimeDriver
+from kubesim.drive.stepped import SteppedDriver
 from kubesim.kernel.time import DAY, format_micro_time
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.responses import Response
@@ -29,7 +29,7 @@ from kubesim.server.apiserver.served_faults import ServedFaults
 
 PREFIX = "/kubesim/"
 ADVANCE_DAYS_MAX = 3660
-Driver = Guest | Stepped  # runs the simulation on an asyncio loop, in real time or with a paused clock
+Driver = RealTimeDriver | SteppedDriver  # runs the simulation on an asyncio loop, in real time or with a paused clock
 
 
 def condition(server: ApiServer, text: str) -> Callable[[], bool]:
@@ -65,7 +65,10 @@ class Control:
         raise ApiError(404, "NotFound", "the server could not find the requested resource", {})
 
     def _time_fields(self) -> dict[str, Any]:
-        return {"now": format_micro_time(self._server.kernel.now_ns), "time": "stepped" if isinstance(self._driver, Stepped) else "real"}
+        return {
+            "now": format_micro_time(self._server.kernel.now_ns),
+            "time": "stepped" if isinstance(self._driver, SteppedDriver) else "real",
+        }
 
     async def _advance(self, document: Any) -> Response:
         if not isinstance(document, dict) or document.keys() not in ({"duration"}, {"duration", "until"}):

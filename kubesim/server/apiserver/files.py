@@ -44,10 +44,10 @@ class ServerFiles:
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.verify_mode = ssl.CERT_OPTIONAL
         self.context.set_alpn_protocols(["http/1.1"])
-        self.client_authorities = ""  # the CA certificates that verify clients
+        self.client_ca_pem = ""  # the CA certificates that verify clients
         directory = Path(flags.cert_dir or data_dir / "pki").expanduser()
         with file_errors(f"the certificates in {directory}"):
-            self.certificates = certificates.Directory(directory, [flags.bind_address, flags.advertise_address])
+            self.certificates = certificates.CertificateDirectory(directory, [flags.bind_address, flags.advertise_address])
             self.context.load_cert_chain(*self.certificates.pair_files("apiserver"))
             self._trust(self.certificates.authority.certificate.decode())
         if flags.client_ca_file:
@@ -69,7 +69,7 @@ class ServerFiles:
     def _trust(self, authorities: str) -> None:
         """Accept client certificates that are signed by these CAs, given in PEM."""
         self.context.load_verify_locations(cadata=authorities.encode("ascii", "ignore").decode())
-        self.client_authorities += authorities
+        self.client_ca_pem += authorities
 
     def write_kubeconfig(self, url: str) -> None:
         """Add the administrator's context to the kubeconfig."""

@@ -19,18 +19,18 @@ TICK_SECONDS = 0.1
 
 
 class Listener(uvicorn.Server):
-    """A uvicorn server for the API. ``takes_signals`` makes it stop on SIGINT and SIGTERM.
+    """A uvicorn server for the API. ``handles_signals`` makes it stop on SIGINT and SIGTERM.
 
     A signal first ends all watches and other streams, so that graceful shutdown waits only for ordinary requests.
     """
 
-    def __init__(self, app: App, context: ssl.SSLContext, takes_signals: bool) -> None:
+    def __init__(self, app: App, context: ssl.SSLContext, handles_signals: bool) -> None:
         config = configuration(app, backlog=BACKLOG, timeout_keep_alive=KEEP_ALIVE_SECONDS, timeout_graceful_shutdown=STOP_SECONDS_MAX)
         config.load()
         config.ssl = context
         super().__init__(config)
         self._app = app
-        self._handles_signals = takes_signals
+        self._handles_signals = handles_signals
         self._stop_requested = asyncio.Event()
 
     def handle_exit(self, sig: int, frame: Any) -> None:

@@ -2,7 +2,7 @@
 
 ``kubesim.apiserver`` implements the verbs; this module handles status codes, request options and response formats.
 
-A resource that is requested in another version than the stored one has a ``View``: ``view.shown`` converts an object to the requested
+A resource that is requested in another version than the stored one has a ``View``: ``view.to_served`` converts an object to the requested
 version, and ``view.stored`` converts it back.
 
 After a handler has waited for a webhook, it is run again from its start. Each step that must not be repeated therefore goes through
@@ -79,8 +79,8 @@ class Operations:
         """Read one object."""
         resource, view = self.resource_of(call)
         target = call.target
-        if call.read_at:  # an injected fault makes this a stale read, at that older revision
-            found = self.server.store.get(resource.key(_namespace(resource, target), target.name), call.read_at)
+        if call.stale_read_revision:  # an injected fault makes this a stale read, at that older revision
+            found = self.server.store.get(resource.key(_namespace(resource, target), target.name), call.stale_read_revision)
             if found is None:
                 raise not_found(resource.name, target.name)
             obj = stored_object(found)
@@ -94,8 +94,8 @@ class Operations:
         """List objects."""
         resource, view = self.resource_of(call)
         options = self._list_options(call, view)
-        if call.read_at and not options.get("continue"):
-            options |= {"resourceVersion": str(call.read_at), "resourceVersionMatch": "Exact"}
+        if call.stale_read_revision and not options.get("continue"):
+            options |= {"resourceVersion": str(call.stale_read_revision), "resourceVersionMatch": "Exact"}
         result = self.server.call(Request("list", resource.name, _namespace(resource, call.target), options=options, user=call.user.name))
         return self._list_response(call, result, resource.kind, view)
 
@@ -221,7 +221,7 @@ class Operations:
         if view is not None and old is not None and not view.accepts_patch(patch_type):
             # The patch does not apply to the stored version: patch the object in the requested version, and update it with the result.
             patch_request = self._request(call, resource, "patch", body, dict(options))
-            body = view.stored(patched(Resource(view.kind, ""), patch_request, view.shown(old)))
+            body = view.stored(patched(Resource(view.kind, ""), patch_request, view.to_served(old)))
             obj = call.run_once(self.server.call, self._request(call, resource, "update", body, options))
         else:
             obj = call.run_once(self.server.call, self._request(call, resource, "patch", body, options))
@@ -291,7 +291,7 @@ class Operations:
         fmt = call.response_format
         stored = obj
         if view is not None:
-            obj = view.shown(obj)
+            obj = view.to_served(obj)
         if not fmt.transform:
             if fmt.media == JSON and view is None:
                 return Response(status, self.encoder.stored_json(obj, kind))

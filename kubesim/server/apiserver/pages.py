@@ -16,8 +16,8 @@ from kubesim.server.apiserver.encoding.media import (
     DISCOVERY_GROUP,
     DISCOVERY_LIST,
     JSON,
-    OFFERED,
     PROTOBUF,
+    SUPPORTED_MEDIA_TYPES,
     YAML,
     ResponseFormat,
     negotiate,
@@ -138,7 +138,7 @@ class NonResourceHandler:
             if found is None:
                 return None
             document = found
-        fmt: ResponseFormat | None = negotiate(accept, OFFERED, ())
+        fmt: ResponseFormat | None = negotiate(accept, SUPPORTED_MEDIA_TYPES, ())
         if fmt is None:
             raise not_acceptable()
         return Response(200, self._encoder.encode_object(document, fmt.media), fmt.media)

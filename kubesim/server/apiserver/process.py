@@ -1,8 +1,8 @@
 """The lifecycle of ``kubesim serve``: build a simulated cluster from the flags, serve it over HTTPS, and shut it down.
 
-The cluster's components run on the kernel, which is the simulation's event queue and virtual clock. A driver (``Process.guest``) runs the
-kernel on the server's asyncio loop, either in real time (``Guest``) or with a clock that is paused until a client advances it
-(``Stepped``).
+The cluster's components run on the kernel, which is the simulation's event queue and virtual clock. A driver (``Process.driver``) runs the
+kernel on the server's asyncio loop, either in real time (``RealTimeDriver``) or with a clock that is paused until a client advances it
+(``SteppedDriver``).
 """
 
 import asyncio
@@ -40,10 +40,10 @@ from kubesim.controllers.certificate_requests import set_authority
 from kubesim.controllers.root_ca_publisher import RootCaPublisher
 from kubesim.controllers.service_account_tokens import TokensController
 from kubesim.drive import virtual
-from kubesim.drive.guest import Guest
+from kubesim.drive.guest import RealTimeDriver
 from kubesim.drive.render import render
 from kubesim.drive.session import GC_THRESHOLDS
-from kubesim.drive.stepped import Stepped
+from kubesim.drive.stepped import SteppedDriver
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
@@ -62,7 +62,7 @@ from kubesim.server.apiserver.auth.users import Authenticator, User, read_token_
 from kubesim.server.apiserver.bootstrap import USER, bootstrap, is_missing, maintain_kubernetes_service
 from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_bootstrap_requests
 from kubesim.server.apiserver.control import Control
-from kubesim.server.apiserver.discovery.aggregation import CustomServices
+from kubesim.server.apiserver.discovery.aggregation import CrdApiServices
 from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
 from kubesim.server.apiserver.discovery.groups import Groups
 from kubesim.server.apiserver.discovery.openapi import OpenApi
@@ -108,12 +108,12 @@ class Process:
         self._sources = sources
         self.socket: socket.socket
         self.app: App
-        self.guest: Guest | Stepped  # runs the kernel on the asyncio loop
+        self.driver: RealTimeDriver | SteppedDriver  # runs the kernel on the asyncio loop
         self._has_driver = False  # startup may fail before the driver is created
         self.server: Listener  # the HTTPS server; elsewhere in this class, a local ``server`` is the ApiServer behind it
         self.has_fallen_behind = False  # the external etcd compacted revisions that this server had not read
         self._remote: ExternalEtcd | None = None  # set with --etcd-servers
-        self.certificates: certificates.Directory
+        self.certificates: certificates.CertificateDirectory
         self._config_and_plane: tuple[ClusterConfig, LocalControlPlane] | None = None  # set only if all components and etcd run here
         self.kubeconfig_path: Path
         self._files: ServerFiles
@@ -185,7 +185,7 @@ class Process:
         self._issuer = Issuer(server, flags.service_account_issuer, self._files.token_keys)
         kubelets = self._start_components(config, etcd, server, authorizer)
         has_storage = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
-        has_storage |= snapshot is not None and not snapshot.lacks("StorageClass")
+        has_storage |= snapshot is not None and not snapshot.may_omit_kind("StorageClass")
         if flags.default_storage_class and self._config_and_plane is not None and saved is None and not has_storage:
             add_storage(config, kernel, server)
         is_stepped = flags.time == "stepped"
@@ -193,7 +193,7 @@ class Process:
             if saved is None and snapshot is None:  # a new cluster: let it boot, then move its clock to the time at which serving starts
                 virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_idle=True)
                 kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
-            self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
+            self.driver = SteppedDriver(kernel, loop) if is_stepped else RealTimeDriver(kernel, loop, flags.time_scale)
             self._has_driver = True
         try:
             warnings = list(config.all_warnings())
@@ -205,7 +205,7 @@ class Process:
         self._start_app(server, authorizer, kubelets, tokens, policy)
         # Resume a stored cluster last, because the components' writes may call webhooks, which needs the outbound client.
         if saved is not None or snapshot is not None:
-            await self.guest.advance(RESUME_NS)
+            await self.driver.advance(RESUME_NS)
 
     def _read_dumps(self) -> Snapshot | None:
         """Read the cluster dumps of ``--from``, if any. Their Service CIDR replaces ``--service-cluster-ip-range``."""
@@ -251,7 +251,7 @@ class Process:
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.mark_stale()
         if "kubelet" in flags.chosen_components():  # print the warnings about simulated webhooks
-            server.outside.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
+            server.outbound_client.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
         if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
             _warn(bootstrap(server, self._served_bootstrap_requests(server)))
         service_cidr = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
@@ -314,7 +314,7 @@ class Process:
             usage = self._config_and_plane[1].usage if self._config_and_plane else None
             pod_functions.register(metrics_api.PATH, metrics_api.MetricsApi(server, usage))
         client_certificate = self.certificates.pair_files(certificates.FRONT_PROXY)
-        client = server.outside = HttpOutboundClient(server, self.guest.wake, client_certificate, pod_functions)
+        client = server.outbound_client = HttpOutboundClient(server, self.driver.wake, client_certificate, pod_functions)
         reserved = (flags.service_cluster_ip_range, Flags().advertise_address)  # addresses that exist only in the simulation
         client.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
 
@@ -326,7 +326,7 @@ class Process:
         # These four objects register callbacks with the server, which keeps them alive.
         CustomRoutes(routes, server.custom_resources)
         Groups(routes, server)
-        CustomServices(server, USER)
+        CrdApiServices(server, USER)
         FlowSchemaStatus(server, USER)
         if self._remote is not None and isinstance(authorizer, Rbac):
             authorizer.watch_other_servers()
@@ -334,7 +334,7 @@ class Process:
         authenticator = Authenticator(tokens, issuer.user_of, flags.anonymous_auth)
         server.api_services.start()
         server.dynamic.decide = cel_authorizer(authorizer)
-        app = self.app = App(server, self.guest.wake, routes, authenticator, authorizer)
+        app = self.app = App(server, self.driver.wake, routes, authenticator, authorizer)
         app.journal = self._files.journal
         app.remote = self._remote
         if flags.for_envtest:
@@ -348,15 +348,15 @@ class Process:
             self._cleanup.callback(app.audit.close)
         app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
         served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self._config_and_plane else None, _warn)
-        app.control = Control(server, self.guest, served_faults)
+        app.control = Control(server, self.driver, served_faults)
         try:
             served_faults.add_file(flags.api_faults)
         except ValueError as error:
             raise BadFlags(f"--api-faults {error}") from None
-        self.guest.is_watched = lambda: bool(app.streams)
+        self.driver.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
         app.operations.writes.disabled_plugins = flags.disabled_plugins()
-        app.streaming = StreamingSubresources(Containers(server, kubelets), self.guest.wake, lambda: app.is_stopping)
+        app.streaming = StreamingSubresources(Containers(server, kubelets), self.driver.wake, lambda: app.is_stopping)
         server_address = f"{flags.advertise_address}:{flags.advertise_port}"
         app.pages = NonResourceHandler(routes, app.encoder, server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
         app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
@@ -384,9 +384,9 @@ class Process:
         self, kernel: Kernel, loop: asyncio.AbstractEventLoop, remote: ExternalEtcd, options: dict[str, Any]
     ) -> RemoteServer:
         """Start an apiserver on an external etcd and ensure that the default objects exist. Raises CannotStart."""
-        self.guest = Guest(kernel, loop, self.flags.time_scale)
+        self.driver = RealTimeDriver(kernel, loop, self.flags.time_scale)
         self._has_driver = True
-        remote.wake = self.guest.wake
+        remote.wake = self.driver.wake
         remote.on_compacted = self._exit_after_compaction
         server = RemoteServer(kernel, remote, **options)
         for request in (*bootstrap_requests(self.flags.service_cluster_ip_range), *self._served_bootstrap_requests(server)):
@@ -402,7 +402,7 @@ class Process:
         flags = self.flags
         proxy_authority = self.certificates.proxy_authority.certificate.decode()
         network = (flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        return served_bootstrap_requests(server.now_text(), self._files.client_authorities, proxy_authority, *network)
+        return served_bootstrap_requests(server.now_text(), self._files.client_ca_pem, proxy_authority, *network)
 
     def _exit_after_compaction(self) -> None:
         print("kubesim serve: exiting because etcd compacted revisions that this server had not read; restart it", file=sys.stderr)
@@ -431,8 +431,8 @@ class Process:
         self.certificates, self.kubeconfig_path = files.certificates, files.kubeconfig
         await self.build(loop)
         files.write_kubeconfig(self.url)
-        listener = self.server = Listener(self.app, files.context, takes_signals=on_ready is None)
-        self.guest.wake()
+        listener = self.server = Listener(self.app, files.context, handles_signals=on_ready is None)
+        self.driver.wake()
         self.socket.listen(BACKLOG)
         if on_ready is None:
             gc.collect()
@@ -447,7 +447,7 @@ class Process:
     def close(self) -> None:
         """Stop the clock, close open resources and remove temporary files."""
         if self._has_driver:
-            self.guest.stop()
+            self.driver.stop()
         self._cleanup.close()
         if hasattr(self, "socket"):
             self.socket.close()

@@ -76,7 +76,8 @@ class EventEncoder:
     """Encodes the events of one watch. Plain JSON comes from the ``Encoder``'s cache, which all watches share.
 
     ``fmt`` is the negotiated format: a media type, and a ``transform`` to a Table or to metadata only, if one was requested. ``include`` is
-    the ``includeObject`` parameter of a Table. If ``view`` is not None, ``view.shown`` converts stored objects to the requested version.
+    the ``includeObject`` parameter of a Table. If ``view`` is not None, ``view.to_served`` converts stored objects to the requested
+    version.
     """
 
     def __init__(self, encoder: Encoder, kind: Kind, fmt: ResponseFormat, include: str, view: Any, now_ns: Callable[[], int]) -> None:
@@ -98,7 +99,7 @@ class EventEncoder:
         fmt = self._format
         obj = stored if shown is None else shown
         if shown is None and self._view is not None and type_ != "ERROR":
-            obj = self._view.shown(stored)
+            obj = self._view.to_served(stored)
         if type_ not in ("BOOKMARK", "ERROR") and fmt.media == JSON and not fmt.transform and self._view is None:
             text = self._encoder.deleted_json(obj, self._kind) if type_ == "DELETED" else self._encoder.stored_json(obj, self._kind)
             return b'{"type":"%s","object":%s}\n' % (type_.encode(), text)
@@ -130,11 +131,17 @@ class EventEncoder:
 class WatchStream:
     """One open watch. Raises ApiError for invalid options.
 
-    A nonzero ``read_at`` injects a stale read: the initial events show that earlier revision, as on an apiserver that lags.
+    A nonzero ``stale_read_revision`` injects a stale read: the initial events show that earlier revision, as on an apiserver that lags.
     """
 
     def __init__(
-        self, server: ApiServer, resource: Resource, namespace: str, options: Mapping[str, str], encode: EventEncoder, read_at: int = 0
+        self,
+        server: ApiServer,
+        resource: Resource,
+        namespace: str,
+        options: Mapping[str, str],
+        encode: EventEncoder,
+        stale_read_revision: int = 0,
     ) -> None:
         self._server = server
         self._resource = resource
@@ -161,7 +168,7 @@ class WatchStream:
         wants_initial = is_true(options["sendInitialEvents"]) if "sendInitialEvents" in options else version == 0
         selection = {"namespace": namespace, "label_selector": labels, "field_selector": fields}
         if wants_initial:
-            self._start_with_initial_events(selection, "sendInitialEvents" in options, read_at)
+            self._start_with_initial_events(selection, "sendInitialEvents" in options, stale_read_revision)
         else:
             try:
                 self._watch = server.watch(
@@ -181,15 +188,15 @@ class WatchStream:
             self._server.submit(Request("list", LEASES, namespace), lambda outcome: None)
             self._server.kernel.after(LEASE_POLL_NS, self._poll_leases, namespace, priority=PRIORITY_BACKGROUND)
 
-    def _start_with_initial_events(self, selection: dict[str, str], adds_end_bookmark: bool, read_at: int) -> None:
+    def _start_with_initial_events(self, selection: dict[str, str], adds_end_bookmark: bool, stale_read_revision: int) -> None:
         """Queue an ADDED event for each object, and watch from there."""
         name = self._resource.name
-        if read_at:
+        if stale_read_revision:
             selectors = {"labelSelector": selection["label_selector"], "fieldSelector": selection["field_selector"]}
-            options = {"resourceVersion": str(read_at), "resourceVersionMatch": "Exact", **selectors}
+            options = {"resourceVersion": str(stale_read_revision), "resourceVersionMatch": "Exact", **selectors}
             items = self._server.call(Request("list", name, selection["namespace"], options=options))["items"]
-            revision = read_at
-            self._watch = self._server.watch(name, revision=read_at, on_ready=self._ready.set, **selection)
+            revision = stale_read_revision
+            self._watch = self._server.watch(name, revision=stale_read_revision, on_ready=self._ready.set, **selection)
         else:
             items, revision, self._watch = self._server.watch_list(name, on_ready=self._ready.set, **selection)
         self._queued_events = [("ADDED", obj) for obj in items]

@@ -78,7 +78,7 @@ class Directory:
 
     def save_snapshot(self, index: int, data: bytes) -> None:
         """Write a snapshot atomically."""
-        self.files.write_whole(self.snap / f"{index:016x}.snap", SNAPSHOT_MAGIC + crc32(data).to_bytes(4, "big") + data)
+        self.files.write_atomically(self.snap / f"{index:016x}.snap", SNAPSHOT_MAGIC + crc32(data).to_bytes(4, "big") + data)
 
     def read_snapshot(self, path: Path) -> bytes:
         """Return the payload of a snapshot. Raises BadDataDir."""

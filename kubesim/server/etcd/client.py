@@ -18,7 +18,7 @@ from kubesim.etcd.unavailable import ConnectionLost, ConnectionRefused, Deadline
 from kubesim.etcd.wire.codec import Fields, decode, encode
 from kubesim.etcd.wire.schema import Method
 from kubesim.server.http import hpack
-from kubesim.server.http.grpc_messages import Messages, packed
+from kubesim.server.http.grpc_messages import Messages, with_length_prefix
 from kubesim.server.http.http2_client import ClientConnection, ClientStream
 
 TIMEOUT_SECONDS = 10.0
@@ -245,15 +245,15 @@ class RemoteEtcd:
 
     # -- calls
 
-    async def call(self, path: str, message: Fields, *, is_repeatable: bool = False) -> Fields:
-        """Make a unary call and return the response. ``is_repeatable`` allows retries when a member is unavailable.
+    async def call(self, path: str, message: Fields, *, is_retryable: bool = False) -> Fields:
+        """Make a unary call and return the response. ``is_retryable`` allows retries when a member is unavailable.
 
         Raises etcd's error, ConnectionLost or DeadlineExceeded. After the last two, the call may still have taken effect.
         """
         loop = asyncio.get_running_loop()
         method = BY_PATH[path]
         deadline = loop.time() + self.timeout
-        data = packed(encode(method.request, message))
+        data = with_length_prefix(encode(method.request, message))
         while True:
             try:
                 connection = await self._get_connection()
@@ -267,7 +267,7 @@ class RemoteEtcd:
             except EtcdError as error:
                 if isinstance(error, DeadlineExceeded) or error.code == UNAVAILABLE:
                     self._switch_from(connection)
-                may_retry = isinstance(error, ConnectionRefused) or (is_repeatable and error.code == UNAVAILABLE)
+                may_retry = isinstance(error, ConnectionRefused) or (is_retryable and error.code == UNAVAILABLE)
                 if not may_retry or loop.time() + RETRY_SECONDS >= deadline:
                     raise
             await asyncio.sleep(RETRY_SECONDS)
@@ -332,7 +332,7 @@ class RemoteEtcd:
 
             call = self._start_call(connection, BY_PATH[WATCH], on_message, on_end)
             request = {"create_request": {"key": b"\0", "range_end": b"\0", "start_revision": next_revision}}
-            call.stream.send(packed(encode(BY_PATH[WATCH].request, request)))
+            call.stream.send(with_length_prefix(encode(BY_PATH[WATCH].request, request)))
             try:
                 compact_revision = await ended
             except asyncio.CancelledError:

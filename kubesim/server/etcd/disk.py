@@ -4,8 +4,8 @@
 proposed meanwhile go into the next write, so concurrent clients share an fsync. A change of only the commit index waits for the next write,
 since Raft can recover that index after a restart.
 
-A write that fails, for lack of space or on a bad disk, is reported to ``on_trouble`` and retried from the end of the last good one. Nothing
-is acknowledged before it is durable.
+A write that fails, for lack of space or on a bad disk, is reported to ``on_write_error`` and retried from the end of the last good one.
+Nothing is acknowledged before it is durable.
 """
 
 import errno
@@ -39,7 +39,7 @@ class FileDisk:
 
     def __init__(self, directory: DataDir, loop: AbstractEventLoop, wake: Done, *, is_synced: bool = True) -> None:
         self.storage = DiskStorage()  # Raft's in-memory log; its snapshot has no data, which is built when a follower needs it
-        self.on_trouble: Callable[[OSError | None], object] = lambda error: None  # called with None when writes succeed again
+        self.on_write_error: Callable[[OSError | None], object] = lambda error: None  # called with None when writes succeed again
         self._directory = directory
         self._loop = loop
         self._wake = wake  # brings the member's clock up to date; called before each callback into the member
@@ -115,7 +115,7 @@ class FileDisk:
             future.result()
             if self._is_failing:
                 self._is_failing = False
-                self.on_trouble(None)
+                self.on_write_error(None)
             self._after_write(snapshot, entries)
             done()
 
@@ -127,7 +127,7 @@ class FileDisk:
 
     def _report_and_retry(self, error: OSError, retry_write: Done) -> None:
         self._is_failing = True
-        self.on_trouble(error)
+        self.on_write_error(error)
         self._loop.call_later(RETRY_SECONDS, lambda: self._retry(retry_write))
 
     def _retry(self, retry_write: Done) -> None:
@@ -223,7 +223,7 @@ class FileDisk:
     def format(self, entries: Iterable[Entry], hard_state: HardState) -> None:
         """Write the initial log of a member of a new cluster."""
         data, _ = wal.encode([*(_entry_record(entry) for entry in entries), _hard_state_record(hard_state)], 0)
-        self._directory.files.write_whole(self._directory.segment_path(1), wal.begin(1) + data)
+        self._directory.files.write_atomically(self._directory.segment_path(1), wal.begin(1) + data)
 
     def recover(self) -> Recovered:
         """Read the snapshot and the log, cut off a torn tail, and load them into ``storage``. Raises BadDataDir for damaged data."""

@@ -22,7 +22,7 @@ class DataDir(Directory):
         super().open()
 
     def identity(self) -> dict[str, Any] | None:
-        """Return the values that ``identify`` stored, or None for a new directory. Raises BadDataDir."""
+        """Return the values that ``store_identity`` stored, or None for a new directory. Raises BadDataDir."""
         path = self.path / "kubesim-etcd.json"
         if not path.exists():
             if self.segments():
@@ -39,9 +39,9 @@ class DataDir(Directory):
             raise BadDataDir(f"{self.path} was written by a newer version (format {version}); this one reads up to format {FORMAT}")
         return {"member_id": member, "cluster_id": cluster, "is_first": is_first}
 
-    def identify(self, member_id: int, cluster_id: int, is_first: bool) -> None:
+    def store_identity(self, member_id: int, cluster_id: int, is_first: bool) -> None:
         """Store the IDs, unless the file exists. ``is_first`` says whether the member is one of the cluster's initial members."""
         if (self.path / "kubesim-etcd.json").exists():
             return
         text = json.dumps({"format": FORMAT, "member_id": f"{member_id:x}", "cluster_id": f"{cluster_id:x}", "is_first": is_first})
-        self.files.write_whole(self.path / "kubesim-etcd.json", text.encode())
+        self.files.write_atomically(self.path / "kubesim-etcd.json", text.encode())

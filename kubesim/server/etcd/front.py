@@ -18,7 +18,7 @@ from kubesim.server.http import http2
 WRITE_BYTES_HIGH = 1 << 20  # the high-water mark of a connection's send buffer
 
 
-class Clock(Protocol):
+class TimerDriver(Protocol):
     """The driver that runs the member's timers, in real or simulated time. It calls the ``flush`` callbacks after each batch of input."""
 
     flush: list[Callable[[], object]]
@@ -30,10 +30,10 @@ class Clock(Protocol):
         """Schedule the ``flush`` callbacks to run soon."""
 
 
-class Front:
+class ClientListener:
     """The client connections of one member, and what they share: the state of its API (``context``) and its clock."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: Clock) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: TimerDriver) -> None:
         self.loop = loop
         self.context = context
         self.monitor = LeaderMonitor(context)
@@ -67,7 +67,7 @@ class Front:
 class ClientConnection(asyncio.Protocol):
     """One connection. Its output is buffered, and sent once per iteration of the event loop."""
 
-    def __init__(self, front: Front) -> None:
+    def __init__(self, front: ClientListener) -> None:
         self.front = front
         self._transport: asyncio.Transport
         self._common_name = ""  # from the client's certificate

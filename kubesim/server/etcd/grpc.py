@@ -14,7 +14,7 @@ from kubesim.etcd.wire.codec import DecodeError, Fields, decode, encode
 from kubesim.etcd.wire.schema import Method
 from kubesim.server.etcd.errors import DEADLINE_EXCEEDED, UNIMPLEMENTED, Refused, code_and_message, too_large
 from kubesim.server.http import hpack
-from kubesim.server.http.grpc_messages import Messages, TooLarge, packed
+from kubesim.server.http.grpc_messages import Messages, TooLarge, with_length_prefix
 from kubesim.server.http.http2 import Stream
 
 HEADERS = hpack.encode([(":status", "200"), ("content-type", "application/grpc")])
@@ -118,7 +118,7 @@ class GrpcCall:
 
     def send(self, message: Fields) -> None:
         """Send a response."""
-        data = packed(encode(self._method.response, message))
+        data = with_length_prefix(encode(self._method.response, message))
         if not self._method.has_response_stream:
             self._is_over = True
             self._stream.send_response(HEADERS, data, TRAILERS_OK)

@@ -19,7 +19,7 @@ from kubesim.etcd.raft import Message
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.plain import pack, unpack
 from kubesim.server.http import hpack
-from kubesim.server.http.grpc_messages import Messages, packed
+from kubesim.server.http.grpc_messages import Messages, with_length_prefix
 from kubesim.server.http.http2 import PREFACE, Connection, Stream
 from kubesim.server.http.http2_client import ClientConnection, ClientStream
 
@@ -74,7 +74,7 @@ class MessageReader:
         """Ignore that the stream can accept data again. No sender waits for that."""
 
 
-class Incoming(asyncio.Protocol):
+class IncomingConnection(asyncio.Protocol):
     """A connection from another member."""
 
     def __init__(self, peers: "Peers") -> None:
@@ -119,7 +119,7 @@ class Incoming(asyncio.Protocol):
         path, source = headers.get(":path"), headers.get("sender", "")
         if path == MEMBERS:
             stream.send_headers(RESPONSE_HEADERS)
-            stream.send(packed(pack((peers.cluster_id, peers.members()))))
+            stream.send(with_length_prefix(pack((peers.cluster_id, peers.members()))))
             stream.end(OK_TRAILERS)
         elif path != SEND_PATH:
             stream.end(RESPONSE_HEADERS + UNKNOWN_METHOD_TRAILERS)
@@ -224,7 +224,7 @@ class Peers:
         self.client_tls = client_tls
         # Called when a member refuses the connection, which means that its process is gone.
         self.on_refused: Callable[[str], object] = lambda peer_urls: None
-        self.incoming: dict[Incoming, None] = {}
+        self.incoming: dict[IncomingConnection, None] = {}
         self._outgoing: dict[str, OutgoingConnection] = {}
 
     def send(self, peer_urls: str, message: Any) -> None:
@@ -269,7 +269,7 @@ class Peers:
 
 def _encode(message: Any) -> bytes:
     """Serialize a message, and add gRPC's length prefix."""
-    return packed(pack(message))
+    return with_length_prefix(pack(message))
 
 
 def _set_no_delay(transport: asyncio.Transport) -> None:
@@ -278,7 +278,7 @@ def _set_no_delay(transport: asyncio.Transport) -> None:
         raw_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
-def ask_members(url: str, tls: ssl.SSLContext | None = None) -> tuple[int, list[MemberInfo]] | None:
+def fetch_members(url: str, tls: ssl.SSLContext | None = None) -> tuple[int, list[MemberInfo]] | None:
     """Ask a member for the cluster's ID and its members; None if it does not respond. Blocks for at most 3 s."""
     host, port = address_of(url)
     responses: list[tuple[int, list[MemberInfo]]] = []

@@ -20,7 +20,7 @@ import traceback
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-from kubesim.drive.guest import Guest
+from kubesim.drive.guest import RealTimeDriver
 from kubesim.etcd.alarms import NoSpace
 from kubesim.etcd.api.context import Context
 from kubesim.etcd.errors import EtcdError
@@ -36,8 +36,8 @@ from kubesim.server.etcd.disk import FileDisk, is_full
 from kubesim.server.etcd.errors import UNAVAILABLE, Refused
 from kubesim.server.etcd.files import DataDir
 from kubesim.server.etcd.flags import BadFlags, Flags, Tls, urls
-from kubesim.server.etcd.front import Front
-from kubesim.server.etcd.peers import Incoming, Peers, ask_members
+from kubesim.server.etcd.front import ClientListener
+from kubesim.server.etcd.peers import IncomingConnection, Peers, fetch_members
 
 JOIN_SECONDS_MAX = 20.0
 JOIN_RETRY_SECONDS = 0.3
@@ -64,11 +64,11 @@ class Process:
         self.stopped = asyncio.Event()
         self.directory = DataDir(flags.directory, filesystem)
         # ``start`` sets the following attributes, so they are missing if it fails early.
-        self.clock: Guest  # runs the kernel inside the asyncio loop
+        self.clock: RealTimeDriver  # runs the kernel inside the asyncio loop
         self.member: Member
         self.context: Context  # the state that the handlers of the client API share
         self.peers: Peers  # the connections to the other members
-        self.front: Front  # the connections of clients
+        self.front: ClientListener  # the connections of clients
         self._disk: FileDisk
         self._servers: list[asyncio.Server] = []
 
@@ -97,7 +97,7 @@ class Process:
         while time.monotonic() < deadline:
             for name, peer_urls in members.items():
                 for url in peer_urls if name != self.flags.name else ():
-                    response = ask_members(url, tls)
+                    response = fetch_members(url, tls)
                     if response is None:
                         continue
                     has_response = True
@@ -118,10 +118,10 @@ class Process:
         flags.check()
         self.directory.open()
         member_id, cluster_id, infos, is_initial_member = self._identify()
-        # The kernel holds the member's timers, and ``Guest`` runs it by the wall clock. All due timers run at once, so that leases
+        # The kernel holds the member's timers, and ``RealTimeDriver`` runs it by the wall clock. All due timers run at once, so that leases
         # expire on time.
         seed = member_id ^ time.time_ns()
-        self.clock = Guest(Kernel(seed, time.time_ns()), self.loop, slice_events=sys.maxsize)
+        self.clock = RealTimeDriver(Kernel(seed, time.time_ns()), self.loop, slice_events=sys.maxsize)
         self._disk = FileDisk(self.directory, self.loop, self.clock.wake, is_synced=not flags.unsafe_no_fsync)
         advertised_urls = ",".join(urls(flags.initial_advertise_peer_urls, "initial-advertise-peer-urls"))
         own_info = next((info for info in infos if info.member_id == member_id), MemberInfo(member_id, advertised_urls))
@@ -132,11 +132,11 @@ class Process:
         self.clock.work.append(self.member.process_batch)
         service = Service(self.member, flags.initial_cluster_token, flags.advertised_client_urls())
         self.context = Context(self.member, service, flags.api_settings(), cluster_id)
-        self._disk.on_trouble = self._on_disk_error
+        self._disk.on_write_error = self._on_disk_error
         self.member.on_stop.append(lambda power_lost: self.stopped.set())
         self.peers = Peers(self.loop, cluster_id, advertised_urls, self._receive, self._known_members, client_tls_of(flags.peer_tls))
         self.peers.on_refused = self._on_peer_refused
-        self.directory.identify(member_id, cluster_id, is_initial_member)
+        self.directory.store_identity(member_id, cluster_id, is_initial_member)
         is_joining = not is_initial_member and not self.directory.segments()
         if is_initial_member and not self.directory.segments():
             self.member.bootstrap(infos)
@@ -146,11 +146,11 @@ class Process:
         self._sync_peer_connections()
         await self._publish(service)
         if is_joining:
-            self.context.storage_old_until_ns = self.clock.now_ns() + VERSION_MONITOR_NS
+            self.context.old_storage_version_until_ns = self.clock.now_ns() + VERSION_MONITOR_NS
         compaction = flags.compaction()
         if compaction is not None:
             Compactor(self.context, *compaction)
-        self.front = Front(self.loop, self.context, self.clock)
+        self.front = ClientListener(self.loop, self.context, self.clock)
         await self._listen_clients()
         gc.freeze()
         gc.set_threshold(GC_GENERATION_0_THRESHOLD, GC_GENERATION_1_THRESHOLD, 100)
@@ -211,7 +211,7 @@ class Process:
     async def _listen_peers(self) -> None:
         tls = self.flags.peer_tls
         for url in urls(self.flags.listen_peer_urls, "listen-peer-urls"):
-            await self._listen(url, lambda: Incoming(self.peers), tls, "peer-", ["h2"])
+            await self._listen(url, lambda: IncomingConnection(self.peers), tls, "peer-", ["h2"])
 
     async def _listen_clients(self) -> None:
         for url in urls(self.flags.listen_client_urls, "listen-client-urls"):

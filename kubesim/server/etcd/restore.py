@@ -20,14 +20,14 @@ from kubesim.server.etcd.flags import Flags
 FIRST_TERM = 1
 
 
-def restore(file: Path, flags: Flags, checks_hash: bool = True, filesystem: FileSystem | None = None) -> None:
+def restore(file: Path, flags: Flags, verify_hash: bool = True, filesystem: FileSystem | None = None) -> None:
     """Create the data directory of the member that ``flags`` describe from the snapshot in ``file``.
 
     Raises BadSnapshot, BadFlags or BadDataDir, in which case nothing was written.
     """
     flags.check()
     members = flags.members()
-    data = read_file(_read(file), checks_hash)
+    data = read_file(_read(file), verify_hash)
     path = flags.directory
     if path.exists() and (not path.is_dir() or any(path.iterdir())):
         raise BadDataDir(f"{path} is not empty; a snapshot is restored into a new directory")
@@ -44,15 +44,15 @@ def restore(file: Path, flags: Flags, checks_hash: bool = True, filesystem: File
         directory.save_snapshot(snapshot.index, pack(snapshot))
         # The first segment of the write-ahead log has only Raft's hard state: the first term, no vote, and the snapshot as committed.
         records, _ = wal.encode([wal.Record(wal.HARD_STATE, wal.hard_state_payload(FIRST_TERM, NONE, snapshot.index))], 0)
-        directory.files.write_whole(directory.segment_path(1), wal.begin(1) + records)
-        directory.identify(member_id, cluster_id_of([info.member_id for info in infos]), is_first=True)
+        directory.files.write_atomically(directory.segment_path(1), wal.begin(1) + records)
+        directory.store_identity(member_id, cluster_id_of([info.member_id for info in infos]), is_first=True)
     finally:
         directory.close()
 
 
-def status(file: Path, checks_hash: bool = True) -> SnapshotStatus:
+def status(file: Path, verify_hash: bool = True) -> SnapshotStatus:
     """Return the status of a snapshot file. Raises BadSnapshot."""
-    return status_of_file(_read(file), checks_hash)
+    return status_of_file(_read(file), verify_hash)
 
 
 def _read(file: Path) -> bytes:

@@ -15,7 +15,7 @@ class TooLarge(Exception):
         self.size = size
 
 
-def packed(data: bytes) -> bytes:
+def with_length_prefix(data: bytes) -> bytes:
     """Prepend the prefix of an uncompressed message."""
     return _PREFIX.pack(0, len(data)) + data
 

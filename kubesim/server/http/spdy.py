@@ -40,14 +40,14 @@ def _length_prefixed(text: bytes) -> bytes:
 DICTIONARY = b"".join(_length_prefixed(word.replace("_", " ").encode()) for word in _DICTIONARY_WORDS.split()) + _DICTIONARY_TAIL.encode()
 
 
-class Opened(NamedTuple):
+class StreamOpened(NamedTuple):
     """The client has opened a stream."""
 
     stream: int
     headers: Mapping[str, str]
 
 
-class Received(NamedTuple):
+class DataReceived(NamedTuple):
     """A DATA frame, possibly the last of its stream."""
 
     stream: int
@@ -55,7 +55,7 @@ class Received(NamedTuple):
     is_last: bool
 
 
-class Pinged(NamedTuple):
+class PingReceived(NamedTuple):
     """The client has sent a PING. ``answer`` is the frame to send back."""
 
     answer: bytes
@@ -65,7 +65,7 @@ class BadFrame(ValueError):
     """The client's input is not valid SPDY/3.1."""
 
 
-class Frames:
+class FrameCodec:
     """The frame codec of one connection."""
 
     def __init__(self) -> None:
@@ -73,7 +73,7 @@ class Frames:
         self._inflate = zlib.decompressobj(zdict=DICTIONARY)
         self._deflate = zlib.compressobj(zdict=DICTIONARY)
 
-    def receive(self, data: bytes) -> Iterator[Opened | Received | Pinged]:
+    def receive(self, data: bytes) -> Iterator[StreamOpened | DataReceived | PingReceived]:
         """Consume input and produce an event for each complete frame. Raises BadFrame."""
         self._buffer += data
         while len(self._buffer) >= FRAME_HEADER_BYTES:
@@ -88,22 +88,22 @@ class Frames:
             body = self._buffer[FRAME_HEADER_BYTES:end]
             self._buffer = self._buffer[end:]
             if not head[0] & CONTROL_BIT:
-                yield Received(int.from_bytes(head), body, bool(flags & FIN))
+                yield DataReceived(int.from_bytes(head), body, bool(flags & FIN))
                 continue
             yield from self._parse_control_frame(int.from_bytes(head[2:]), flags, body)
 
-    def _parse_control_frame(self, kind: int, flags: int, body: bytes) -> Iterator[Opened | Received | Pinged]:
+    def _parse_control_frame(self, kind: int, flags: int, body: bytes) -> Iterator[StreamOpened | DataReceived | PingReceived]:
         if kind == SYN_STREAM and len(body) >= 10:
             stream = int.from_bytes(body[:4])
-            yield Opened(stream, self._parse_headers(body[10:]))  # bytes 4 to 9 (associated stream, priority, slot) are unused
+            yield StreamOpened(stream, self._parse_headers(body[10:]))  # bytes 4 to 9 (associated stream, priority, slot) are unused
             if flags & FIN:
-                yield Received(stream, b"", True)
+                yield DataReceived(stream, b"", True)
         elif kind == HEADERS:
             self._parse_headers(body[4:])  # unused, but it must be decompressed: all header blocks share one zlib stream
         elif kind == RST_STREAM:
-            yield Received(int.from_bytes(body[:4]), b"", True)
+            yield DataReceived(int.from_bytes(body[:4]), b"", True)
         elif kind == PING:
-            yield Pinged(_control_frame(PING, body))
+            yield PingReceived(_control_frame(PING, body))
 
     def _parse_headers(self, block: bytes) -> dict[str, str]:
         try:

@@ -20,7 +20,10 @@ import orjson
 from kubesim.types import Object
 
 HOST = "127.0.0.1"
-IN_CLUSTER = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")  # in a CI Pod these would lead an operator to the real cluster
+IN_CLUSTER_VARIABLES = (
+    "KUBERNETES_SERVICE_HOST",
+    "KUBERNETES_SERVICE_PORT",
+)  # in a CI Pod these would lead an operator to the real cluster
 
 
 class Endpoint:
@@ -48,8 +51,8 @@ class Endpoint:
         """Create the server's certificate and TLS context. Return the CA certificate in base64."""
         from kubesim.server.apiserver.auth import certificates  # needs the optional dependencies of kubesim[server]
 
-        authority = certificates.make_authority(is_timeless=True)
-        server = certificates.make_server(authority, [HOST], is_timeless=True)
+        authority = certificates.make_authority(is_always_valid=True)
+        server = certificates.make_server(authority, [HOST], is_always_valid=True)
         certificates.write_private(self.home / "server.pem", server.certificate + server.key)
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(self.home / "server.pem")

@@ -37,10 +37,10 @@ class FunctionApi:
         self._login = Login(self._endpoint, {})
 
     @contextmanager
-    def turn(self) -> Iterator[None]:
+    def activated(self) -> Iterator[None]:
         """Point the client libraries at this API while the function runs. Afterwards the caller's configuration is restored."""
         try:
-            with self._login.turn():
+            with self._login.activated():
                 yield
         finally:
             self._login.close()
@@ -51,7 +51,7 @@ class FunctionApi:
             with outside_process():
                 self._gateway = self._start()
 
-    def accept_helpers(self) -> None:
+    def start_if_connection_pending(self) -> None:
         """Start the server if a subprocess or a library's own thread has connected to it."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._endpoint.socket, selectors.EVENT_READ)

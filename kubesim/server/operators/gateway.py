@@ -116,9 +116,9 @@ class Gateway:
         return len(self._state.connections)
 
     @property
-    def is_calling_out(self) -> bool:
+    def is_awaiting_webhook(self) -> bool:
         """Whether a request waits for a webhook over HTTP, which takes real time."""
-        return any(task.get_loop() is self.loop for task in getattr(self.app.server.outside, "_tasks", ()))
+        return any(task.get_loop() is self.loop for task in getattr(self.app.server.outbound_client, "_tasks", ()))
 
     def disconnect(self) -> None:
         """Break all connections, and refuse requests until ``is_open`` is set again."""

@@ -16,7 +16,7 @@ from functools import partial
 
 import kopf
 
-from kubesim.cluster.custom.contract import QUIET_NS, TIMER_NS_MAX, OperatorError
+from kubesim.cluster.custom.contract import AWAITED_TIMER_NS_MAX, IDLE_PERIOD_NS, OperatorError
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.kernel.time import SECOND
 from kubesim.process.clock import Clock, whole_microseconds_ns
@@ -106,15 +106,15 @@ class KopfOperator(Operator):
             return
         gateway.release()  # serve the collected requests
         if gateway.is_open and not self.run_round(runtime):
-            raise self.hang(" of real time")  # the text follows the timeout in the error message
+            raise self.timeout_failure(" of real time")  # the text follows the timeout in the error message
         if not gateway.is_open:
             return
         if runtime.exit is not None:
             self._on_output("".join(traceback.format_exception(runtime.exit, limit=-3)), logging.ERROR)
             self.on_exit("has exited" if runtime.ready.is_set() else "did not start")
-        elif not runtime.ready.is_set() and self.kernel.now_ns >= self._start_ns + TIMER_NS_MAX:
+        elif not runtime.ready.is_set() and self.kernel.now_ns >= self._start_ns + AWAITED_TIMER_NS_MAX:
             raise self.failure("did not start: its startup handlers have not succeeded in 10 minutes of the cluster's time")
-        elif gateway.waiting or gateway.is_calling_out:  # requests are still unserved, or wait for a webhook
+        elif gateway.waiting or gateway.is_awaiting_webhook:  # requests are still unserved, or wait for a webhook
             gateway.loop.run_until_idle(0 if gateway.waiting else WEBHOOK_POLL_SECONDS)
             self.wakeup.set()
         else:
@@ -140,21 +140,23 @@ class KopfOperator(Operator):
         operator_timers = self._operator_timers(runtime)
         server_timers = [self._epoch_ns + whole_microseconds_ns(when) for when in self.gateway.loop.timers()]
         if not runtime.ready.is_set():
-            operator_timers.append(self._start_ns + TIMER_NS_MAX)
+            operator_timers.append(self._start_ns + AWAITED_TIMER_NS_MAX)
         self.set_timer(min((*operator_timers, *server_timers), default=None), self.wakeup.set)
         changes = self.supervisor.progress  # the number of changes in the cluster, and the time of the last one
         if self._seen_change_count != changes.count or changes.time_ns == self.kernel.now_ns:
             self._seen_change_count = changes.count
-            self._last_awaited_timer_ns = max((each for each in operator_timers if each <= self.kernel.now_ns + TIMER_NS_MAX), default=0)
+            self._last_awaited_timer_ns = max(
+                (each for each in operator_timers if each <= self.kernel.now_ns + AWAITED_TIMER_NS_MAX), default=0
+            )
 
     def busy_until_ns(self) -> int:
         """Return the earliest time at which the cluster can count as converged.
 
-        There must have been no change and no delayed watch event for ``QUIET_NS``. The operator's timers that were pending at the last
-        change must also have fired.
+        There must have been no change and no delayed watch event for ``IDLE_PERIOD_NS``. The operator's timers that were pending at the
+        last change must also have fired.
         """
-        last_activity_ns = max(self.supervisor.progress.time_ns, self.supervisor.faults.held_until_ns)
-        return max(last_activity_ns + QUIET_NS, self._last_awaited_timer_ns)
+        last_activity_ns = max(self.supervisor.progress.time_ns, self.supervisor.faults.watch_delay_until_ns)
+        return max(last_activity_ns + IDLE_PERIOD_NS, self._last_awaited_timer_ns)
 
     def kill(self) -> None:
         self.gateway.disconnect()

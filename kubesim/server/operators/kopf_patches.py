@@ -21,7 +21,7 @@ from kubesim.process.process_loop import ProcessLoop
 from kubesim.process.thread import ProcessThread
 from kubesim.server.apiserver.discovery.groups import built_in
 from kubesim.server.operators import cluster_dns
-from kubesim.server.operators.endpoint import IN_CLUSTER
+from kubesim.server.operators.endpoint import IN_CLUSTER_VARIABLES
 from kubesim.server.operators.kopf_runtime import KopfRuntime
 from kubesim.server.operators.output import captured_log
 
@@ -40,7 +40,7 @@ def _installed() -> Iterator[None]:
     if find_spec("anyio"):  # kr8s and httpx use anyio's thread pool, which the virtual clock would not wait for
         replacements.append((import_module("anyio.to_thread"), "run_sync", _run_in_worker))
     # Hide the environment variables that would make a client connect to a real cluster that this interpreter runs in.
-    hidden_variables = {name: os.environ.pop(name) for name in IN_CLUSTER if name in os.environ}
+    hidden_variables = {name: os.environ.pop(name) for name in IN_CLUSTER_VARIABLES if name in os.environ}
     try:
         with captured_log(), cluster_dns.patched(), redirected(replacements, KopfRuntime):
             yield

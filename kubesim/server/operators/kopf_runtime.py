@@ -3,7 +3,7 @@ handlers.
 
 The operator runs inside this interpreter. The base class ``Runtime`` simulates its process: it runs the operator's threads one at a time on
 a virtual clock. A *round* runs them until all are blocked. The ``Environment`` loads the operator's code and points it at the simulated API
-server; ``environment.turn()`` installs the operator's configuration for the duration of a block.
+server; ``environment.activated()`` installs the operator's configuration for the duration of a block.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from kubesim.process.runtime import EXIT_SECONDS, Runtime
 from kubesim.process.thread import ProcessThread, interrupt
 from kubesim.server.operators.environment import Environment
 from kubesim.server.operators.modules import top_package
-from kubesim.server.operators.program import SCRIPT
+from kubesim.server.operators.program import SCRIPT_MODULE_PREFIX
 
 FIRST_SUPPORTED_KOPF = (1, 45)
 FIRST_UNSUPPORTED_KOPF = (2,)
@@ -98,7 +98,7 @@ class KopfRuntime(Runtime):
 
     def run_round(self, timeout: float) -> None:
         """Run a round with the operator's own modules and variables."""
-        with self.environment.turn():
+        with self.environment.activated():
             super().run_round(timeout)
 
     def should_stop_waiting(self, thread: ProcessThread) -> bool:
@@ -133,7 +133,7 @@ class KopfRuntime(Runtime):
 
     def close(self) -> None:
         """End the operator and what it has started, and restore the interpreter."""
-        with self.environment.turn():
+        with self.environment.activated():
             super().close()
         self.environment.close()
         for each in self.unmanaged_threads:
@@ -145,4 +145,4 @@ class KopfRuntime(Runtime):
         """Return whether ``thread`` runs the operator's own code. A library's threads are kept for the next operator."""
         target = getattr(thread, "_target", None) or getattr(thread, "function", None) or type(thread).run
         module = getattr(target.func if isinstance(target, partial) else target, "__module__", None) or ""
-        return module.startswith(SCRIPT) or top_package(module) in self.environment.packages
+        return module.startswith(SCRIPT_MODULE_PREFIX) or top_package(module) in self.environment.packages

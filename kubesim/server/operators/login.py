@@ -12,8 +12,8 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any, ClassVar
 
-from kubesim.process.patches.redirect import assigned
-from kubesim.server.operators.endpoint import HOST, IN_CLUSTER, Endpoint
+from kubesim.process.patches.redirect import patched_attributes
+from kubesim.server.operators.endpoint import HOST, IN_CLUSTER_VARIABLES, Endpoint
 
 CLIENTS = ("kubernetes", "kubernetes.aio", "kubernetes_asyncio")
 
@@ -26,13 +26,17 @@ class Login:
 
     def __init__(self, endpoint: Endpoint, variables: Mapping[str, str]) -> None:
         self.endpoint = endpoint
-        self._variables: dict[str, str | None] = {**dict.fromkeys(IN_CLUSTER), **variables, "KUBECONFIG": str(endpoint.kubeconfig)}
+        self._variables: dict[str, str | None] = {
+            **dict.fromkeys(IN_CLUSTER_VARIABLES),
+            **variables,
+            "KUBECONFIG": str(endpoint.kubeconfig),
+        }
         self._variables |= {name: f"{HOST},{os.environ.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")}
         self._defaults: dict[Any, Any] = {}  # a client's Configuration class -> its default in this process
         self._undo = ExitStack()  # closing it restores the global values
 
     @contextmanager
-    def turn(self) -> Iterator[None]:
+    def activated(self) -> Iterator[None]:
         """Install this login's values for a block in which its process runs. If turns are nested, restore the outer one afterwards."""
         self._activate()
         self._turn_stack.append(self)
@@ -69,7 +73,7 @@ class Login:
                 (config.incluster_config.InClusterConfigLoader, "load_and_set", staticmethod(configure)),
                 (configuration, "_default", self._default_of(configuration)),
             ]
-        self._undo.enter_context(assigned(values))
+        self._undo.enter_context(patched_attributes(values))
         self._undo.callback(self._save_defaults)
 
     def _default_of(self, configuration: Any) -> Any:

@@ -16,7 +16,7 @@ from typing import Any
 
 import kopf
 
-from kubesim.server.operators.program import SCRIPT, Program
+from kubesim.server.operators.program import SCRIPT_MODULE_PREFIX, Program
 
 ALWAYS_SHARED = {"kubesim", "kopf", "__main__", *sys.stdlib_module_names}
 
@@ -61,7 +61,7 @@ def private_modules(imported: Iterable[str], packages: set[str]) -> list[str]:
         top_package(name) for name, module in loaded.items() if top_package(name) in packages or not _is_installed(_import_root(module))
     }
     private -= compiled - packages
-    scripts = [name for name in sys.modules.copy() if name.startswith(SCRIPT)]
+    scripts = [name for name in sys.modules.copy() if name.startswith(SCRIPT_MODULE_PREFIX)]
     return scripts + [name for name in loaded if top_package(name) in private]
 
 

@@ -33,7 +33,7 @@ class Operator(Controller):
     def __init__(self, supervisor: Supervisor, name: str | None, timeout: float) -> None:
         if not timeout > 0:
             raise ValueError(f"timeout is {timeout!r}; expected a number of real seconds above 0")
-        super().__init__(supervisor.free_name(name, "operator"))
+        super().__init__(supervisor.unused_name(name, "operator"))
         self.supervisor = supervisor
         self.kernel = supervisor.kernel
         self.timeout = timeout
@@ -79,7 +79,7 @@ class Operator(Controller):
             raise self.failure(how)
         self.supervisor.restart(self.name, RESTART_NS)
 
-    def hang(self, how: str = "") -> OperatorError:
+    def timeout_failure(self, how: str = "") -> OperatorError:
         """Kill an operator that has exceeded its timeout, and return the error to raise."""
         return self.failure(f"hangs: it has kept running for {self.timeout:g} s{how} (if it is only slow, raise timeout= or --timeout)")
 

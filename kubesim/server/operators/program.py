@@ -8,7 +8,7 @@ from importlib.util import find_spec, module_from_spec, spec_from_loader
 from pathlib import Path
 
 Source = str | Path | Callable[[], object]
-SCRIPT = "__kopf_script_"  # the prefix of the module names under which operator files are executed
+SCRIPT_MODULE_PREFIX = "__kopf_script_"  # the prefix of the module names under which operator files are executed
 
 
 class Program:
@@ -30,7 +30,7 @@ class Program:
         """Execute the sources in order."""
         for number, source in enumerate(self.sources):
             if isinstance(source, Path):
-                _run_file(f"{SCRIPT}{number}__", source)
+                _run_file(f"{SCRIPT_MODULE_PREFIX}{number}__", source)
             elif isinstance(source, str):
                 import_module(source)
             else:

@@ -19,7 +19,7 @@ from typing import Any
 import kopf
 
 from kubesim.cluster.custom.contract import OperatorError
-from kubesim.drive.stepped import Stepped
+from kubesim.drive.stepped import SteppedDriver
 from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
 from kubesim.server.apiserver.app import Receive, Scope, Send
 from kubesim.server.apiserver.process import Process
@@ -52,10 +52,10 @@ class ServedKopf(KopfOperator):
 
     def __init__(self, process: Process, user: str, program: Program) -> None:
         supervisor = process.supervisor
-        super().__init__(supervisor, supervisor.free_name(None, user), program, READY_SECONDS_MAX, process.app)
-        self._driver = process.guest  # runs the cluster's clock; a ``Stepped`` driver advances it only on request
+        super().__init__(supervisor, supervisor.unused_name(None, user), program, READY_SECONDS_MAX, process.app)
+        self._driver = process.driver  # runs the cluster's clock; a ``SteppedDriver`` driver advances it only on request
         self._server_loop = asyncio.get_running_loop()
-        self.is_in_lockstep = isinstance(process.guest, Stepped) and not process.flags.data_dir
+        self.is_in_lockstep = isinstance(process.driver, SteppedDriver) and not process.flags.data_dir
         if not self.is_in_lockstep:
             self.gateway.serve = self._serve_in_server_loop
         self.is_stopping = False
@@ -86,6 +86,7 @@ class ServedKopf(KopfOperator):
 
     async def _serve_in_server_loop(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve an ASGI request in the server's event loop, while ``receive`` and ``send`` run in the gateway's loop."""
+
         async def in_gateway(function: Any, *arguments: Any) -> Any:
             self._server_loop.call_soon(self._wake)
             return await _in_loop(self.gateway.loop, function(*arguments))
@@ -104,7 +105,7 @@ class ServedKopf(KopfOperator):
         if self not in self.supervisor.controllers.values():  # the operator has been removed
             return
         self._server_loop.call_later(POLL_NS / SECOND, self.poll)
-        if isinstance(self._driver, Stepped):
+        if isinstance(self._driver, SteppedDriver):
             self._add_paused_time()
         if self._paused_ns or not self.is_in_lockstep:
             self._wake()

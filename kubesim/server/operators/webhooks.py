@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 class OperatorWebhooks(OutboundInterceptor):
     """Handles the webhook calls that are addressed to a port of the operator.
 
-    All other calls are passed on to ``self.others``, the webhook client that the apiserver used before this one was installed.
+    All other calls are passed on to ``self.next_client``, the webhook client that the apiserver used before this one was installed.
     """
 
     def __init__(self, server: ApiServer, operator: "KopfOperator") -> None:
@@ -41,7 +41,7 @@ class OperatorWebhooks(OutboundInterceptor):
         runtime = self._operator.runtime
         if runtime is None or runtime.is_dead or not runtime.listeners:
             return None
-        if self.others.knows(request):  # a registered Python function serves this webhook
+        if self.next_client.knows(request):  # a registered Python function serves this webhook
             return None
         ports = [urlsplit(request.url).port or 443]
         if request.service is not None:
@@ -58,7 +58,7 @@ class OperatorWebhooks(OutboundInterceptor):
         port = self._operator_port(request)
         runtime = self._operator.runtime
         if port is None or runtime is None:
-            return self.others.ask(request)
+            return self.next_client.ask(request)
         if self._would_block_operator(runtime):
             return None
         return self._send_and_wait(runtime, request, port)
@@ -94,7 +94,7 @@ class OperatorWebhooks(OutboundInterceptor):
         operator = self._operator
         port = self._operator_port(request)
         if port is None or operator.runtime is None:
-            self.others.ask_later(request, done)
+            self.next_client.ask_later(request, done)
             return
         is_finished = False
 
@@ -112,6 +112,7 @@ class OperatorWebhooks(OutboundInterceptor):
 
     def _send(self, runtime: KopfRuntime, request: OutboundRequest, port: int, done: Done) -> None:
         """Start the HTTP call as a task on the operator's event loop. It makes progress whenever the operator runs."""
+
         async def call() -> None:
             dial = partial(_connect, runtime.loop, port)
             address = ("", port)  # the empty host stands for the operator; see ``_connect``

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from kubesim.server.operators.endpoint import HOST, IN_CLUSTER
+from kubesim.server.operators.endpoint import HOST, IN_CLUSTER_VARIABLES
 from kubesim.server.programs.procfs import ProcessTree
 
 OUTPUT_BYTES_MAX = 8192
@@ -18,7 +18,7 @@ class ChildProcess:
     """Starts ``command`` in a new process group, which is killed by ``kill`` or when this object is collected. Raises OSError."""
 
     def __init__(self, command: Sequence[str], env: Mapping[str, str], log: Path) -> None:
-        environment = {name: value for name, value in {**os.environ, **env}.items() if name not in IN_CLUSTER}
+        environment = {name: value for name, value in {**os.environ, **env}.items() if name not in IN_CLUSTER_VARIABLES}
         environment |= {name: f"{HOST},{environment.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")}
         environment["PYTHONUNBUFFERED"] = "1"
         with log.open("wb") as file:

@@ -170,7 +170,7 @@ class ProcessOperator(Operator, ExternalProgram):
     def on_clock_lost(self) -> None:
         assert self._clock_socket is not None
         if self._clock_socket.has_timed_out:
-            raise self.hang(" without reading its clock")
+            raise self.timeout_failure(" without reading its clock")
         self._choose_clock()
 
     def kill(self) -> None:
@@ -219,7 +219,7 @@ class ProcessOperator(Operator, ExternalProgram):
     def busy_until_ns(self) -> int:
         return self.clock.busy_until_ns() if self.is_up and not self.requests.is_paused else 0
 
-    def linger(self) -> None:
+    def wait_in_real_time(self) -> None:
         self._on_change(is_external=True)
 
     def _on_change(self, is_external: bool) -> None:
@@ -280,7 +280,7 @@ class ProcessOperator(Operator, ExternalProgram):
             if previous_request_count != self.requests.count:
                 deadline, pause_seconds = time.monotonic() + self.timeout, POLL_SECONDS_MIN
             elif time.monotonic() > deadline:
-                raise self.hang(" without a new request")
+                raise self.timeout_failure(" without a new request")
             has_traffic = wait_for_traffic(self.gateway.loop, pause_seconds if procfs.IS_AVAILABLE else IDLE_WITHOUT_PROCFS_SECONDS)
             if not procfs.IS_AVAILABLE and not has_traffic:
                 return True
@@ -297,7 +297,7 @@ class ProcessOperator(Operator, ExternalProgram):
     def _read_output(self) -> None:
         """Record what the program has printed since the last call. Output before its first request is left out of ``log``."""
         if self._child is not None and (text := self._child.new_output()):
-            text = output.readable(text)
+            text = output.shorten_stack_traces(text)
             self._last_lines.extend(text.splitlines())
             text = output.without_debug(text)
             self.record(text)

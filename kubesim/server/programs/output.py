@@ -10,13 +10,13 @@ _GO_LIBRARY = re.compile(r"@v\d|/vendor/|(?:^|/src/)(?:runtime|net|sync|reflect|
 _DEBUG_LEVEL = re.compile(r'^\S+\s+(?:DEBUG|LEVEL\(-\d+\))  |"level":"(?:debug|DEBUG)"|^(?:time=\S+ )?level=(?:debug|DEBUG)\b')
 
 
-def readable(output: str) -> str:
+def shorten_stack_traces(output: str) -> str:
     """Reduce each Go stack trace to the innermost frames in the operator's own code, and replace tabs with spaces."""
     return _GO_STACK.sub(lambda stack: "".join(_own_frames(stack[0])), output).replace("\t", "  ")
 
 
 def without_debug(output: str) -> str:
-    """Remove the lines that zap, slog or logrus logged at debug level from ``readable`` output."""
+    """Remove the lines that zap, slog or logrus logged at debug level from ``shorten_stack_traces`` output."""
     return "\n".join(line for line in output.splitlines() if not _DEBUG_LEVEL.search(line))
 
 

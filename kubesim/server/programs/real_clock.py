@@ -57,7 +57,7 @@ class RealClock(Clock):
     def turn(self) -> None:
         self._operator.serve_until_idle()
         self._last_served_seconds = time.monotonic()
-        may_have_delayed_events = self._kernel.now_ns <= self._operator.supervisor.faults.held_until_ns
+        may_have_delayed_events = self._kernel.now_ns <= self._operator.supervisor.faults.watch_delay_until_ns
         if may_have_delayed_events or self._last_distinct_count != self._operator.requests.distinct_count:
             self._last_distinct_count = self._operator.requests.distinct_count
             self.on_change(is_external=False)

@@ -7,7 +7,7 @@ A turn is one exchange in which the program gets the time and its watch events, 
 import math
 import time
 
-from kubesim.cluster.custom.contract import TIMER_NS_MAX
+from kubesim.cluster.custom.contract import AWAITED_TIMER_NS_MAX
 from kubesim.kernel.time import HOUR, MILLISECOND, SECOND
 from kubesim.server.programs.clock_link import ClockSocket
 from kubesim.server.programs.contract import Clock, Program
@@ -54,7 +54,7 @@ class VirtualClock(Clock):
         self._serve_until_settled()
         if (
             self._last_distinct_count != self._operator.requests.distinct_count
-            or self._kernel.now_ns <= self._operator.supervisor.faults.held_until_ns
+            or self._kernel.now_ns <= self._operator.supervisor.faults.watch_delay_until_ns
         ):
             self._last_distinct_count = self._operator.requests.distinct_count
             self._timers.note_activity(self._kernel.now_ns)
@@ -118,7 +118,7 @@ class VirtualClock(Clock):
 
     def busy_until_ns(self) -> int:
         supervisor = self._operator.supervisor
-        return max(supervisor.progress.time_ns, supervisor.faults.held_until_ns) + TIMER_NS_MAX
+        return max(supervisor.progress.time_ns, supervisor.faults.watch_delay_until_ns) + AWAITED_TIMER_NS_MAX
 
     def caveats(self) -> dict[str, str]:
         name, patience = self._operator.name, self._operator.patience_seconds

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from kubesim.api.crd.conversion import client_of
+from kubesim.api.crd.conversion import webhook_client_config
 from kubesim.apiserver.dynamic.simulated import ADDRESS
 from kubesim.apiserver.dynamic.webhooks import webhook_request
 from kubesim.apiserver.outbound import DEADLINE, Done, OutboundRequest, Reply
@@ -34,9 +34,9 @@ WEBHOOK_CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistrati
 def configured_webhooks(server: ApiServer) -> Iterator[OutboundRequest]:
     """Yield a request without a body for each admission and conversion webhook in the cluster that no Python function handles."""
     hooks = (hook for resource in WEBHOOK_CONFIGURATIONS for each in server.peek_all(resource) for hook in each.get("webhooks") or ())
-    conversions = filter(None, map(client_of, server.peek_all("customresourcedefinitions.apiextensions.k8s.io")))
+    conversions = filter(None, map(webhook_client_config, server.peek_all("customresourcedefinitions.apiextensions.k8s.io")))
     requests = (webhook_request(client, {}, 0) for client in (*(hook["clientConfig"] for hook in hooks), *conversions))
-    return (request for request in requests if not server.outside.functions.knows(request))
+    return (request for request in requests if not server.outbound_client.functions.knows(request))
 
 
 def local_port(server: ApiServer, request: OutboundRequest) -> int | None:
@@ -78,7 +78,7 @@ class ProgramWebhooks(OutboundInterceptor):
 
     def serves(self, request: OutboundRequest) -> bool:
         """Whether a call is for the program, also while that is down."""
-        port = None if request.user is not None or self.others.knows(request) else local_port(self._server, request)
+        port = None if request.user is not None or self.next_client.knows(request) else local_port(self._server, request)
         return port is not None and self._operator.listens_on(port)
 
     def ask(self, request: OutboundRequest) -> Reply | None:
@@ -89,7 +89,7 @@ class ProgramWebhooks(OutboundInterceptor):
         """
         operator = self._operator
         if not self.serves(request):
-            return self.others.ask(request)
+            return self.next_client.ask(request)
         if operator.gateway.loop.is_running():
             return None
         if not operator.is_up:
@@ -109,7 +109,7 @@ class ProgramWebhooks(OutboundInterceptor):
         """Start a webhook call. ``done`` is called with the response, or with a failure when the call times out."""
         operator = self._operator
         if not self.serves(request):
-            self.others.ask_later(request, done)
+            self.next_client.ask_later(request, done)
             return
         task = self._send(request, done)
 

@@ -9,7 +9,7 @@ from math import isfinite
 from numbers import Integral, Real
 from typing import Literal
 
-from kubesim.callables import check_plain
+from kubesim.callables import check_sync_function
 from kubesim.results import Results
 from kubesim.results.metrics import HIGHER, LOWER, METRICS, NEITHER, RESOURCE_METRICS
 
@@ -30,7 +30,7 @@ def read_metrics(metrics: Mapping[str, CustomMetric] | None) -> CustomMetrics:
         if not isinstance(name, str) or name in (*METRICS, *RESERVED_COLUMNS) or name.rpartition("_")[2] in RESOURCE_METRICS:
             raise ValueError(f"metrics: the name {name!r} is taken, or ends like a built-in one; expected another")
         function, better = given if isinstance(given, tuple) and len(given) == 2 else (given, None)
-        check_plain(f"the metric {name}", function)
+        check_sync_function(f"the metric {name}", function)
         if better not in (None, "lower", "higher"):
             raise ValueError(f'the metric {name} is better if {better!r}; expected "lower" or "higher"')
         parsed[name] = function, {None: NEITHER, "lower": LOWER, "higher": HIGHER}[better]

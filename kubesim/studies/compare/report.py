@@ -11,9 +11,9 @@ from functools import partial
 from typing import Any
 
 from kubesim.report import Cell, Section
-from kubesim.report.charts import thin, time_chart
+from kubesim.report.charts import downsample, time_chart
 from kubesim.report.heat_map import heat_map
-from kubesim.report.units import counted, duration
+from kubesim.report.units import duration, format_count
 from kubesim.results import Results, Table, sections, service_sections
 from kubesim.results.metrics import JOB_METRICS, METRICS, SERVICE_METRICS, describe
 
@@ -47,7 +47,7 @@ def details_of(results: Results) -> dict[str, Any]:
         "resources": sections.by_scarcity(series),
         # "stranded" resources are free, but the workload's Pods cannot use them because they do not fit on the node.
         **{part: sections.percent_lines(series, part) for part in ("allocated", "stranded")},
-        **{column: thin(series.array("time"), series.array(column)) for column in ("pending_pods", "nodes_in_use")},
+        **{column: downsample(series.array("time"), series.array(column)) for column in ("pending_pods", "nodes_in_use")},
         "faults": sections.fault_spans(results.faults),
         "waits": sections.wait_counts(results.pods),
         "nodes": sections.node_tiles(results.nodes, series),
@@ -96,7 +96,7 @@ def _summary_sentence(name: str, baseline: str, pairs: list[tuple[Row, Row]]) ->
     for verdict in dict.fromkeys(row["verdict"] for row, _ in differing):
         (row, base), *rest = (pair for pair in differing if pair[0]["verdict"] == verdict)
         metric = describe(row["metric"])
-        others = f" and {counted(len(rest), 'other metric')}" if rest else ""
+        others = f" and {format_count(len(rest), 'other metric')}" if rest else ""
         clauses.append(f"{verdict} in {metric.label} ({metric.format(row['mean'])} against {metric.format(base['mean'])}){others}")
     if clauses:
         return f"Against {baseline}, {name} is {', but '.join(clauses)}."
@@ -125,7 +125,7 @@ def _importance(pair: tuple[Row, Row]) -> tuple[int, float]:
 def metrics_section(table: Table, variants: Sequence[str], seed_count: int) -> Section:
     """Return the main table of the report, with a row per metric and a column per variant."""
     rows = [(describe(metric).label, *map(_cell, each)) for metric, each in _rows_to_show(table).items()]
-    text = f"Means of {counted(seed_count, 'seed')}, with the difference from {variants[0]} and its paired 95 % confidence interval."
+    text = f"Means of {format_count(seed_count, 'seed')}, with the difference from {variants[0]} and its paired 95 % confidence interval."
     return Section("Metrics", ("metric", *variants), rows, text)
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, fields
 from typing import Any, NamedTuple, Self
 
 from kubesim._core.batch.dispatcher import Dispatcher
-from kubesim.callables import check_plain
+from kubesim.callables import check_sync_function
 from kubesim.cluster.config import ClusterConfig
 from kubesim.studies.replay.batch.assembly import NodeInterference, attach_gate, attach_queue
 from kubesim.studies.replay.batch.jobs import JobColumns
@@ -54,7 +54,7 @@ class ReplayConfig(ClusterConfig):
         if policy is not None and not callable(policy):
             raise ValueError(f"policy is {policy!r}; expected a function from a Decision to a row or None")
         if policy is not None:
-            check_plain("policy", policy)  # rejects async and generator functions
+            check_sync_function("policy", policy)  # rejects async and generator functions
         values = {each.name: getattr(config, each.name) for each in fields(config)}
         queue = read_queue(options.get("queue", KUBERNETES))
         if queue is not None and "watch_latency" not in options:

@@ -17,7 +17,7 @@ from kubesim.studies.replay.placing import TrialPlacement
 
 
 class PodOffers:
-    """Handles the Pod at which the scheduler has paused (``scheduler.held``).
+    """Handles the Pod at which the scheduler has paused (``scheduler.paused_pod``).
 
     The Pods of a gang are offered one by one, and only if the whole gang fits. They are placed tentatively until the last one has a node,
     and are then bound together.
@@ -31,37 +31,37 @@ class PodOffers:
         dead_end_count: How often the rest of a gang did not fit after nodes had been chosen for its first Pods.
     """
 
-    def __init__(self, scheduler: SchedulingLoop, pod_of: Callable[[PodInfo], int | None], unit_pods: Callable[[int], range]) -> None:
+    def __init__(self, scheduler: SchedulingLoop, pod_of: Callable[[PodInfo], int | None], gang_pods: Callable[[int], range]) -> None:
         self._scheduler, self._engine = scheduler, scheduler.engine
-        self._trace_index_of, self._pods_of_unit = pod_of, unit_pods
+        self._trace_index_of, self._pods_of_unit = pod_of, gang_pods
         self._is_offering = False
         self._node_limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
         self._placement: TrialPlacement | None = None  # the tentative placement of the current unit
         self._overrides_scheduler = False  # whether a caller's choice or a limit has affected ``_placement``
         self.dead_end_count = 0
-        scheduler.on_hold = self._on_pause
+        scheduler.on_pause = self._on_pause
 
     def start_offering(self) -> None:
         """From now on, stop the event loop at each Pod, so that ``next_offer`` can return it."""
-        self._is_offering = self._scheduler.pauses = True
+        self._is_offering = self._scheduler.may_pause = True
 
     def stop_offering(self) -> None:
         """Let the scheduler choose the node of the current Pod and of all later ones."""
         self._is_offering = False
-        self._scheduler.pauses = bool(self._node_limits)
+        self._scheduler.may_pause = bool(self._node_limits)
         self._delegate_to_scheduler()
 
     def confine(self, unit: int, limit_N: Ints) -> None:
         """Limit how many Pods of a unit each node may take. The limits apply only to the scheduler's next attempt at that unit."""
         self._node_limits[unit] = limit_N
-        self._scheduler.pauses = True
+        self._scheduler.may_pause = True
 
     def next_offer(self) -> tuple[int, Bools] | None:
         """Return the paused Pod and which nodes are feasible for it, or None if the scheduler is not paused.
 
         Pods that fit nowhere, and Pods that are not part of the trace, are left to the scheduler.
         """
-        while (paused := self._scheduler.held) is not None:
+        while (paused := self._scheduler.paused_pod) is not None:
             pod = self._trace_index_of(paused.info)
             is_in_gang = bool(paused.info.facts.group)
             if pod is not None and self._placement is None and (is_in_gang or self._node_limits):
@@ -96,7 +96,7 @@ class PodOffers:
     def _begin_placement(self, pod: int) -> TrialPlacement | None:
         """Start a tentative placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
         pods = self._pods_of_unit(pod)
-        infos = self._scheduler.held_pods()
+        infos = self._scheduler.paused_pods()
         limit_N = self._node_limits.pop(pods[0], None)
         self._overrides_scheduler = limit_N is not None
         if len(infos) != len(pods) or (limit_N is None and (len(pods) == 1 or not self._is_offering)):
@@ -108,7 +108,7 @@ class PodOffers:
         return TrialPlacement(self._engine, infos, limit_N)
 
     def _resume(self, node_names: list[str] | None) -> None:
-        self._scheduler.pauses = self._is_offering or bool(self._node_limits)
+        self._scheduler.may_pause = self._is_offering or bool(self._node_limits)
         self._scheduler.resume(node_names)
 
     def _on_pause(self) -> None:
@@ -118,7 +118,7 @@ class PodOffers:
             self._scheduler.kernel.soon(self._delegate_to_scheduler)
 
     def _delegate_to_scheduler(self) -> None:
-        while (paused := self._scheduler.held) is not None:
+        while (paused := self._scheduler.paused_pod) is not None:
             if self._placement is None and (pod := self._trace_index_of(paused.info)) is not None:
                 self._placement = self._begin_placement(pod)
             self.choose(None)

@@ -3,8 +3,8 @@
 ``DirectPlayer`` implements it on the scheduler alone, and ``ClusterPlayer`` on a whole simulated cluster. Batch queues, node autoscalers
 and user code that advances a replay step by step use only this interface, so they work with both.
 
-The compiled base class ``Feed`` provides ``submit``, ``release``, ``interrupt`` and ``done``. The suffix of an array says what it has one
-entry for: ``_J`` jobs, ``_P`` Pods, ``_N`` nodes. A *gang* is a job whose Pods must all start together.
+The compiled base class ``TraceFeed`` provides ``submit``, ``release``, ``interrupt`` and ``done``. The suffix of an array says what it has
+one entry for: ``_J`` jobs, ``_P`` Pods, ``_N`` nodes. A *gang* is a job whose Pods must all start together.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -13,8 +13,8 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.replay.feed import Feed
-from kubesim.report.units import counted
+from kubesim._core.replay.feed import TraceFeed
+from kubesim.report.units import format_count
 from kubesim.results import Results
 from kubesim.results.attempts import State
 from kubesim.scheduler import PodInfo, SchedulingEngine
@@ -28,7 +28,7 @@ from kubesim.workload.traces.reading import SPAN_NS_MAX, Trace
 TIMEOUT_NS = 10 * SPAN_NS_MAX
 
 
-class Player(Feed):
+class Player(TraceFeed):
     """Creates the Pods of each job when it arrives. A Pod that is preempted or evicted is created again; in a gang, all Pods are.
 
     Pods and jobs are identified by their indices in ``trace``, and nodes by their row in the scheduler's node table. An *attempt* is one
@@ -68,7 +68,7 @@ class Player(Feed):
     @cached_property
     def offers(self) -> PodOffers:
         """The helper that pauses the scheduler at each Pod, so that user code can choose its node or a batch queue can limit its nodes."""
-        return PodOffers(self.scheduler, self._pod_of, self.unit_pods)
+        return PodOffers(self.scheduler, self._pod_of, self.gang_pods)
 
     @cached_property
     def row_P(self) -> Ints:
@@ -105,7 +105,7 @@ class Player(Feed):
         """End a Pod now; it is created again. Nothing happens if it does not exist."""
         self.interrupt(pod, State.EVICTED)
 
-    def unit_pods(self, pod: int) -> range:
+    def gang_pods(self, pod: int) -> range:
         """Return the Pods that start together with ``pod``: its whole gang, or only ``pod`` itself."""
         trace = self.trace
         job = trace.job_P.item(pod)
@@ -120,7 +120,7 @@ class Player(Feed):
 
     def suspend(self, pod: int, done_ns: int) -> None:
         """End a Pod and the rest of its gang now. Their next attempt skips the ``done_ns`` of work that they have completed."""
-        pods = self.unit_pods(pod)
+        pods = self.gang_pods(pod)
         self.pods.resume_after(pods, done_ns)
         for each in pods:
             self.interrupt(each, State.SUSPENDED)
@@ -153,9 +153,10 @@ class Player(Feed):
         """Yield warnings if the run hit its time limit, or if the scheduler had to override the nodes chosen for a gang."""
         is_late = max(self.kernel.next_time() - self.origin_ns, self.now_ns) >= TIMEOUT_NS
         if until_ns is None and is_late and not self.done and not self.kernel.is_idle:
-            yield f"the run stopped at its limit of 100 years, and {counted(self.trace.job_count - self.ended_count, 'job')} had not ended"
+            unfinished = format_count(self.trace.job_count - self.ended_count, "job")
+            yield f"the run stopped at its limit of 100 years, and {unfinished} had not ended"
         if self.offers.dead_end_count:
-            times = counted(self.offers.dead_end_count, "time")
+            times = format_count(self.offers.dead_end_count, "time")
             yield f"the nodes chosen for the first Pods of a gang left no room for the others, so the scheduler placed it ({times})"
 
     def pods_of_node(self, node_name: str) -> list[int]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Unpack
 
 from kubesim.cluster.config import Duration
 from kubesim.cluster.options import ClusterSettings
-from kubesim.collector import POSTPONEMENT
+from kubesim.collector import GC_POSTPONEMENT
 from kubesim.results import Results
 from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
@@ -24,7 +24,7 @@ else:
     Cluster = Any  # so that typing.get_type_hints resolves the arguments
 
 
-@POSTPONEMENT.during_creation()  # for speed, postpone the older generations of Python's garbage collector during the call
+@GC_POSTPONEMENT.during_creation()  # for speed, postpone the older generations of Python's garbage collector during the call
 def replay(
     trace: Trace | Source,
     nodes: Any = None,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from kubesim.autoscaler.history import ROUNDS_MAX
 from kubesim.kernel.time import format_duration
-from kubesim.report.units import counted
+from kubesim.report.units import format_count
 from kubesim.results.attempts import State
 from kubesim.workload.traces.trace import NEVER
 
@@ -70,11 +70,11 @@ class StallDetector:
         if self._first_stalled_job:
             yield (
                 f"{self._first_stalled_job}, but nodes expire sooner, so it starts again and again and never finishes "
-                f"({counted(len(self._player.pods.endless), 'Pod')}). The run does not wait for such Pods; "
+                f"({format_count(len(self._player.pods.endless), 'Pod')}). The run does not wait for such Pods; "
                 "raise the NodePool's expireAfter (720h by default), or set it to Never"
             )
         pending = self._autoscaler.view.pending
         if pending and not self._autoscaler.history.diagnosis:  # a diagnosis means that the autoscaler is paused for flapping
             oldest = next(iter(pending.values()))
             if (reason := self._autoscaler.why_no_node(oldest)).startswith("no "):
-                yield f"Pod {oldest.info.key} is pending at the end ({counted(len(pending), 'such Pod')}), and {reason}"
+                yield f"Pod {oldest.info.key} is pending at the end ({format_count(len(pending), 'such Pod')}), and {reason}"

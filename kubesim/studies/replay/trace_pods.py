@@ -125,7 +125,7 @@ class TracePods:
     def object_of(self, info: PodInfo) -> Object:
         """Build the Pod object for a scheduler record, with its node, GPUs, nominated node and start time."""
         obj = self.stored_object(info.index, info.uid)
-        obj["status"] = status_of(info.started)
+        obj["status"] = status_of(info.start_seconds)
         if info.nominated_node:
             obj["status"]["nominatedNodeName"] = info.nominated_node
         if info.node_name:
@@ -149,11 +149,11 @@ class TracePods:
         amounts = self._trace.requests_PR[pod].tolist()
         amount_by_resource = {name: amount for name, amount in zip(self._trace.resources, amounts) if amount or name in (CPU, MEMORY)}
         cpu_and_memory = (amounts[0], amounts[1])  # the amounts that the scoring plugins use
-        return PodRequests(amount_by_resource, nominal_used=cpu_and_memory, nominal_scored=cpu_and_memory)
+        return PodRequests(amount_by_resource, nonzero_used=cpu_and_memory, nonzero_scored=cpu_and_memory)
 
 
 def status_of(started: int) -> Object:
-    """Return the status of a Pod that started at the Unix time ``started``, in seconds. A negative value means that it is pending."""
+    """Return the status of a Pod that started at the Unix time ``start_seconds``, in seconds. A negative value means that it is pending."""
     return {"phase": "Pending"} if started < 0 else {"phase": "Running", "startTime": format_time(started * SECOND)}
 
 

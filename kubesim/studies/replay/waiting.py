@@ -53,7 +53,7 @@ class WaitTracker:
 
     def _adjust_waiting(self, pod: int, delta: int, now_ns: int) -> None:
         """Record that a Pod starts (``delta=1``) or stops (``delta=-1``) waiting now."""
-        if self._counts_every_gang_member or self._player.unit_pods(pod)[0] == pod:  # it is the first Pod of its gang, or belongs to none
+        if self._counts_every_gang_member or self._player.gang_pods(pod)[0] == pod:  # it is the first Pod of its gang, or belongs to none
             self._waiting_count += delta
             self._total_wait_offset_ns -= delta * now_ns
 
@@ -69,7 +69,7 @@ class WaitTracker:
         now_ns = self._player.now_ns
         was_bound = pod in self._interrupted_ns and self._interrupted_ns[pod] is None
         # The Pod is not created again if it has finished, or if the trace records deletion times.
-        if state in FINAL_STATES or self._player.trace.gone_ns_P is not None:
+        if state in FINAL_STATES or self._player.trace.deletion_ns_P is not None:
             self._interrupted_ns.pop(pod, None)
             if not was_bound:
                 self._adjust_waiting(pod, -1, now_ns)

@@ -16,8 +16,8 @@ from kubesim.faults import api
 from kubesim.testing.exploration.plan import Injection, Plan
 from kubesim.testing.exploration.trace import FaultPoint, Trace, Write
 
-SHORT_SECONDS = 2
-LONG_SECONDS = 60  # outlasts the start of a Pod, a short Job and the default grace period
+SHORT_FAULT_SECONDS = 2
+LONG_FAULT_SECONDS = 60  # outlasts the start of a Pod, a short Job and the default grace period
 
 
 def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan]:
@@ -33,7 +33,7 @@ def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan
     for name, controller in controllers.items():
         controller_points = [point for point in writes if point.request.user == name]
         later_steps = [step for step in writes_by_step if step > trace.last_fault_step and step >= trace.first_steps.get(name, trace.step)]
-        plans += [(Injection("crash", name, after=step, seconds=LONG_SECONDS),) for step in later_steps]
+        plans += [(Injection("crash", name, after=step, seconds=LONG_FAULT_SECONDS),) for step in later_steps]
         if name in trace.stale_readers:
             plans += [
                 plan
@@ -59,21 +59,21 @@ def _plans_at_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
     for kind, last_handled_request in ((api.CRASH_BEFORE, point.number - 1), (api.CRASH_AFTER, point.number)):
         # Do not crash kopf between its patch of an object and that of the status. It would lose the status, which the user cannot fix.
         if not any(last_handled_request in span for span in trace.split_patches.spans):
-            yield (_injection_at(point, kind, SHORT_SECONDS),)
+            yield (_injection_at(point, kind, SHORT_FAULT_SECONDS),)
     if point.request.verb == "update":  # cause the 409 with a concurrent write, since a real conflict also produces a watch event
         yield (_injection_at(point, api.CONCURRENT),)
 
 
 def _plans_at_event(point: FaultPoint) -> Iterator[Plan]:
-    yield (_injection_at(point, api.DELAY_EVENT, SHORT_SECONDS),)
-    yield (_injection_at(point, api.COALESCE, LONG_SECONDS),)
+    yield (_injection_at(point, api.DELAY_EVENT, SHORT_FAULT_SECONDS),)
+    yield (_injection_at(point, api.COALESCE, LONG_FAULT_SECONDS),)
 
 
 def _plans_with_stale_own_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
     """Yield plans in which the controller retries or restarts with a cache that does not show its own write yet."""
     user, resource = point.request.user, point.request.resource
     if trace.counts[user, "event", resource] > point.events:
-        yield _injection_at(point, api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_SECONDS)
+        yield _injection_at(point, api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_FAULT_SECONDS)
     if user in trace.stale_readers:
         yield (_injection_at(point, api.CRASH_AFTER)._replace(lag=1),)
 
@@ -118,7 +118,7 @@ def _plans_with_unseen_edit(trace: Trace, name: str, writes_by_step: dict[int, l
                 each for each in trace.points if each.step == step and (each.request.verb, each.request.resource) == ("event", resource)
             )
             if first := next((each for each in events if each.request.user == name), None):
-                yield (_injection_at(first, api.COALESCE, LONG_SECONDS)._replace(through=step + 1),)
+                yield (_injection_at(first, api.COALESCE, LONG_FAULT_SECONDS)._replace(through=step + 1),)
 
 
 def _plans_with_unseen_create(trace: Trace, name: str, writes_by_step: dict[int, list[Write]]) -> Iterator[Plan]:
@@ -130,4 +130,4 @@ def _plans_with_unseen_create(trace: Trace, name: str, writes_by_step: dict[int,
             # The verb, resource, namespace, name and user of the watch event that shows the create.
             event = "event", creation.resource, meta.namespace_of(creation.obj), meta.name_of(creation.obj), name
             if first := next((each for each in trace.points if each.request[:5] == event and each.revision >= creation.revision), None):
-                yield (_injection_at(first, api.COALESCE, LONG_SECONDS)._replace(through=deleting_step),)
+                yield (_injection_at(first, api.COALESCE, LONG_FAULT_SECONDS)._replace(through=deleting_step),)

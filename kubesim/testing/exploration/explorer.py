@@ -16,7 +16,7 @@ from kubesim.testing.exploration.run import Invariant, Scenario, Setup
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.search import Search
 from kubesim.testing.exploration.selection import Selection, as_string_tuple
-from kubesim.testing.exploration.state import VOLATILE
+from kubesim.testing.exploration.state import VOLATILE_FIELDS
 from kubesim.testing.exploration.workers import open_runner
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def explore(
     config = configure(nodes, seed, **options)
     if config.is_spread:  # a highly available control plane on several hosts
         raise ValueError("explore needs a control plane in one process; use ClusterMachine for faults of hosts and quorum")
-    ignored = Ignore([ignore] if isinstance(ignore, str) else ignore, VOLATILE)
+    ignored = Ignore([ignore] if isinstance(ignore, str) else ignore, VOLATILE_FIELDS)
     selection, accepted = Selection(faults, skip_faults), as_string_tuple("accept", accept)
     if isinstance(workers, int) and workers < 1:
         raise ValueError(f"workers is {workers}; expected 1 or more")

@@ -38,7 +38,7 @@ def find_leaked(state: State) -> Finding | None:
     remaining_names = [meta.name_of(obj) for uid, obj in scenario_objects.items() if uid in state.objects_by_uid]
     deletions = [write for write in trace.scenario_writes if write.verb == "delete" and write.uid not in state.objects_by_uid]
     for uid, last_write in {write.uid: write for write in trace.controller_writes}.items():
-        obj, creation = state.objects_by_uid.get(uid), trace.births.get(uid)
+        obj, creation = state.objects_by_uid.get(uid), trace.creations.get(uid)
         if (
             obj is None
             or creation is None
@@ -75,7 +75,7 @@ def find_lost(reference: State, state: State) -> Finding | None:
         each.object_key for each in reference.trace.deletions.values()
     )
     for uid, deletion in trace.deletions.items():
-        creation = trace.births.get(uid)
+        creation = trace.creations.get(uid)
         if (
             creation is None
             or deletion.object_key not in extra_deletions
@@ -109,7 +109,9 @@ def _count_created_and_deleted(trace: Trace, ignore: Ignore) -> Counter[str]:
 
 def _is_kept_in_reference(reference: Trace, creation: Write, step: int) -> bool:
     """Whether the object that the run without faults made in the same step is still there after ``step``."""
-    matching_uids = (uid for uid, each in reference.births.items() if (each.object_key, each.step) == (creation.object_key, creation.step))
+    matching_uids = (
+        uid for uid, each in reference.creations.items() if (each.object_key, each.step) == (creation.object_key, creation.step)
+    )
     return any(uid not in reference.deletions or reference.deletions[uid].step > step for uid in matching_uids)
 
 
@@ -125,5 +127,5 @@ def _was_recreated(trace: Trace, creation: Write, deletion: Write) -> bool:
     Objects of built-in controllers, objects with ``generateName``, and creates that are undone at once do not count.
     """
     is_named_by_user_code = any(each is creation for each in trace.writes) and "generateName" not in creation.obj["metadata"]
-    has_successor = any(each.object_key == creation.object_key and each.revision > creation.revision for each in trace.births.values())
+    has_successor = any(each.object_key == creation.object_key and each.revision > creation.revision for each in trace.creations.values())
     return is_named_by_user_code and has_successor and deletion.time_ns > creation.time_ns

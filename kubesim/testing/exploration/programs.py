@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from kubesim.cluster.cluster import Cluster, NotConverged
-from kubesim.cluster.custom.contract import TIMER_NS_MAX, Controller
+from kubesim.cluster.custom.contract import AWAITED_TIMER_NS_MAX, Controller
 from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import HOUR, MINUTE, format_duration
@@ -86,4 +86,4 @@ def _find_late_write(run: Run) -> tuple[Write, int] | None:
     if len(trace.writes) == write_count:
         return None
     delay_ns = trace.writes[write_count].time_ns - change_ns
-    return (trace.writes[write_count], delay_ns) if delay_ns > max(waited_ns - TIMER_NS_MAX, TIMER_NS_MAX) else None
+    return (trace.writes[write_count], delay_ns) if delay_ns > max(waited_ns - AWAITED_TIMER_NS_MAX, AWAITED_TIMER_NS_MAX) else None

@@ -96,7 +96,9 @@ class Reference:
     def _reordered_states(self) -> list[State]:
         """The end states when objects that are queued together are reconciled in other orders."""
         numbers = range(
-            RECONCILE_ORDER_COUNT if any(isinstance(each, Reconciler) and each.had_choice for each in self.controllers.values()) else 0
+            RECONCILE_ORDER_COUNT
+            if any(isinstance(each, Reconciler) and each.had_multiple_queued for each in self.controllers.values())
+            else 0
         )
         return [*filter(None, (end_state(replace(self.setup, variation=number, shuffles_work=True)) for number in numbers))]
 
@@ -134,7 +136,7 @@ def _unreached_paths(difference: Difference, history: State) -> set[str]:
 def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Difference) -> bool:
     """Return whether objects are missing only because the scenario moved on before any controller could have created them."""
     missing_count = len(difference.expected) - len(difference.found)
-    births = filter(None, (reference.trace.births.get(meta.uid_of(obj)) for obj in difference.expected))
+    creations = filter(None, (reference.trace.creations.get(meta.uid_of(obj)) for obj in difference.expected))
     write_pairs = zip(reference.trace.scenario_writes, run.trace.scenario_writes)
     steps_without_finalizer = [
         reference_write.step
@@ -145,7 +147,7 @@ def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Diff
         step for step in run.missed_steps if not _is_created_once_per_parent(reference.trace, step, run.missed_steps.stop, difference)
     ]
     last_step_without_finalizer = max(steps_without_finalizer, default=-1)
-    return 0 < missing_count <= sum(creation.step in missed or creation.step <= last_step_without_finalizer for creation in births)
+    return 0 < missing_count <= sum(creation.step in missed or creation.step <= last_step_without_finalizer for creation in creations)
 
 
 def _is_created_once_per_parent(trace: Trace, step: int, later_step: int, difference: Difference) -> bool:
@@ -155,5 +157,5 @@ def _is_created_once_per_parent(trace: Trace, step: int, later_step: int, differ
     """
     created = {each.uid for each in trace.scenario_writes if (each.step, each.verb) == (step, "create")}
     is_edited = any(each.uid in created and each.step == later_step and each.verb != "delete" for each in trace.scenario_writes)
-    kinds = {each.obj["kind"] for each in trace.births.values() if each.step == later_step}
+    kinds = {each.obj["kind"] for each in trace.creations.values() if each.step == later_step}
     return is_edited and not any(obj["kind"] in kinds for obj in difference.expected)

@@ -140,7 +140,7 @@ class Run:
         cluster._exploration_run = self
         self._supervisor = cluster.supervisor
         self._supervisor.shuffles_work = setup.shuffles_work
-        self._supervisor.restarts_functions = True
+        self._supervisor.restarts_spawned_functions = True
         self._supervisor.progress.relevant = setup.ignore.fields  # changes of ignored fields do not delay convergence
         self._end_suspension: Undo | None = None
         self._prepare()
@@ -151,7 +151,7 @@ class Run:
     def _prepare(self) -> None:
         """Shift the revisions and the time of a variation, and register the faults that are planned at requests and events."""
         for _ in range(self.setup.variation):
-            self._supervisor.touch(RequestInfo("patch", "namespaces", namespace="", name="kube-public", user=""))
+            self._supervisor.simulate_concurrent_write(RequestInfo("patch", "namespaces", namespace="", name="kube-public", user=""))
             Cluster.run_for(self.cluster, Nanoseconds(VARIATION_NS))
         self._reseed_uids(self.setup.config.seed, "start")
         self._supervisor.faults.add(  # add the later fault first, so that it also counts the request that the earlier one fails
@@ -185,7 +185,7 @@ class Run:
         """Run for an extra virtual hour, so that controllers that rely on a periodic resync can repair the state."""
         with self._recording_failure():
             for controller in self._supervisor.controllers.values():
-                controller.linger()
+                controller.wait_in_real_time()
             Cluster.run_for(self.cluster, "1h")
             self._run_until_converged()
 

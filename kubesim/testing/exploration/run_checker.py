@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 
-from kubesim.cluster.custom.contract import TIMER_NS_MAX, OperatorError
+from kubesim.cluster.custom.contract import AWAITED_TIMER_NS_MAX, OperatorError
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.kernel.time import HOUR
 from kubesim.testing.exploration import oracles, programs
@@ -246,7 +246,7 @@ def _steps_to_compare(run: Run) -> list[int]:
 def _with_periodic_hint(run: Run, finding: Finding) -> Finding:
     """Add a hint to a finding if the cluster did not converge because the controller was still writing."""
     writes = run.trace.controller_writes
-    if finding.oracle != "convergence" or not writes or run.cluster.kernel.now_ns - writes[-1].time_ns > TIMER_NS_MAX:
+    if finding.oracle != "convergence" or not writes or run.cluster.kernel.now_ns - writes[-1].time_ns > AWAITED_TIMER_NS_MAX:
         return finding
     headline, newline, details = finding.summary.partition("\n")
     return finding._replace(summary=f"{headline}\n{PERIODIC_HINT}{newline}{details}")

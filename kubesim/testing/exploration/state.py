@@ -22,7 +22,7 @@ from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.types import Object
 
 # Bookkeeping of the apiserver and the built-in components, which depends on timing or on the way to the end state.
-VOLATILE = (
+VOLATILE_FIELDS = (
     "metadata.uid", "metadata.resourceVersion", "metadata.generation", "metadata.managedFields", "metadata.creationTimestamp",
     "metadata.annotations.deployment.kubernetes.io/*", "metadata.annotations.deprecated.daemonset.template.generation",
     "metadata.annotations.volume.kubernetes.io/selected-node", "metadata.annotations.kopf.zalando.org/touch-dummy",
@@ -98,7 +98,7 @@ class State:
         names = defaultdict(list)
         for write in self.trace.controller_writes:
             name = meta.name_of(write.obj)
-            if self.trace.births.get(write.uid) is write and self._normalize(name) == _GENERATED.sub(self._placeholder, name):
+            if self.trace.creations.get(write.uid) is write and self._normalize(name) == _GENERATED.sub(self._placeholder, name):
                 names[write.resource].append(name)
         return names
 
@@ -120,7 +120,7 @@ class State:
 
     def _generated_names(self) -> Iterator[tuple[str, str]]:
         """Yield each generated name, or random part of a name, with the placeholder that replaces it."""
-        for uid, creation in self.trace.births.items():
+        for uid, creation in self.trace.creations.items():
             name, prefix = meta.name_of(creation.obj), creation.obj["metadata"].get("generateName")
             star = "*" if uid in self.objects_by_uid else "*(deleted)"
             if prefix and name[:-5] == prefix[:58]:  # the apiserver cuts generateName to 58 characters and appends 5 random ones
@@ -145,7 +145,7 @@ class State:
             return f"<{match.lastgroup}>"
         if value in self.objects_by_uid:
             return f"<uid of {_GENERATED.sub('*', display_name(self.objects_by_uid[value]))}>"
-        if value in self.trace.births:
+        if value in self.trace.creations:
             return "<uid of a deleted object>"
         return "<address>" if value in self._addresses else value
 

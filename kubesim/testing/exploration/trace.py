@@ -76,7 +76,7 @@ class Trace:
         self.deletions: dict[str, Write] = {}
         self.points: list[FaultPoint] = []
         self.writes: list[Write] = []
-        self.births: dict[str, Write] = {}
+        self.creations: dict[str, Write] = {}
         self.scheduled: set[str] = set()  # uids of the Pods that the scheduler has bound
         self.revisions: list[int] = []
         self.step_revisions: list[int] = []
@@ -183,8 +183,8 @@ class Trace:
         self.burst_count += is_by_controller
         if (repeat := self._omitted_writes.pop((request.user, request.resource), None)) and is_change:
             self.points.append(repeat)  # it only looked like a repeat: a create has no name in its path
-        if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.births):
-            self.births[write.uid] = write
+        if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.creations):
+            self.creations[write.uid] = write
         elif verb.startswith("delete"):
             self.deletions.setdefault(write.uid, write)
         elif verb == "create binding" and not is_by_controller:

@@ -7,7 +7,7 @@ program is not deterministic, so its failure is reported only if it recurs.
 from typing import Literal, NamedTuple
 
 from kubesim.api.memo import clear_memos
-from kubesim.drive.virtual import POSTPONEMENT
+from kubesim.drive.virtual import GC_POSTPONEMENT
 from kubesim.faults.api import INTERNAL, LOST_ANSWER
 from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import oracles, programs
@@ -47,7 +47,7 @@ class Trials:
         if self._count % CACHE_CLEAR_INTERVAL == 0:
             clear_memos()
         # Postpone Python's garbage collection. A Run that survived a collection would keep its cluster in memory until the next full one.
-        with POSTPONEMENT.during_creation():
+        with GC_POSTPONEMENT.during_creation():
             return self._try(plan)
 
     def _try(self, plan: Plan) -> Outcome:

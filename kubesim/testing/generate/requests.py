@@ -14,7 +14,7 @@ from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.faults import api
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.kernel.time import SECOND
-from kubesim.testing.exploration.candidates import LONG_SECONDS, SHORT_SECONDS
+from kubesim.testing.exploration.candidates import LONG_FAULT_SECONDS, SHORT_FAULT_SECONDS
 from kubesim.testing.exploration.frameworks import KOPF_AGENT
 
 # The API verbs that each value of ``RequestFault.at`` matches.
@@ -72,7 +72,7 @@ class RequestFaults:
 
     def arm(self, wanted: RequestFault) -> None:
         """Install a fault, to be triggered by a later request."""
-        seconds = LONG_SECONDS if wanted.kind == api.COALESCE else SHORT_SECONDS
+        seconds = LONG_FAULT_SECONDS if wanted.kind == api.COALESCE else SHORT_FAULT_SECONDS
         fault = _ControllerRequestFault(wanted.kind, VERBS[wanted.at], after=wanted.after, times=wanted.times, delay_ns=seconds * SECOND)
         if wanted.stale_cache and wanted.kind == api.CRASH_AFTER:
             fault.lag, fault.delay_ns = 1, 0  # the restarted controller's cache lacks the last write

@@ -50,7 +50,7 @@ class Case:
     scheduler_config_path: Path | None = None
 
 
-def shipped() -> list[Path]:
+def bundled_files() -> list[Path]:
     """Return the workload files that come with kubesim, sorted by name."""
     return sorted(BUNDLED_FOLDER.glob("*.yaml"))
 

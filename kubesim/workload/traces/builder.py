@@ -22,7 +22,7 @@ from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.accounting import Work, WorkTotals, add_totals
 from kubesim.workload.traces.csv_rows import Warn
-from kubesim.workload.traces.options import MACHINE, ReadContext
+from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.frame import Frame, SkippedRows, combinations
@@ -55,7 +55,9 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         "template_J": template_J,
         "owner_J": owner_J,
         "line_J": frame.lines,  # its line in the file
-        "row_J": np.arange(len(frame)) if frame.origins is None else frame.origins,  # its row in ``frame.others``, the extra columns
+        "row_J": np.arange(len(frame))
+        if frame.original_rows is None
+        else frame.original_rows,  # its row in ``frame.extra_columns``, the extra columns
         "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
     }
     wait_J = _recorded_waits(frame, raw_arrival_J, selection.warm_start)
@@ -83,7 +85,7 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         owners=owners,
         resources=tuple(amounts),
         requests_PR=np.stack(requests_RP, axis=1),
-        others=frame.others,
+        others=frame.extra_columns,
         read=add_totals("", [work.totals(""), *skipped]),
         left_out=(*skipped, *selected.left_out),
     )
@@ -113,7 +115,7 @@ def _title_of(frame: Frame, field: str) -> str:
 def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] = ("cpu", "memory", "gpu")) -> None:
     """Convert amounts that are fractions of a machine to absolute amounts. Give "start" and "end" the arrival's unit by default."""
     for field, unit in (("cpu", "m"), ("memory", "b"), ("gpu", "")):  # millicores, bytes and GPUs
-        if field in fields and field in frame and _unit_of(frame, field) == MACHINE:
+        if field in fields and field in frame and _unit_of(frame, field) == MACHINE_FRACTION:
             fractions = frame.numbers(field)
             frame.require(field, ~(fractions < 0), "0 or more")  # unlike >= 0, this accepts NaN, which is an empty cell
             reason = f"{_title_of(frame, field)} is a fraction of a machine"

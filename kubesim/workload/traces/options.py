@@ -21,7 +21,7 @@ from kubesim.workload.traces.rows import POD_FIELDS, TIME_FIELDS
 from kubesim.workload.traces.tables.headers import ColumnMapping
 from kubesim.workload.traces.trace import memory_text
 
-MACHINE = "machine"  # the unit of an amount that is a fraction of a machine
+MACHINE_FRACTION = "machine"  # the unit of an amount that is a fraction of a machine
 Pairs = Mapping[str, Any] | Iterable[str] | str  # a dict, or KEY=VALUE texts
 # The nodes that the trace will run on. A function returns the user's nodes. A number asks for that many nodes, either from the trace or of
 # the default size. None means that the user has given no nodes.
@@ -29,9 +29,9 @@ Target = Callable[[], Sequence[Object]] | int | None
 _UNIT = re.compile(r"([\d.]+(?:e-?\d+)?)?\s*([a-zA-Zµ%]*)")
 _UNITS = {
     **dict.fromkeys(TIME_FIELDS, (*cells.TIME_UNITS,)),
-    "cpu": ("m", "cores", MACHINE),
-    "memory": ("B", "kB", "MB", "GB", "TB", "KiB", "MiB", "GiB", "TiB", "Ki", "Mi", "Gi", "Ti", MACHINE),
-    "gpu": (MACHINE,),
+    "cpu": ("m", "cores", MACHINE_FRACTION),
+    "memory": ("B", "kB", "MB", "GB", "TB", "KiB", "MiB", "GiB", "TiB", "Ki", "Mi", "Gi", "Ti", MACHINE_FRACTION),
+    "gpu": (MACHINE_FRACTION,),
 }
 
 
@@ -70,8 +70,8 @@ def _column_with_unit(name: str, text: str) -> Column:
     factor_text, unit = parts.groups("1") if parts is not None else ("", "")
     if parts is not None and factor_text.count(".") <= 1 and factor_text != ".":
         factor = float(factor_text)
-        if unit == "%" and MACHINE in units:
-            return Column(name, MACHINE, factor / 100)
+        if unit == "%" and MACHINE_FRACTION in units:
+            return Column(name, MACHINE_FRACTION, factor / 100)
         if factor > 0 and unit.lower() in ("", *map(str.lower, units)):
             return Column(name, "" if unit.lower() == "cores" else unit.lower(), factor)
     raise ValueError(f"the unit of {name} is {text!r}; expected a factor such as 0.01{''.join(f', {unit}' for unit in units)}")

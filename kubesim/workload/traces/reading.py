@@ -175,7 +175,7 @@ def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) ->
     frame.drop("duration", "end", "instances", "nodes")
     trace = build(frame, ReadContext(lambda _: None), Selection(), with_share_resource=False)
     order = np.argsort(created_ns, kind="stable")
-    trace.arrival_ns_J, trace.gone_ns_P = created_ns[order], np.where(deleted_ns == values.MISSING, NEVER, deleted_ns)[order]
+    trace.arrival_ns_J, trace.deletion_ns_P = created_ns[order], np.where(deleted_ns == values.MISSING, NEVER, deleted_ns)[order]
     trace.read = None  # there is no total of the work that was read, because these jobs have no durations
     return trace.with_nodes(read_node_csv(nodes))
 

@@ -88,7 +88,7 @@ class Trace:
     name_J: Any  # strings, ASCII bytes, or the numbers N of the default names "pod-N"
     objects: list[Object] | None  # the Pods as they were given to the constructor; None if the trace was read from a table
     is_pod_per_core: bool  # each Pod takes one core, so a node must allow as many Pods as it has cores
-    gone_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
+    deletion_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
 
     def __init__(self, nodes: list[Object], stays: list[TracePod]) -> None:
         by_arrival = sorted(stays, key=lambda trace_pod: trace_pod[0])  # by index, since ``stays`` may contain ordinary tuples
@@ -239,7 +239,7 @@ class Trace:
         # The old index of each selected Pod is its new index plus the distance by which the first Pod of its job has moved.
         pods = np.repeat(self.first_pod_J[jobs] - (size_J.cumsum() - size_J), size_J) + np.arange(size_J.sum())
         changes["requests_PR"] = self.requests_PR[pods]
-        changes["gone_ns_P"] = None if self.gone_ns_P is None or duration_ns is not None else self.gone_ns_P[pods]
+        changes["deletion_ns_P"] = None if self.deletion_ns_P is None or duration_ns is not None else self.deletion_ns_P[pods]
         if arrival_ns is not None:
             changes["arrival_ns_J"] = np.asarray(arrival_ns, np.int64)
             changes["done_ns_J"] = np.zeros(len(jobs), np.int64)
@@ -292,10 +292,10 @@ class Trace:
 
     def with_times(self, arrival_ns_J: Any, **others: Any) -> Self:
         """Return the trace with other arrivals, and optionally other columns. A Pod's recorded deletion moves with its arrival."""
-        gone_ns_P = self.gone_ns_P
-        if gone_ns_P is not None:
-            gone_ns_P = np.where(gone_ns_P == NEVER, NEVER, gone_ns_P + self._per_pod(arrival_ns_J - self.arrival_ns_J))
-        return self._copy_with(arrival_ns_J=arrival_ns_J, gone_ns_P=gone_ns_P, **others)
+        deletion_ns_P = self.deletion_ns_P
+        if deletion_ns_P is not None:
+            deletion_ns_P = np.where(deletion_ns_P == NEVER, NEVER, deletion_ns_P + self._per_pod(arrival_ns_J - self.arrival_ns_J))
+        return self._copy_with(arrival_ns_J=arrival_ns_J, deletion_ns_P=deletion_ns_P, **others)
 
     @cached_property
     def stays(self) -> list[TracePod]:
@@ -303,7 +303,7 @@ class Trace:
         return self._build_trace_pods()
 
     def _build_trace_pods(self) -> list[TracePod]:
-        deletions_ns = [NEVER] * self.pod_count if self.gone_ns_P is None else self.gone_ns_P.tolist()
+        deletions_ns = [NEVER] * self.pod_count if self.deletion_ns_P is None else self.deletion_ns_P.tolist()
         times = enumerate(zip(self.arrival_ns_P.tolist(), deletions_ns))
         return [TracePod(arrival, None if deletion == NEVER else deletion, self.pod(pod)) for pod, (arrival, deletion) in times]
 
@@ -347,7 +347,7 @@ def memory_text(amount_bytes: int) -> str:
 
 def _defaults(job_count: int) -> dict[str, Any]:
     zero_J = np.broadcast_to(np.int64(0), job_count)
-    absent = dict.fromkeys(("objects", "gone_ns_P", "others", "read"))
+    absent = dict.fromkeys(("objects", "deletion_ns_P", "others", "read"))
     return {**absent, "is_pod_per_core": False, "left_out": (), "recorded_wait_ns_J": zero_J, "done_ns_J": zero_J, "row_J": zero_J}
 
 
@@ -382,7 +382,7 @@ def _columns_of(stays: Sequence[TracePod]) -> dict[str, Any]:
         "line_J": np.arange(1, count + 1),
         "name_J": np.array([pod["metadata"].get("name", "") for pod in pods], object),
         "objects": pods,
-        "gone_ns_P": np.array(deletions_ns, np.int64) if deletions_ns.count(NEVER) < count else None,
+        "deletion_ns_P": np.array(deletions_ns, np.int64) if deletions_ns.count(NEVER) < count else None,
     }
 
 

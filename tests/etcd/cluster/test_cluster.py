@@ -16,11 +16,11 @@ from kubesim.etcd.unavailable import (
     ConnectionRefused,
     DeadlineExceeded,
     LearnerNotReady,
-    LearnerRefuses,
     MemberNotFound,
     NotEnoughStarted,
     NotLeader,
     NotLearner,
+    NotSupportedForLearner,
     PeerExists,
     RequestTimeout,
     RequestTooLarge,
@@ -251,9 +251,9 @@ def test_members_come_and_go(world) -> None:
     w.cluster.add_member(new.member_id, "etcd-4", members)
     w.run(2)
     learner = w.service("etcd-4")
-    with pytest.raises(LearnerRefuses):
+    with pytest.raises(NotSupportedForLearner):
         w.ask("put", b"a", 2, client=learner)
-    with pytest.raises(LearnerRefuses):
+    with pytest.raises(NotSupportedForLearner):
         w.ask("get", b"a", client=learner)
     assert w.ask("get", b"a", client=learner, serializable=True).value == 1
     with pytest.raises(NotLeader):
@@ -316,7 +316,7 @@ def test_a_write_whose_outcome_is_unknown_is_not_repeated(world) -> None:
     w.cluster.kill(host)
     w.run(3)
     assert [type(error) for error in answers] == [ConnectionLost]
-    assert answers[0].is_unknown and status_of(answers[0])[0] == 14
+    assert answers[0].is_outcome_unknown and status_of(answers[0])[0] == 14
     assert w.ask("get", b"a").version == 1
     answers.clear()
     w.cluster.pause(w.leader)

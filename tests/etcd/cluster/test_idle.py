@@ -5,13 +5,13 @@ import random
 
 import pytest
 
-from kubesim.etcd.cluster import LINK, EtcdCluster
+from kubesim.etcd.cluster import DEFAULT_LINK, EtcdCluster
 from kubesim.etcd.raft import messages
 from kubesim.kernel import DAY, MILLISECOND, SECOND, Kernel, LinkProfile, Network
 
 RUNS = int(os.environ.get("KUBESIM_IDLE_RUNS", "45"))
 SLOW = LinkProfile(latency_ns=12 * MILLISECOND, jitter_ns=20 * MILLISECOND)  # heartbeats are in flight half of the time
-LINKS = (LINK, SLOW, SLOW, LinkProfile(latency_ns=3 * MILLISECOND, quantum_ns=7 * MILLISECOND))
+LINKS = (DEFAULT_LINK, SLOW, SLOW, LinkProfile(latency_ns=3 * MILLISECOND, quantum_ns=7 * MILLISECOND))
 BAD_LINKS = (LinkProfile(latency_ns=70 * MILLISECOND), LinkProfile(jitter_ns=MILLISECOND, loss=0.3, duplication=0.1, reorder=0.1))
 
 
@@ -26,7 +26,7 @@ class Run:
         self.cluster = EtcdCluster(self.kernel, Network(self.kernel), draw.choice((1, 2, 3, 3, 3, 5)), **options)
         self.client = self.cluster.client("client")
         for host in self.cluster.hosts:  # with a quantum, a request and a heartbeat would arrive in one instant, in no defined order
-            self.cluster.network.set_link("client", host, LINK)
+            self.cluster.network.set_link("client", host, DEFAULT_LINK)
 
     def note(self, *what):
         self.log.append((self.kernel.now_ns, *map(repr, what)))
@@ -67,7 +67,7 @@ class Run:
         for member in map(self.cluster.member, self.cluster.hosts):
             raft = member.node.raft
             active = [progress.recently_active for _, progress in raft.tracker.members()]
-            self.note(raft.role, raft.term, raft.election_elapsed, active, member.is_trusted)
+            self.note(raft.role, raft.term, raft.election_elapsed, active, member.is_leadership_fresh)
 
     def step(self):
         draw, cluster = self.draw, self.cluster

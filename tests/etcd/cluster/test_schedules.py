@@ -1,11 +1,10 @@
 """Operations and faults in any order: safety after every step of every member, liveness once the faults have ended, and true histories."""
 
-
 import pytest
 
 from kubesim.selftest.etcd.bugs import BUGS
 from kubesim.selftest.etcd.drawing import draw_schedule, shrink, try_schedule
-from kubesim.selftest.etcd.schedules import Knobs, Schedule, Step, run_schedule
+from kubesim.selftest.etcd.schedules import ClusterSettings, Schedule, Step, run_schedule
 
 
 def test_drawn_schedules_break_nothing() -> None:
@@ -24,7 +23,7 @@ def test_a_member_alone_reads_what_it_had_answered_before_a_power_cut() -> None:
     kinds = "put slow_disk crash_all get_everywhere delete_if put_everywhere grant grant put_leased put crash_all get_everywhere"
     keys, paces = (0, 3, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1), (5, 0, 0, 4, 3, 3, 3, 0, 0, 5, 0, 0)
     steps = tuple(Step(kind, 0, key, pace) for kind, key, pace in zip(kinds.split(), keys, paces, strict=True))
-    assert run_schedule(Schedule(9233, 1, Knobs(message_bytes_max=200), steps))
+    assert run_schedule(Schedule(9233, 1, ClusterSettings(message_bytes_max=200), steps))
 
 
 # -- the tester is tested

@@ -48,7 +48,7 @@ def apply_conf_change(cmd: str, state: dict, changes: list, last_index: int, aut
     for member, item in state["progress"].items():
         tracker.progress[member] = tracker.new_progress(item["match"], item["next"], item["learner"])
     if cmd == "simple":
-        config, progress = membership.simple(tracker, last_index, changes)
+        config, progress = membership.simple_change(tracker, last_index, changes)
     elif cmd == "enter-joint":
         config, progress = membership.enter_joint(tracker, last_index, auto_leave, changes)
     else:

@@ -62,7 +62,7 @@ class Bench:
         self.directory.open()
         self.disk = FileDisk(self.directory, self.loop, lambda: None, is_synced=self.is_synced)  # type: ignore[arg-type]
         self.troubles: list[OSError | None] = []
-        self.disk.on_trouble = self.troubles.append
+        self.disk.on_write_error = self.troubles.append
         self.acknowledged: list[int] = []
 
     def close(self) -> None:

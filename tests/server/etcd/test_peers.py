@@ -12,7 +12,7 @@ from kubesim._core.store.records import record_of
 from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.raft import ConfState, Message, Snapshot
 from kubesim.etcd.wire.plain import unpack
-from kubesim.server.etcd.peers import MEMBERS, Incoming, Peers, ask_members
+from kubesim.server.etcd.peers import MEMBERS, IncomingConnection, Peers, fetch_members
 from tests.server.etcd.members import free_port
 
 MINE = [MemberInfo(7, "http://127.0.0.1:1", "n0")]
@@ -28,7 +28,7 @@ class Side:
 
     async def listen(self) -> asyncio.Server:
         port = int(self.host.rpartition(":")[2])
-        return await asyncio.get_running_loop().create_server(lambda: Incoming(self.peers), "127.0.0.1", port)
+        return await asyncio.get_running_loop().create_server(lambda: IncomingConnection(self.peers), "127.0.0.1", port)
 
     async def hears(self, count: int) -> None:
         async with asyncio.timeout(20):
@@ -78,7 +78,7 @@ def test_a_member_of_another_cluster_is_not_heard() -> None:
             for _ in range(50):  # the connection is made, refused and made again
                 one.peers.send(other.host, "secret")
                 await asyncio.sleep(0.01)
-            found = await asyncio.to_thread(ask_members, other.host)
+            found = await asyncio.to_thread(fetch_members, other.host)
         assert found == (2, MINE), "strangers may ask who is there"
         assert other.heard == []
 

@@ -4,12 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim.server.http.grpc_messages import Messages, TooLarge, packed
+from kubesim.server.http.grpc_messages import Messages, TooLarge, with_length_prefix
 
 
 @given(messages=st.lists(st.binary(max_size=40)), cuts=st.lists(st.integers(1, 30)))
 def test_messages_come_out_as_they_went_in(messages: list[bytes], cuts: list[int]) -> None:
-    stream, cutter, found = b"".join(map(packed, messages)), Messages(), []
+    stream, cutter, found = b"".join(map(with_length_prefix, messages)), Messages(), []
     for size in [*cuts, len(stream)]:
         found += [message for _, message in cutter.take(stream[:size])]
         stream = stream[size:]
@@ -18,7 +18,7 @@ def test_messages_come_out_as_they_went_in(messages: list[bytes], cuts: list[int
 
 def test_a_message_that_is_too_large_is_refused_before_it_has_come() -> None:
     cutter = Messages(10)
-    taken = cutter.take(packed(b"short") + packed(b"x" * 11)[:6])
+    taken = cutter.take(with_length_prefix(b"short") + with_length_prefix(b"x" * 11)[:6])
     assert next(taken) == (0, b"short")
     with pytest.raises(TooLarge, match="11 bytes"):
         next(taken)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim.server.http.spdy import DICTIONARY, BadFrame, Frames, Opened, Pinged, Received, data_frame
+from kubesim.server.http.spdy import DICTIONARY, BadFrame, DataReceived, FrameCodec, PingReceived, StreamOpened, data_frame
 
 
 class Client:
@@ -37,19 +37,19 @@ def test_the_dictionary_is_that_of_the_standard() -> None:
 
 @given(st.lists(st.integers(0, 200), max_size=8))
 def test_frames_come_in_any_pieces(cuts: list[int]) -> None:
-    client, frames = Client(), Frames()
+    client, frames = Client(), FrameCodec()
     sent = client.open(1, {"streamtype": "stdin"}) + data_frame(1, b"abc") + control(6, b"\0\0\0\1")
     sent += client.open(3, {"streamtype": "error", "a": ""}) + data_frame(1, b"", True) + control(3, struct.pack(">II", 3, 5))
     edges = [0, *sorted(min(cut, len(sent)) for cut in cuts), len(sent)]
     events = [event for start, end in pairwise(edges) for event in frames.receive(sent[start:end])]
     assert events == [
-        Opened(1, {"streamtype": "stdin"}), Received(1, b"abc", False), Pinged(control(6, b"\0\0\0\1")),
-        Opened(3, {"streamtype": "error", "a": ""}), Received(1, b"", True), Received(3, b"", True),
+        StreamOpened(1, {"streamtype": "stdin"}), DataReceived(1, b"abc", False), PingReceived(control(6, b"\0\0\0\1")),
+        StreamOpened(3, {"streamtype": "error", "a": ""}), DataReceived(1, b"", True), DataReceived(3, b"", True),
     ]  # fmt: skip
 
 
 def test_a_reply_is_a_block_without_headers() -> None:
-    frames, inflate = Frames(), zlib.decompressobj(zdict=DICTIONARY)
+    frames, inflate = FrameCodec(), zlib.decompressobj(zdict=DICTIONARY)
     for stream in (1, 3):  # all blocks are one compressed text
         reply = frames.reply(stream)
         assert reply[:4] == b"\x80\x03\0\2" and int.from_bytes(reply[8:12]) == stream
@@ -68,4 +68,4 @@ def test_a_reply_is_a_block_without_headers() -> None:
 )
 def test_what_is_no_spdy_is_refused(data: bytes) -> None:
     with pytest.raises(BadFrame):
-        list(Frames().receive(data))
+        list(FrameCodec().receive(data))

@@ -39,6 +39,6 @@ def go_values(value: Any, layout: StructLayout) -> Any:
     return struct
 
 
-def go_text(value: Any, layout: StructLayout) -> str:
+def go_struct_json(value: Any, layout: StructLayout) -> str:
     """Return the result of ``go_values`` as a JSON string."""
     return orjson.dumps(go_values(value, layout)).decode()

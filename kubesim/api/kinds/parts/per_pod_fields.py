@@ -7,7 +7,7 @@ StatefulSet sets the hostname, a DaemonSet the affinity and the scheduler the no
 
 from typing import Any
 
-from kubesim.api.memo import IdentityMemo, make_room, module_cache
+from kubesim.api.memo import IdentityMemo, evict_if_full, module_cache
 from kubesim.types import Object
 
 PER_POD_FIELDS = ("affinity", "hostname", "nodeName", "subdomain")
@@ -24,7 +24,7 @@ def _shared_part(spec: Object) -> Object:
     key = (*shared_fields, *map(id, shared_fields.values()))
     cached = _shared_parts.get(key)
     if cached is None:
-        make_room(_shared_parts, SHARED_PARTS_MAX)  # evicts entries if the cache is full
+        evict_if_full(_shared_parts, SHARED_PARTS_MAX)  # evicts entries if the cache is full
         cached = _shared_parts[key] = shared_fields
     return cached
 

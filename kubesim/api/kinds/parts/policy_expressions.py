@@ -14,8 +14,8 @@ from kubesim.api import field, names
 from kubesim.api.cel.checker import check
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.lexer import RESERVED
-from kubesim.api.cel.types import BOOL, BYTES, DYN, NULL, SCALARS, STRING, Declared, Type, list_of, parse_type
-from kubesim.api.crd.declared import objects_of
+from kubesim.api.cel.types import BOOL, BYTES, DYN, NULL, SCALARS, STRING, DeclType, Type, list_of, parse_type
+from kubesim.api.crd.declared import nested_object_fields
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors
 from kubesim.types import Object
@@ -71,9 +71,9 @@ class Environment:
     ``types`` gives the schema types of ``object`` and ``params``, where they are known.
     """
 
-    def __init__(self, has_params: bool, *, has_variables: bool, types: Mapping[str, Declared] = {}) -> None:
+    def __init__(self, has_params: bool, *, has_variables: bool, types: Mapping[str, DeclType] = {}) -> None:
         self.variables: dict[str, Type] = {}
-        self._objects = {name: fields for type_ in types.values() for name, fields in objects_of(type_).items()}
+        self._objects = {name: fields for type_ in types.values() for name, fields in nested_object_fields(type_).items()}
         self.names: dict[str, Type] = {
             "object": DYN, "oldObject": DYN, "request": _object_type("kubernetes.AdmissionRequest"),
             "namespaceObject": _object_type("kubernetes.Namespace"), "authorizer": AUTHORIZER,

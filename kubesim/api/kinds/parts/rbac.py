@@ -11,7 +11,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
-from kubesim.api.kinds.parts.go_struct import GoField, go_text
+from kubesim.api.kinds.parts.go_struct import GoField, go_struct_json
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
@@ -108,7 +108,7 @@ def binding_update_errors(new: Object, old: Object) -> Sequence[FieldError]:
     """Validate an update of a binding. ``roleRef`` is immutable."""
     errs = metadata_update_errors(new, old)
     if new.get("roleRef") != old.get("roleRef"):
-        error_value = go_text(new.get("roleRef") or {}, _ROLE_REF_LAYOUT)
+        error_value = go_struct_json(new.get("roleRef") or {}, _ROLE_REF_LAYOUT)
         errs.append(FieldError("roleRef", errors.INVALID, f"Invalid value: {error_value}: cannot change roleRef"))
     return errs
 

@@ -3,7 +3,7 @@
 
 from kubesim.scheduler.plugins.devices.allocation import DevicesInUse, devices_in_use
 from kubesim.scheduler.plugins.devices.capacity import consumed, fits, is_shared
-from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, current_slices, is_tolerated, pool_conflict, selected
+from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, current_slices, is_tolerated, matches_selectors, pool_conflict
 
 __all__ = [
     "Device",
@@ -15,6 +15,6 @@ __all__ = [
     "fits",
     "is_shared",
     "is_tolerated",
+    "matches_selectors",
     "pool_conflict",
-    "selected",
 ]

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from kubesim.scheduler.plugins.devices.capacity import Amounts, as_quantities, consumed, fits, is_shared, share_id, shares_in_use
 from kubesim.scheduler.plugins.devices.counters import Counters
-from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, NodeFailure, Pool, attribute, is_tolerated, selected
+from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, NodeFailure, Pool, attribute, is_tolerated, matches_selectors
 from kubesim.types import Object
 
 RESULTS_MAX = 32  # devices per claim
@@ -172,9 +172,9 @@ class Allocator:
 
     def _is_selectable(self, claim_index: int, device_request: DeviceRequest, device: Device) -> bool:
         spec, name = device_request.device_class.get("spec") or {}, device_request.device_class["metadata"]["name"]
-        if not selected(device, None, spec.get("selectors") or (), f"class {name}"):
+        if not matches_selectors(device, None, spec.get("selectors") or (), f"class {name}"):
             return False
-        return selected(device, None, device_request.body.get("selectors") or (), f"claim {_claim_key(self._claims[claim_index])}")
+        return matches_selectors(device, None, device_request.body.get("selectors") or (), f"claim {_claim_key(self._claims[claim_index])}")
 
     def _has_capacity(self, device_request: DeviceRequest, device: Device) -> bool:
         share = consumed(device, device_request.body)

@@ -13,7 +13,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.api.memo import make_room
+from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
 from kubesim.scheduler.plugins.devices.slices import DeviceError, Pool, pools_of
 from kubesim.scheduler.state.arrays import Ints
@@ -30,7 +30,10 @@ ANY_NODE = ""  # the node name under which slices without ``spec.nodeName`` are 
 
 @dataclass(slots=True)
 class CachedScores:
-    """The cached result for one set of claims. Each row has the allocation's score (see ``preference``), ``NO_SOLUTION`` or ``FAILED``."""
+    """The cached result for one set of claims.
+
+    Each row has the allocation's score (see ``allocation_score``), ``NO_SOLUTION`` or ``FAILED``.
+    """
 
     scores_N: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
     position: int = -1  # how far the inventory's log of changed rows has been applied
@@ -53,11 +56,11 @@ class DeviceInventory:
             self._claim_changed(None, claim)
 
     def scores(self, claims: Sequence[Object]) -> Any:
-        """Return each row's ``preference`` for these claims, or ``NO_SOLUTION`` or ``FAILED``: int64 (row_count,)."""
+        """Return each row's ``allocation_score`` for these claims, or ``NO_SOLUTION`` or ``FAILED``: int64 (row_count,)."""
         self._apply_node_changes()
         key = repr([(claim.get("spec") or {}).get("devices") for claim in claims])
         if key not in self._scores_by_claims:
-            make_room(self._scores_by_claims, CACHE_ENTRIES_MAX)
+            evict_if_full(self._scores_by_claims, CACHE_ENTRIES_MAX)
         cached = self._scores_by_claims.setdefault(key, CachedScores())
         count = self._table.row_count
         changed = self._changed_rows.since(cached.position)  # None if the log does not reach back that far
@@ -85,7 +88,7 @@ class DeviceInventory:
             allocations = self.allocate(claims, row)
         except DeviceError:
             return FAILED
-        return NO_SOLUTION if allocations is None else preference(claims, allocations)
+        return NO_SOLUTION if allocations is None else allocation_score(claims, allocations)
 
     def _pools_at(self, row: int) -> Sequence[Pool]:
         if row not in self._pools:
@@ -139,7 +142,7 @@ class DeviceInventory:
                 self._pools.pop(row, None)
 
 
-def preference(claims: Sequence[Object], allocations: Sequence[Object]) -> int:
+def allocation_score(claims: Sequence[Object], allocations: Sequence[Object]) -> int:
     """Return an allocation's score. Each ``firstAvailable`` request adds 8 if it got its first sub-request, 7 for the second, and so on."""
     total = 0
     for claim, allocation in zip(claims, allocations):

@@ -166,7 +166,7 @@ def _compiled(expression: str) -> cel.Program:
     return cel.compile_expression(expression, ("device",))
 
 
-def selected(device: Device, cel_value: Mapping[str, Any] | None, selectors: Iterable[Mapping[str, Any]], owner: str) -> bool:
+def matches_selectors(device: Device, cel_value: Mapping[str, Any] | None, selectors: Iterable[Mapping[str, Any]], owner: str) -> bool:
     """Return whether a device satisfies all ``selectors``. Raises DeviceError.
 
     If ``cel_value`` is None, it is built from the device when needed. ``owner`` names the source of the selectors in error messages, such

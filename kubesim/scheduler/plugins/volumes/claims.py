@@ -22,7 +22,7 @@ SELECTED_NODE = "volume.kubernetes.io/selected-node"
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 WAIT_FOR_CONSUMER = "WaitForFirstConsumer"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
-EXCLUSIVE = "ReadWriteOncePod"
+READ_WRITE_ONCE_POD = "ReadWriteOncePod"
 EBS = "awsElasticBlockStore"
 # In-tree volumes that are migrated to CSI: source -> (the in-tree provisioner, the driver, the field with the volume's id).
 MIGRATED = {
@@ -238,7 +238,7 @@ def migrated_plugins(csi_node: Mapping[str, Any]) -> str:
     return str((csi_node["metadata"].get("annotations") or {}).get("storage.alpha.kubernetes.io/migrated-plugins") or "")
 
 
-def handles_of(pod: PodInfo, objects: Objects) -> Iterator[tuple[str, str]]:
+def csi_volumes_of(pod: PodInfo, objects: Objects) -> Iterator[tuple[str, str]]:
     """Yield (driver, handle) of each CSI volume of a Pod. An unbound claim gets its class's driver and a unique placeholder handle."""
     for use in claim_uses(pod):
         claim = claim_of(objects, pod.namespace, use.name)
@@ -246,12 +246,12 @@ def handles_of(pod: PodInfo, objects: Objects) -> Iterator[tuple[str, str]]:
         if found is not None:
             yield found
     for volume in pod.facts.spec.get("volumes") or ():
-        found = migrated(volume)
+        found = migrated_driver_and_handle(volume)
         if found is not None:
             yield found
 
 
-def migrated(source: Mapping[str, Any]) -> tuple[str, str] | None:
+def migrated_driver_and_handle(source: Mapping[str, Any]) -> tuple[str, str] | None:
     """Return (driver, handle) of an in-tree volume source that is migrated to CSI; None for any other."""
     for kind in source:
         if kind in MIGRATED:
@@ -266,7 +266,7 @@ def driver_and_handle(claim: Mapping[str, Any], namespace: str, objects: Objects
     volume = objects.get("persistentvolumes", claim["spec"].get("volumeName") or "")
     if volume is not None:
         source = volume["spec"].get("csi")
-        return (source["driver"], source["volumeHandle"]) if source else migrated(volume["spec"])
+        return (source["driver"], source["volumeHandle"]) if source else migrated_driver_and_handle(volume["spec"])
     storage_class = class_of(objects, claim)
     if storage_class is None or not storage_class.get("provisioner"):
         return None

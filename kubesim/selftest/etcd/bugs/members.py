@@ -24,6 +24,7 @@ from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
 def _skip_first_entry_after_restart(original: Any) -> Any:
     """After a restart (``epoch > 1``), do not apply the first entry that follows the snapshot."""
+
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         if self.epoch > 1 and entry.index == self.disk.storage.snapshot_state.index + 1:
             self._report_result(entry, proposal, None, None)
@@ -35,6 +36,7 @@ def _skip_first_entry_after_restart(original: Any) -> Any:
 
 def _revision_from_records(original: Any) -> Any:
     """On load, derive the revision from the newest record, after dropping a delete at the compaction revision. It may go back."""
+
     def load(self: State, dump: Any, now_ns: int) -> None:
         records = [record for record in dump.records if not (record.is_delete and record.mod_revision == dump.compact_revision)]
         revision = max((record.mod_revision for record in records), default=1)
@@ -46,6 +48,7 @@ def _revision_from_records(original: Any) -> Any:
 
 def _strip_compacted_ranges(original: Any) -> Any:
     """On members that do not serve a transaction, drop its reads of compacted revisions, so that it fails only where it is served."""
+
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         if proposal.request[0] == "txn" and proposal.number not in self.on_apply:
             txn = proposal.request[1]
@@ -59,6 +62,7 @@ def _strip_compacted_ranges(original: Any) -> Any:
 
 def _lose_leases(original: Any) -> Any:
     """Leave the leases out of snapshots."""
+
     def snapshot(self: Member) -> Any:
         complete = original(self)
         data: SnapshotData = complete.data
@@ -81,6 +85,7 @@ def _revoke_in_several_revisions(original: Any) -> Any:
 
 def _always_revoke(original: Any) -> Any:
     """Revoke expired leases without checking that this member is still the leader."""
+
     def revoke_expired(self: LeaseManager) -> None:
         now_ns = self.member.clock.now_ns
         for lease_id in self.member.state.leases.expired(now_ns):
@@ -91,6 +96,7 @@ def _always_revoke(original: Any) -> Any:
 
 def _accept_duplicates(original: Any) -> Any:
     """Accept a forwarded proposal even if it has arrived before."""
+
     def take_once(self: Machine, source: str, sent_ns: int, message: Message) -> None:
         self.member.receive(source, message)
 
@@ -99,10 +105,11 @@ def _accept_duplicates(original: Any) -> Any:
 
 def _retry_writes(original: Any) -> Any:
     """Retry every request that failed as UNAVAILABLE, even a write that may have been executed."""
-    def is_repeatable(request: Any, error: Exception) -> bool:
+
+    def is_retryable(request: Any, error: Exception) -> bool:
         return status_of(error)[0] == UNAVAILABLE
 
-    return staticmethod(is_repeatable)
+    return staticmethod(is_retryable)
 
 
 MEMBER_BUGS = (
@@ -149,7 +156,7 @@ MEMBER_BUGS = (
         patches=(
             Patch(LeaseManager, "_leader_changed", lambda original: lambda self: None),
             Patch(LeaseManager, "_revoke_expired", _always_revoke),
-            Patch(Member, "is_trusted", lambda original: property(lambda self: True)),
+            Patch(Member, "is_leadership_fresh", lambda original: property(lambda self: True)),
         ),
     ),
     Bug(
@@ -164,13 +171,13 @@ MEMBER_BUGS = (
         origin="Raft 8",
         what="a forwarded proposal that arrives twice is executed twice",
         rules=("K1", "K2"),
-        patches=(Patch(Machine, "_take_once", _accept_duplicates),),
+        patches=(Patch(Machine, "_deliver_once", _accept_duplicates),),
     ),
     Bug(
         name="writes-asked-again",
         origin="clientv3, retry.go",
         what="a client sends a write again though the first may have been executed",
         rules=("K1", "K12"),
-        patches=(Patch(EtcdClient, "is_repeatable", _retry_writes),),
+        patches=(Patch(EtcdClient, "is_retryable", _retry_writes),),
     ),
 )

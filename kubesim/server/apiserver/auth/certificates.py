@@ -1,7 +1,7 @@
 """The API server's TLS certificates: a self-signed CA, a serving certificate, and client certificates such as the administrator's.
 
 They are generated in a directory on the first start and reused afterwards. Their validity period is in wall-clock time, because real
-clients verify them. With ``is_timeless``, a certificate is valid at any date, for clients that run on the simulation's clock.
+clients verify them. With ``is_always_valid``, a certificate is valid at any date, for clients that run on the simulation's clock.
 """
 
 import datetime
@@ -43,9 +43,9 @@ def _key_pem(key: Key) -> bytes:
     return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 
 
-def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_timeless: bool = False) -> x509.CertificateBuilder:
+def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_always_valid: bool = False) -> x509.CertificateBuilder:
     now = datetime.datetime.now(datetime.UTC)
-    start, end = UNLIMITED_VALIDITY if is_timeless else (now - datetime.timedelta(hours=1), now + datetime.timedelta(days=VALID_DAYS))
+    start, end = UNLIMITED_VALIDITY if is_always_valid else (now - datetime.timedelta(hours=1), now + datetime.timedelta(days=VALID_DAYS))
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -57,7 +57,7 @@ def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_timeless: bool 
     )
 
 
-def make_authority(common_name: str = CA_COMMON_NAME, is_timeless: bool = False) -> KeyPair:
+def make_authority(common_name: str = CA_COMMON_NAME, is_always_valid: bool = False) -> KeyPair:
     """Generate a self-signed CA."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _x509_name(common_name)
@@ -66,7 +66,7 @@ def make_authority(common_name: str = CA_COMMON_NAME, is_timeless: bool = False)
         key_cert_sign=True, crl_sign=True, encipher_only=False, decipher_only=False,
     )  # fmt: skip
     certificate = (
-        _builder(name, name, key, is_timeless)
+        _builder(name, name, key, is_always_valid)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -85,7 +85,7 @@ def _sign(authority: KeyPair, builder: x509.CertificateBuilder, key: Key) -> Key
     return KeyPair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
 
 
-def make_server(authority: KeyPair, addresses: Sequence[str], is_timeless: bool = False) -> KeyPair:
+def make_server(authority: KeyPair, addresses: Sequence[str], is_always_valid: bool = False) -> KeyPair:
     """Issue a serving certificate for loopback, the ``kubernetes`` Service and ``addresses``, which are IPs or DNS names."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.load_pem_x509_certificate(authority.certificate).subject
@@ -95,7 +95,7 @@ def make_server(authority: KeyPair, addresses: Sequence[str], is_timeless: bool 
             names.append(x509.IPAddress(ipaddress.ip_address(address)))
         except ValueError:
             names.append(x509.DNSName(address))
-    builder = _builder(_x509_name("kube-apiserver"), issuer, key, is_timeless)
+    builder = _builder(_x509_name("kube-apiserver"), issuer, key, is_always_valid)
     builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     return _sign(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False), key)
 
@@ -124,7 +124,7 @@ def _addresses_for_reissue(server: KeyPair, addresses: Sequence[str]) -> list[st
     )
 
 
-class Directory:
+class CertificateDirectory:
     """The certificates and keys of a server, loaded from the directory ``path``. Missing ones are generated. Raises OSError.
 
     ``authority`` is the cluster's CA, and ``proxy_authority`` is the front proxy's CA, which aggregated API servers trust.
@@ -164,4 +164,4 @@ class Directory:
 
 def write_private(path: Path, data: bytes) -> None:
     """Atomically write a file that only its owner can read."""
-    FileSystem().write_whole(path, data)
+    FileSystem().write_atomically(path, data)

@@ -32,7 +32,7 @@ def api_service_requests(user: str) -> Iterator[Request]:
             yield Request("create", RESOURCE, "", body["metadata"]["name"], body, user=user)
 
 
-class CustomServices:
+class CrdApiServices:
     """Maintains one APIService for each group version of custom resources. APIServices that clients created are left alone."""
 
     def __init__(self, server: ApiServer, user: str) -> None:

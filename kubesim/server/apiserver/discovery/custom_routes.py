@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
 
-from kubesim.api.crd.conversion import client_of
+from kubesim.api.crd.conversion import webhook_client_config
 from kubesim.api.crd.custom_kind import kind_of, schema_of, served_versions, storage_version, version_rank
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.views import View
@@ -96,9 +96,9 @@ def _view_of(resources: CustomResources, entry: Object) -> View | None:
     paths = [each["jsonPath"].removeprefix(".") for each in version.get("selectableFields") or ()]
     field_names = {name: name for name in ("metadata.name", "metadata.namespace", *paths)}
     to_served, to_storage = _api_version_setter(kind), _api_version_setter(stored_kind)
-    if client_of(definition) is not None:  # the CRD has a conversion webhook
+    if webhook_client_config(definition) is not None:  # the CRD has a conversion webhook
         return WebhookView(kind, kind.resource, to_served, to_storage, field_names, resources=resources, definition=definition)
-    return View(kind, kind.resource, to_served, to_storage, field_names, is_renamed=True)
+    return View(kind, kind.resource, to_served, to_storage, field_names, differs_only_in_api_version=True)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -129,7 +129,7 @@ class WebhookView(View):
         return replace(
             self,
             _convert_many=convert_many,
-            shown=lambda obj: convert_many([obj], self.kind.api_version)[0],
+            to_served=lambda obj: convert_many([obj], self.kind.api_version)[0],
             stored=lambda obj: convert_many([obj], storage_api_version)[0],
         )
 

@@ -107,7 +107,7 @@ class OpenApi:
         if fmt is None or fmt.media == PROTOBUF:
             raise not_acceptable((JSON,))
         headers = (("Cache-Control", "public, immutable"),) if "hash" in call.query else ()
-        return Response(200, self._cached_document(path, lambda: orjson.dumps(self._version_3(path))), JSON, headers)
+        return Response(200, self._cached_document(path, lambda: orjson.dumps(self._v3_document(path))), JSON, headers)
 
     def _cached_document(self, name: str, make: Callable[[], bytes]) -> bytes:
         key = (self._routes.generation, name)
@@ -140,7 +140,7 @@ class OpenApi:
             paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={content_hash}"}
         return {"paths": dict(sorted(paths.items()))}
 
-    def _version_3(self, path: str) -> Object:
+    def _v3_document(self, path: str) -> Object:
         """Build the OpenAPI v3 document at ``path``, such as ``apis/apps/v1``."""
         group, version = self._v3_paths()[path]
         referenced: set[str] = set()

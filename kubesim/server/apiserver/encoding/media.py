@@ -12,7 +12,7 @@ from typing import NamedTuple
 from kubesim.api.errors import ApiError
 
 JSON, YAML, PROTOBUF = "application/json", "application/yaml", "application/vnd.kubernetes.protobuf"
-OFFERED = (JSON, YAML, PROTOBUF)
+SUPPORTED_MEDIA_TYPES = (JSON, YAML, PROTOBUF)
 WITHOUT_PROTOBUF = (JSON, YAML)  # custom resources have no protobuf encoding, except as tables and metadata
 META_GROUP = "meta.k8s.io"
 TABLE, PARTIAL, PARTIAL_LIST = "Table", "PartialObjectMetadata", "PartialObjectMetadataList"
@@ -63,7 +63,7 @@ def parse_accept(header: str) -> tuple[Clause, ...]:
     return tuple(sorted(clauses, key=lambda clause: (-clause.quality, (clause.media == "*/*") + clause.media.endswith("/*"))))
 
 
-def passes_router_check(header: str, offered: tuple[str, ...] = OFFERED) -> bool:
+def passes_router_check(header: str, offered: tuple[str, ...] = SUPPORTED_MEDIA_TYPES) -> bool:
     """go-restful's check before any handler runs: whether Accept names an offered media type, ignoring parameters."""
     if not header:
         return True
@@ -72,7 +72,10 @@ def passes_router_check(header: str, offered: tuple[str, ...] = OFFERED) -> bool
 
 @lru_cache(maxsize=1024)
 def negotiate(
-    header: str, offered: tuple[str, ...] = OFFERED, transforms: tuple[str, ...] = TRANSFORMS, object_media_types: tuple[str, ...] = ()
+    header: str,
+    offered: tuple[str, ...] = SUPPORTED_MEDIA_TYPES,
+    transforms: tuple[str, ...] = TRANSFORMS,
+    object_media_types: tuple[str, ...] = (),
 ) -> ResponseFormat | None:
     """Return the format for the best clause of an Accept header that can be satisfied, or None if there is none (406).
 
@@ -108,16 +111,16 @@ def content_type_of(header: str) -> str:
 
 def not_acceptable_to_router() -> ApiError:
     """Return the 406 error of the router's check."""
-    message = f"406: Not Acceptable\n\nAvailable representations: {', '.join(OFFERED)}"
+    message = f"406: Not Acceptable\n\nAvailable representations: {', '.join(SUPPORTED_MEDIA_TYPES)}"
     return ApiError(406, "NotAcceptable", message, {})
 
 
-def not_acceptable(offered: tuple[str, ...] = OFFERED) -> ApiError:
+def not_acceptable(offered: tuple[str, ...] = SUPPORTED_MEDIA_TYPES) -> ApiError:
     """Return the 406 error of the handler's content negotiation."""
     return ApiError(406, "NotAcceptable", f"only the following media types are accepted: {', '.join(offered)}")
 
 
-def unsupported_body(accepted: tuple[str, ...] = OFFERED) -> ApiError:
+def unsupported_body(accepted: tuple[str, ...] = SUPPORTED_MEDIA_TYPES) -> ApiError:
     """Return the 415 error for the body of a create, update or delete."""
     message = f"the body of the request was in an unknown format - accepted media types include: {', '.join(accepted)}"
     return ApiError(415, "UnsupportedMediaType", message)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from kubesim.kubelet.exec_rules import ExecCall, ExecRule, first_result
 from kubesim.server.apiserver.exec.container_files import ContainerFiles
-from kubesim.server.apiserver.exec.programs import MISUSED, NOT_FOUND, PROGRAMS, CommandResult, Session, failure
+from kubesim.server.apiserver.exec.programs import NOT_FOUND, PROGRAMS, USAGE_ERROR, CommandResult, Session, failure
 
 SHELLS = ("sh", "bash", "ash")
 BUILT_INS = ("command", "env", "exec", "timeout", "type", "which")
@@ -39,7 +39,7 @@ class Shell(Session):
     def _exec_call(self, command: Sequence[str], stdin: bytes = b"") -> ExecCall:
         return ExecCall(self.files.pod, self.files.container["name"], list(command), stdin)
 
-    def has_rule_that_reads(self, command: Sequence[str]) -> bool:
+    def has_rule_reading_stdin(self, command: Sequence[str]) -> bool:
         """Whether an ``on_exec`` rule matches this command and needs its standard input."""
         return any(rule.reads_stdin and rule.matches(self._exec_call(command)) for rule in self._rules)
 
@@ -51,7 +51,7 @@ class Shell(Session):
         arguments = list(command[1:])
         if name in (*SHELLS, *BUILT_INS):
             if self._depth == DEPTH_MAX:
-                return failure(f"sh: commands are nested more than {DEPTH_MAX} deep", MISUSED)
+                return failure(f"sh: commands are nested more than {DEPTH_MAX} deep", USAGE_ERROR)
             self._depth += 1
             try:
                 return self._run_shell(arguments, stdin) if name in SHELLS else self._run_built_in(name, arguments, stdin)
@@ -95,7 +95,7 @@ class Shell(Session):
                 self.variables[assignment[1]] = assignment[2]
                 del arguments[0]
             if arguments and arguments[0].startswith("-"):
-                return failure("env: expected '[NAME=VALUE]... [COMMAND]'", MISUSED)
+                return failure("env: expected '[NAME=VALUE]... [COMMAND]'", USAGE_ERROR)
             return self.run(arguments or ["printenv"], stdin)
         finally:
             self.variables = saved_variables
@@ -103,14 +103,14 @@ class Shell(Session):
     def _timeout(self, arguments: list[str], stdin: bytes) -> CommandResult:
         """Run the command and ignore the time limit, because emulated commands take no time."""
         if len(arguments) < 2 or not re.fullmatch(r"[\d.]+[smhd]?", arguments[0]):
-            return failure("timeout: expected 'DURATION COMMAND'", MISUSED)
+            return failure("timeout: expected 'DURATION COMMAND'", USAGE_ERROR)
         return self.run(arguments[1:], stdin)
 
     def script(self, text: str) -> CommandResult:
         """Run the text of a script."""
         tokens = _tokenize(text)
         if tokens is None:
-            return failure("sh: syntax error: a shell of kubesim knows pipes, lists, redirections, quotes and variables", MISUSED)
+            return failure("sh: syntax error: a shell of kubesim knows pipes, lists, redirections, quotes and variables", USAGE_ERROR)
         stdout, stderr = b"", b""
         skips_next = False  # set by a short-circuiting && or ||
         pipeline: list[str] = []  # words and operators; an operator is marked by a leading NUL character

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from kubesim.api.go_regexp import BadPattern, compile_pattern
 from kubesim.server.apiserver.exec.container_files import ContainerFiles
 
-FAILED, MISUSED, NOT_FOUND = 1, 2, 127  # exit statuses; MISUSED is for invalid arguments or syntax
+FAILED, USAGE_ERROR, NOT_FOUND = 1, 2, 127  # exit statuses; MISUSED is for invalid arguments or syntax
 DEFAULT_LINE_COUNT = 10  # for head and tail
 
 
@@ -104,7 +104,7 @@ def _ls(session: Session, arguments: list[str], stdin: bytes) -> CommandResult:
 def _cd(session: Session, arguments: list[str], stdin: bytes) -> CommandResult:
     path = session.path(arguments[0]) if arguments else "/root"
     if path not in session.files.directories(session.files.all()):
-        return failure(f"sh: cd: can't cd to {arguments[0]}: No such file or directory", MISUSED)
+        return failure(f"sh: cd: can't cd to {arguments[0]}: No such file or directory", USAGE_ERROR)
     session.directory = path
     return CommandResult()
 
@@ -165,11 +165,11 @@ def _head_or_tail(name: str) -> Program:
 def _grep(session: Session, arguments: list[str], stdin: bytes) -> CommandResult:
     options, rest = _split_options(arguments)
     if not rest:
-        return failure("grep: no pattern", MISUSED)
+        return failure("grep: no pattern", USAGE_ERROR)
     try:
         pattern = compile_pattern((b"(?i)" if "i" in options else b"") + rest[0].encode())
     except BadPattern as error:
-        return failure(f"grep: bad regex '{rest[0]}': {error}", MISUSED)
+        return failure(f"grep: bad regex '{rest[0]}': {error}", USAGE_ERROR)
     input_result = _cat(session, rest[1:], stdin)
     is_inverted = "v" in options
     lines = [line for line in input_result.stdout.splitlines(keepends=True) if bool(pattern.search(line.rstrip(b"\n"))) != is_inverted]
@@ -211,7 +211,7 @@ def _tar(session: Session, arguments: list[str], stdin: bytes) -> CommandResult:
         elif word != "-" and word[:2] != "--":
             names.append(word)
     if letters[:1] not in ("c", "x") or "f" not in letters:
-        return failure("tar: expected 'cf - NAME...' or 'xf - [-C DIRECTORY]'", MISUSED)
+        return failure("tar: expected 'cf - NAME...' or 'xf - [-C DIRECTORY]'", USAGE_ERROR)
     return _extract_archive(session, directory, stdin) if letters[0] == "x" else _create_archive(session, directory, names)
 
 
@@ -229,7 +229,7 @@ def _create_archive(session: Session, directory: str, names: list[str]) -> Comma
                 member = tarfile.TarInfo((name.rstrip("/") + path[len(root) :]).lstrip("/"))
                 member.size, member.mode = len(files[path]), 0o644
                 archive.addfile(member, io.BytesIO(files[path]))
-    return CommandResult(buffer.getvalue(), "".join(errors).encode(), MISUSED if errors else 0)
+    return CommandResult(buffer.getvalue(), "".join(errors).encode(), USAGE_ERROR if errors else 0)
 
 
 def _extract_archive(session: Session, directory: str, stdin: bytes) -> CommandResult:
@@ -241,9 +241,9 @@ def _extract_archive(session: Session, directory: str, stdin: bytes) -> CommandR
                     path = posixpath.normpath(posixpath.join(directory, member.name.lstrip("/")))
                     error_message = session.files.write(path, data.read())
                     if error_message:
-                        return failure(f"tar: {member.name}: Cannot open: {error_message}", MISUSED)
+                        return failure(f"tar: {member.name}: Cannot open: {error_message}", USAGE_ERROR)
     except tarfile.TarError as error:
-        return failure(f"tar: {error}", MISUSED)
+        return failure(f"tar: {error}", USAGE_ERROR)
     return CommandResult()
 
 

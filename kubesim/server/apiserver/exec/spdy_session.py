@@ -15,7 +15,7 @@ from urllib.parse import parse_qs
 
 from kubesim.server.apiserver.exec.streams import CLOSE, ERROR, RESIZE, STDERR, STDIN, STDOUT
 from kubesim.server.apiserver.watching import is_true
-from kubesim.server.http.spdy import BadFrame, Frames, Opened, Pinged, data_frame
+from kubesim.server.http.spdy import BadFrame, FrameCodec, PingReceived, StreamOpened, data_frame
 
 UPGRADE = b"spdy/3.1"
 VERSION_HEADER = b"x-stream-protocol-version"
@@ -35,7 +35,7 @@ class SpdySession(asyncio.Protocol):
         self.scope = {**scope, "type": "websocket", "subprotocols": protocols, "kubesim.spdy": True}
         self.transport = transport  # the server closes connections through this attribute
         self._connections = connections
-        self._frames = Frames()
+        self._frames = FrameCodec()
         self._streams: dict[int, int] = {}  # channel number -> SPDY stream id
         self._expected_channels = _requested_channels(scope["query_string"].decode("latin-1"))
         self._streams_opened = asyncio.Event()
@@ -57,9 +57,9 @@ class SpdySession(asyncio.Protocol):
         """Handle bytes from the client."""
         try:
             for event in self._frames.receive(data):
-                if isinstance(event, Opened):
+                if isinstance(event, StreamOpened):
                     self._open(event)
-                elif isinstance(event, Pinged):
+                elif isinstance(event, PingReceived):
                     self.transport.write(event.answer)
                 else:
                     channel = next((channel for channel, stream in self._streams.items() if stream == event.stream), None)
@@ -70,7 +70,7 @@ class SpdySession(asyncio.Protocol):
         except BadFrame:
             self.transport.close()
 
-    def _open(self, event: Opened) -> None:
+    def _open(self, event: StreamOpened) -> None:
         channel = CHANNELS.get(event.headers.get("streamtype", ""))
         if channel is None:
             raise BadFrame("a stream without a type")

@@ -139,7 +139,7 @@ class StreamingSubresources:
         has_input = bool(options.get("stdin"))
         if not (has_input and is_session(command)):  # a single command, which may still start an interactive shell
             # The user can register rules that handle commands in Python. Such a rule may read stdin too.
-            wants_input = has_input and (reads_input(command) or shell.has_rule_that_reads(command))
+            wants_input = has_input and (reads_input(command) or shell.has_rule_reading_stdin(command))
             outcome = shell.run(command, await stdin.read_all() if wants_input else b"")
             await send_output(outcome)
             if not (has_input and shell.wants_session):
@@ -149,9 +149,9 @@ class StreamingSubresources:
         await send_output(CommandResult(terminal.prompt()))
         while not shell.has_ended and (data := await stdin.read()) is not None:
             self._wake()
-            await send_output(terminal.take(data))
+            await send_output(terminal.feed(data))
         if not has_terminal and not shell.has_ended:
-            await send_output(terminal.take(b"\n"))  # a last line without a newline
+            await send_output(terminal.feed(b"\n"))  # a last line without a newline
         return _exit_status(shell.code)
 
     async def _attach(self, call: Call, options: Options, receive: Receive, send: Send) -> None:

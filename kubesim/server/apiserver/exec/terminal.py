@@ -21,7 +21,7 @@ class Terminal:
         """Return the shell's prompt, which is empty without a TTY."""
         return f"{self._shell.directory} # ".encode() if self._has_echo else b""
 
-    def take(self, data: bytes) -> CommandResult:
+    def feed(self, data: bytes) -> CommandResult:
         """Process input and return the output to display."""
         stdout, stderr = b"", b""
         for character in self._decoder.decode(data):

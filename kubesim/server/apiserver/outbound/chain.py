@@ -1,6 +1,6 @@
 """A base class for intercepting the apiserver's outbound requests, such as webhook calls.
 
-``ApiServer.outside`` is the client that sends them. Interceptors wrap that client and each other, and so form a chain.
+``ApiServer.outbound_client`` is the client that sends them. Interceptors wrap that client and each other, and so form a chain.
 """
 
 from typing import Any
@@ -10,32 +10,32 @@ from kubesim.apiserver.server import ApiServer
 
 
 class OutboundInterceptor:
-    """Installs itself as ``server.outside`` until ``close`` is called.
+    """Installs itself as ``server.outbound_client`` until ``close`` is called.
 
-    A subclass handles some requests itself and passes the rest to ``others``, the client that it replaced. Attributes that it does not
+    A subclass handles some requests itself and passes the rest to ``next_client``, the client that it replaced. Attributes that it does not
     define are also looked up there.
     """
 
     def __init__(self, server: ApiServer) -> None:
-        self.others: OutboundClient = server.outside
+        self.next_client: OutboundClient = server.outbound_client
         self._server: Any = server
-        self._server.outside = self
+        self._server.outbound_client = self
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self.others, name)
+        return getattr(self.next_client, name)
 
     @property
     def functions(self) -> FunctionWebhooks:
         """The Python functions that are registered as webhooks."""
-        return self.others.functions
+        return self.next_client.functions
 
     def knows(self, question: OutboundRequest) -> bool:
         """Whether a registered Python function, rather than an HTTP server, handles this outbound request."""
-        return self.others.knows(question)
+        return self.next_client.knows(question)
 
     def close(self) -> None:
         """Remove this interceptor from the chain, wherever it is in it."""
-        predecessor, attribute = self._server, "outside"
+        predecessor, attribute = self._server, "outbound_client"
         while getattr(predecessor, attribute) is not self:
-            predecessor, attribute = getattr(predecessor, attribute), "others"
-        setattr(predecessor, attribute, self.others)
+            predecessor, attribute = getattr(predecessor, attribute), "next_client"
+        setattr(predecessor, attribute, self.next_client)

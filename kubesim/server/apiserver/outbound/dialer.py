@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
-from kubesim.controllers.service_load_balancer import POOL
+from kubesim.controllers.service_load_balancer import LOAD_BALANCER_CIDR
 from kubesim.server.apiserver.storage.resume import simulated_nodes
 from kubesim.types import Object
 
@@ -52,7 +52,7 @@ class Dialer:
         self._objects = objects
         self._runs_kubelets = runs_kubelets
         self._loopback_only = loopback_only
-        self._reserved = (POOL, *reserved, *([POD_RANGE] if runs_kubelets else []))
+        self._reserved = (LOAD_BALANCER_CIDR, *reserved, *([POD_RANGE] if runs_kubelets else []))
 
     async def __call__(self, host: str, port: int, context: ssl.SSLContext | None, server_name: str | None) -> Connection:
         """Connect to the first address of a host that accepts. Raises DialRefused or OSError."""

@@ -47,7 +47,7 @@ def backend_request(call: Call, backend: Backend, server: ApiServer) -> Outbound
 async def forward(call: Call, backend: Backend, server: ApiServer) -> Response | StreamingResponse:
     """Proxy a call to the backend of its group version. Proxy failures produce upstream's plain-text errors."""
     request = backend_request(call, backend, server)
-    client = cast(HttpOutboundClient, server.outside)
+    client = cast(HttpOutboundClient, server.outbound_client)
     if request is None:
         return _unavailable("service unavailable")
     if client.knows(request):  # a Python function stands in for the backend
@@ -70,10 +70,14 @@ async def forward_socket(
 ) -> Response | None:
     """Proxy a WebSocket until it closes. If it cannot be opened, return the error before anything is sent."""
     request = backend_request(call, backend, server)
-    if request is None or server.outside.knows(request):  # a Python function that stands in for the backend cannot serve a WebSocket
+    if request is None or server.outbound_client.knows(
+        request
+    ):  # a Python function that stands in for the backend cannot serve a WebSocket
         return _unavailable("service unavailable")
     try:
-        await tunnel(cast(HttpOutboundClient, server.outside).build_http_request(request, request_headers(call)), protocols, receive, send)
+        await tunnel(
+            cast(HttpOutboundClient, server.outbound_client).build_http_request(request, request_headers(call)), protocols, receive, send
+        )
     except UnresolvedService:
         return _unavailable("service unavailable")
     except (*FAILURES, ProtocolError) as error:

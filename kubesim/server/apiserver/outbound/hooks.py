@@ -53,7 +53,7 @@ class HttpOutboundClient:
         pod_functions: FunctionWebhooks | None = None,
     ) -> None:
         self.dialer = Dialer(server.peek_all, runs_kubelets=pod_functions is not None)
-        self._functions = server.outside.functions
+        self._functions = server.outbound_client.functions
         self._server = server
         self._wake = wake
         self._client_certificate = client_certificate

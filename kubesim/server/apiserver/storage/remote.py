@@ -85,7 +85,7 @@ class ExternalEtcd:
     """The connection to an external etcd, and the local replica of its keys.
 
     The request driver (``kubesim.apiserver.driver``) runs request handlers and sends their storage requests through this object. It has
-    the same interface as a simulated apiserver process, which is why it has ``epoch``, ``etcd``, ``enter`` and ``report_hops``.
+    the same interface as a simulated apiserver process, which is why it has ``epoch``, ``etcd``, ``call_when_running`` and ``report_hops``.
     """
 
     epoch = 0  # for the request driver: a simulated process counts its restarts here, but this one never restarts
@@ -107,9 +107,9 @@ class ExternalEtcd:
 
     async def start(self) -> None:
         """Reserve a revision, fill the replica and start the watch. Raises EtcdError if etcd does not respond."""
-        put = await self.client.call(KV + "Put", {"key": STARTS_KEY, "value": b""}, is_repeatable=True)
+        put = await self.client.call(KV + "Put", {"key": STARTS_KEY, "value": b""}, is_retryable=True)
         self.identity = put["header"]["revision"]
-        response = await self.client.call(KV + "Range", ALL_KEYS_RANGE, is_repeatable=True)
+        response = await self.client.call(KV + "Range", ALL_KEYS_RANGE, is_retryable=True)
         self.replica.fill(records_of(response.get("kvs", ())), response["header"]["revision"])
         self._track(asyncio.get_running_loop().create_task(self._watch_etcd()))
 
@@ -128,14 +128,14 @@ class ExternalEtcd:
                 function()
         self.wake()
 
-    def when_at(self, revision: int, function: Callable[[], object]) -> None:
+    def when_replica_reaches(self, revision: int, function: Callable[[], object]) -> None:
         """Call ``function`` once the replica has reached ``revision``."""
         if self.replica.store.revision >= revision:
             function()
         else:
             self._revision_waiters.append((revision, function))
 
-    def when_fresh(self, function: Callable[[Exception | None], object]) -> None:
+    def when_caught_up(self, function: Callable[[Exception | None], object]) -> None:
         """Call ``function(None)`` once the replica has reached etcd's current revision, or call it with the error."""
         self._freshness_waiters.append(function)
         if not self._is_querying_revision:
@@ -152,7 +152,7 @@ class ExternalEtcd:
                 if error is not None:
                     function(error)
                 else:
-                    self.when_at(response.revision, partial(function, None))
+                    self.when_replica_reaches(response.revision, partial(function, None))
             if self._freshness_waiters:
                 self._query_revision()
 
@@ -172,7 +172,7 @@ class ExternalEtcd:
                 ready.set_result(error)
 
         if version.isdecimal():
-            self.when_at(int(version), resolve)
+            self.when_replica_reaches(int(version), resolve)
             try:
                 async with asyncio.timeout(CATCH_UP_SECONDS_MAX):
                     await ready
@@ -181,14 +181,14 @@ class ExternalEtcd:
             finally:
                 resolve()
         else:
-            self.when_fresh(resolve)
+            self.when_caught_up(resolve)
             error = await ready
             if error is not None:
                 raise ApiError(504, "Timeout", str(error), {})
 
     # -- the interface for the request driver
 
-    def enter(self, function: Callable[..., object], *arguments: Any) -> None:
+    def call_when_running(self, function: Callable[..., object], *arguments: Any) -> None:
         """Run a callback at once. A simulated process would defer it while paused, but this one never is."""
         function(*arguments)
 
@@ -217,7 +217,7 @@ class ExternalEtcd:
         operation_name = request[0]
         call = self.client.call
         if operation_name == "head":
-            response = await call(KV + "Range", {"key": STARTS_KEY, "count_only": True}, is_repeatable=True)
+            response = await call(KV + "Range", {"key": STARTS_KEY, "count_only": True}, is_retryable=True)
             return CurrentRevision(response["header"]["revision"])
         if operation_name == "put_if":
             key, value, mod_revision, lease = (*request[1:], 0)[:4]  # the lease is optional

@@ -14,7 +14,7 @@ from kubesim.etcd.requests import Request
 from kubesim.etcd.service import Done, Service
 from kubesim.kernel.wake import Wakeup
 from kubesim.quorum.checks.history import History
-from kubesim.server.etcd.front import Front
+from kubesim.server.etcd.front import ClientListener
 
 PASSWORD_COST = 4  # bcrypt's lowest cost, because the whole simulation waits while a password is hashed
 
@@ -85,9 +85,9 @@ class _RecordedService:
 
 
 class MemberApi:
-    """The API of one member. It owns the ``Front``, which handles the member's client connections.
+    """The API of one member. It owns the ``ClientListener``, which handles the member's client connections.
 
-    ``flush``, ``wake`` and ``soon`` implement the ``Clock`` protocol that the ``Front`` requires.
+    ``flush``, ``wake`` and ``soon`` implement the ``TimerDriver`` protocol that the ``ClientListener`` requires.
 
     Attributes:
         flush: Callbacks to run after each batch of input.
@@ -104,7 +104,7 @@ class MemberApi:
         # An idle cluster suspends its heartbeats. They must resume before input, just as before a fault, so the same method serves both.
         self.wake = machine.network.announce_fault
         self.soon = Wakeup(self.member.kernel, self._flush).set
-        self.front = Front(loop, self.context, self)
+        self.front = ClientListener(loop, self.context, self)
         self.member.on_stop.append(self._on_member_stop)
 
     def _flush(self) -> None:
@@ -115,4 +115,4 @@ class MemberApi:
         for function in list(self.on_stop):
             function()
         self.flush.clear()
-        self.front = Front(self.front.loop, self.context, self)  # the old one lost its timers when the member stopped
+        self.front = ClientListener(self.front.loop, self.context, self)  # the old one lost its timers when the member stopped

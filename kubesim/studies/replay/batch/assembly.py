@@ -51,8 +51,8 @@ class Timing(NamedTuple):
     interval_ns: int  # the time between passes over the queue; 0 means a pass at each arrival and completion
     resume_cost_ns: int  # the run time that each suspension adds to a job
     patience_ns: int  # how long to wait before giving up on a job that the scheduler may still place
-    is_ranked: bool  # the sort keys are recomputed for each pass, so the order can change as time passes
-    shows_first: bool  # create the Pods of the first job that does not fit, so that a node autoscaler sees them pending
+    reorders_each_pass: bool  # the sort keys are recomputed for each pass, so the order can change as time passes
+    creates_blocked_pods: bool  # create the Pods of the first job that does not fit, so that a node autoscaler sees them pending
 
 
 def attach_gate(player: Player, columns: JobColumns, quota: Quota) -> None:
@@ -68,17 +68,19 @@ def attach_queue(
     player: Player, columns: JobColumns, queue: BatchQueue, quota: Quota | None, config: ClusterConfig, interference: NodeInterference
 ) -> Dispatcher:
     """Put a batch queue in front of the scheduler. Raises ValueError if the queue suspends jobs and the trace has no durations."""
-    if queue.suspend and player.trace.gone_ns_P is not None:
+    if queue.suspend and player.trace.deletion_ns_P is not None:
         raise ValueError("suspend needs durations, and the Pods of this trace are deleted at recorded times; read it with read_trace")
     # If resource amounts alone do not determine whether a job fits, the queue must dry-run the scheduler. That is called a trial.
     needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
     may_change = any(interference) or config.autoscaler is not None
-    nodes = QueueNodes(player, columns, may_change=may_change, has_other_pods=interference.has_other_pods, may_pool=not needs_scheduler)
+    nodes = QueueNodes(
+        player, columns, may_change=may_change, has_other_pods=interference.has_other_pods, may_merge_nodes=not needs_scheduler
+    )
     keys = SortKeys(queue, columns)
     # Without ``needs_scheduler``, only a gang whose Pods have different requests may need a trial. The other jobs get 0, for never.
-    is_uneven_gang_J = nodes.is_uneven_J & player.trace.gang_J
+    is_uneven_gang_J = nodes.has_unequal_pods_J & player.trace.gang_J
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
-    resource_count = nodes.least_JR.shape[1]
+    resource_count = nodes.smallest_pod_JR.shape[1]
     order = _build_order(queue, keys, _job_sizes(queue, columns, nodes), resource_count, quota, player.trace.owner_J)
     node_resources = nodes.node_resources
     strategy: Strategy
@@ -105,8 +107,8 @@ def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: Sort
         interval_ns=queue.interval or 0,
         resume_cost_ns=queue.resume_cost,
         patience_ns=NEW_NODES_TIMEOUT_NS if nodes_may_change else scheduler.backoff_max_ns,
-        is_ranked=keys.rank_J is None,
-        shows_first=config.autoscaler is not None,
+        reorders_each_pass=keys.rank_J is None,
+        creates_blocked_pods=config.autoscaler is not None,
     )
 
 
@@ -117,11 +119,11 @@ def _job_sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Int
     size. A queue that suspends jobs, or that considers only its first job, needs no columns.
     """
     if queue.suspend or (queue.blocking and not queue.backfill):
-        return np.zeros((len(nodes.least_JR), 0), np.int64)
-    parts = [columns.estimate_ns_J[:, None], nodes.least_JR]
+        return np.zeros((len(nodes.smallest_pod_JR), 0), np.int64)
+    parts = [columns.estimate_ns_J[:, None], nodes.smallest_pod_JR]
     if (nodes.count_J > 1).any():
-        is_huge_JR = nodes.least_JR.astype(float) * nodes.count_J[:, None] > TOTAL_MAX
-        parts.append(np.where(is_huge_JR, int(TOTAL_MAX), nodes.least_JR * nodes.count_J[:, None]))
+        is_huge_JR = nodes.smallest_pod_JR.astype(float) * nodes.count_J[:, None] > TOTAL_MAX
+        parts.append(np.where(is_huge_JR, int(TOTAL_MAX), nodes.smallest_pod_JR * nodes.count_J[:, None]))
     return np.ascontiguousarray(np.hstack(parts))
 
 

@@ -63,7 +63,7 @@ class JobColumns:
         self.priority_J = np.array([each.spec.get("priority") or 0 for each in trace.templates], np.int64)[trace.template_J]
         work_ns_J = np.where(pods.work_ns_J == NEVER, ENDLESS_NS, pods.work_ns_J)
         self.estimate_ns_J: Ints = np.maximum(np.maximum(work_ns_J, trace.time_limit_ns_J), 1)
-        has_deletion_times = trace.gone_ns_P is not None
+        has_deletion_times = trace.deletion_ns_P is not None
         will_end_J = (work_ns_J != ENDLESS_NS) | has_deletion_times
         self.states = Jobs(trace, self.priority_J, work_ns_J, self.estimate_ns_J, will_end_J)
         self._extra_columns: dict[str, NDArray[Any]] = {}

@@ -31,17 +31,17 @@ class QueueNodes:
         columns: The attributes of the trace's jobs.
         may_change: Whether nodes may be added, removed or changed.
         has_other_pods: Whether Pods that are not part of the trace use the nodes.
-        may_pool: Whether resource amounts, node selectors and taints alone determine where a Pod fits.
+        may_merge_nodes: Whether resource amounts, node selectors and taints alone determine where a Pod fits.
 
     Attributes:
         node_resources: The free resources of each node.
         request_PR: What each Pod requests of a node, or of the pool.
-        least_JR: The requests of each job's last Pod, which is its smallest.
-        is_uneven_J: Whether a job's Pods have different requests.
+        smallest_pod_JR: The requests of each job's last Pod, which is its smallest.
+        has_unequal_pods_J: Whether a job's Pods have different requests.
         count_J: How many Pods of each job must start together.
     """
 
-    def __init__(self, player: Player, columns: JobColumns, *, may_change: bool, has_other_pods: bool, may_pool: bool) -> None:
+    def __init__(self, player: Player, columns: JobColumns, *, may_change: bool, has_other_pods: bool, may_merge_nodes: bool) -> None:
         trace = player.trace
         self._player, self._table = player, player.engine.table
         self.may_change = may_change
@@ -52,16 +52,16 @@ class QueueNodes:
         self.request_PR[:, :-1] = trace.requests_PR[:, is_requested_R]
         mask_J, self._sample_jobs = _assign_masks(player)
         self._size_NC, self._allowed_MN = self._read_nodes()
-        pool_size = self._pool_size() if may_pool and not may_change else None
+        pool_size = self._pool_size() if may_merge_nodes and not may_change else None
         if pool_size is not None:
             self.request_PR = np.ones((trace.pod_count, 1), np.int64)
             self._size_NC, self._allowed_MN = np.array([[pool_size]], np.int64), np.ones((len(self._allowed_MN), 1), bool)
         largest_JR = self.request_PR[trace.first_pod_J]
-        self.least_JR = self.request_PR[trace.first_pod_J + trace.size_J - 1]
-        self.is_uneven_J: Bools = (largest_JR != self.least_JR).any(axis=1)
+        self.smallest_pod_JR = self.request_PR[trace.first_pod_J + trace.size_J - 1]
+        self.has_unequal_pods_J: Bools = (largest_JR != self.smallest_pod_JR).any(axis=1)
         self.count_J: Ints = np.where(trace.gang_J, trace.size_J, 1)
         # Jobs with the same shape number fit in the same places. Each job with unequal Pods gets a number of its own.
-        uneven_id_J = self.is_uneven_J * (np.arange(trace.job_count) + 1)  # 0 for a job whose Pods are equal
+        uneven_id_J = self.has_unequal_pods_J * (np.arange(trace.job_count) + 1)  # 0 for a job whose Pods are equal
         shape_J = _group_numbers(mask_J, self.count_J, uneven_id_J, *largest_JR.T)
         self.node_resources = NodeResources(columns.states, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
         self.node_resources.resize(self._size_NC, self._allowed_MN)

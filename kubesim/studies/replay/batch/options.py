@@ -5,7 +5,7 @@ This module also defines the built-in queues that ``replay(queue=...)`` accepts 
 
 from typing import Literal, NamedTuple
 
-from kubesim.callables import check_plain
+from kubesim.callables import check_sync_function
 from kubesim.kernel.durations import Duration, Nanoseconds, duration_ns
 from kubesim.studies.replay.batch.jobs import Order, Rank
 from kubesim.workload.traces.reading import SPAN_NS_MAX
@@ -93,9 +93,9 @@ def _check_sort_keys(queue: BatchQueue) -> None:
     if queue.order is not None and queue.rank is not None:
         raise ValueError("a queue has both order and rank; expected one of them")
     if queue.order is not None:
-        check_plain("the queue's order", queue.order)
+        check_sync_function("the queue's order", queue.order)
     if callable(queue.rank):
-        check_plain("the queue's rank", queue.rank)
+        check_sync_function("the queue's rank", queue.rank)
     elif queue.rank is not None and not (isinstance(queue.rank, str) and queue.rank in BUILT_IN_RANKS):
         raise ValueError(f"rank is {queue.rank!r}; expected a function of (jobs, now), or one of {', '.join(BUILT_IN_RANKS)}")
 

@@ -18,7 +18,7 @@ from kubesim.api import files, quantity
 from kubesim.api.checker import check, mapping_of
 from kubesim.api.gpus import GPU
 from kubesim.api.resources import CPU, PODS
-from kubesim.report.units import counted
+from kubesim.report.units import format_count
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.workload.traces.trace import Trace
 
@@ -69,7 +69,7 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     is_too_large_J = (demand_JK > (cohort_quota_K if borrowing else owner_quota_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):
         first = trace.location(int(is_too_large_J.argmax()))
-        warnings.append(f"quotas: {counted(count, 'job')} can never run within the quota, the first at {first}")
+        warnings.append(f"quotas: {format_count(count, 'job')} can never run within the quota, the first at {first}")
     return Quota(owner_J, demand_JK, owner_quota_OK, cohort_quota_K, borrowing), warnings
 
 
@@ -87,6 +87,6 @@ def _mismatch_warnings(quotas: Quotas, known_resources: tuple[str, ...], trace: 
         found.append(f"quotas: the trace has no jobs of {', '.join(absent)}")
     if unlimited := [owner or "(none)" for owner in trace.owners if owner not in quotas and WILDCARD_OWNER not in quotas]:
         found.append(
-            f'quotas: {counted(len(unlimited), "owner")} without a quota, such as {unlimited[0]}, run unlimited; "*" gives each one'
+            f'quotas: {format_count(len(unlimited), "owner")} without a quota, such as {unlimited[0]}, run unlimited; "*" gives each one'
         )
     return found

@@ -34,7 +34,7 @@ class SchedulerTrials:
         """Return whether the scheduler can place a unit now."""
         return bool(self._try_placement(unit, limit_N))
 
-    def fits_beside(self, unit: int, limit_N: Ints, blocked_unit: int, ending_pods: Sequence[int]) -> bool:
+    def fits_without_delaying(self, unit: int, limit_N: Ints, blocked_unit: int, ending_pods: Sequence[int]) -> bool:
         """Return whether ``unit`` can start now without delaying ``blocked_unit``, which waits for ``ending_pods`` to end.
 
         If ``unit`` fits now, ``limit_N`` is overwritten with the number of its Pods that the trial put on each node.
@@ -83,7 +83,7 @@ class SchedulerTrials:
 
     def _parsed_pods(self, unit: int) -> list[PodInfo]:
         """Return the parsed Pods of a unit, without their reference to a PodGroup."""
-        objects = (self._player.pods.stored_object(pod, f"trial-{pod}") for pod in self._player.unit_pods(unit))
+        objects = (self._player.pods.stored_object(pod, f"trial-{pod}") for pod in self._player.gang_pods(unit))
         return [self._engine.parse(without_field(obj, ("spec", "schedulingGroup"))) for obj in objects]
 
     def _running_pods(self) -> dict[int, PodInfo]:

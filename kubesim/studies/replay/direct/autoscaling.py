@@ -103,7 +103,7 @@ class DirectEnvironment:
         self._player.remove_node(node.name)
         self.kernel.after(self._latency_ns, self.autoscaler.node_removed, node.name)
 
-    def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], forces: bool = False) -> None:
+    def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], force_delete: bool = False) -> None:
         """End a Pod, which is then submitted again. This always succeeds, because a trace has no PodDisruptionBudgets."""
         self._player.evict(pod.info.index)
         done(True)

@@ -1,13 +1,13 @@
 """Replay a workload trace in *direct mode*: with only the scheduler and a virtual clock, which is much faster than simulating a cluster.
 
-``DirectPods`` stands in for the apiserver and the kubelets. Pods are identified by their index in the trace. A Pod that is preempted or
+``DirectPodStore`` stands in for the apiserver and the kubelets. Pods are identified by their index in the trace. A Pod that is preempted or
 evicted is created again, and each creation is recorded as an *attempt*. Arrays with the suffix ``_A`` have one entry per attempt.
 """
 
 from collections.abc import Callable, Iterable
 from hashlib import blake2b
 
-from kubesim._core.replay.attempts import DirectPods
+from kubesim._core.replay.attempts import DirectPodStore
 from kubesim.api.meta import name_of
 from kubesim.cluster.config import ClusterConfig
 from kubesim.drive import virtual
@@ -15,7 +15,7 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
-from kubesim.kubelet.registration import complete_node, with_identity
+from kubesim.kubelet.registration import complete_node, with_node_defaults
 from kubesim.observe.recorder import NodeState, recorded_node_fields
 from kubesim.results import Results
 from kubesim.results.attempts import Attempts
@@ -44,13 +44,13 @@ class DirectPlayer(Player):
     ``modes.cluster_requirements`` lists the inputs that direct mode does not support.
     """
 
-    @virtual.POSTPONEMENT.during_call()  # postpones full runs of Python's garbage collector, for speed
+    @virtual.GC_POSTPONEMENT.during_call()  # postpones full runs of Python's garbage collector, for speed
     def __init__(self, config: ClusterConfig, trace: Trace) -> None:
         kernel = Kernel(config.seed, config.start_ns)
         self._latency_ns = config.watch_latency_ns
         origin_ns = config.start_ns + BOOT_NS + (self._latency_ns if config.nodes else 0)  # when the trace starts
         self.pods = TracePods(trace, origin_ns)
-        self._store = DirectPods(kernel, self, self.pods, self._latency_ns)
+        self._store = DirectPodStore(kernel, self, self.pods, self._latency_ns)
         self._scheduler = DirectScheduler(kernel, config, self._store, trace, self.pods)
         self._store.watcher = self._scheduler.watcher
         kernel.run_due(origin_ns)
@@ -88,7 +88,7 @@ class DirectPlayer(Player):
         elif not self.done:
             virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_idle=True)
 
-    @virtual.POSTPONEMENT.during_call()
+    @virtual.GC_POSTPONEMENT.during_call()
     def results(self, warnings: Iterable[object] = ()) -> Results:
         """Return the results of the run so far."""
         *columns, shared_gpu_A = self._store.columns() if self.done else self._store.columns().copy()
@@ -135,7 +135,7 @@ class DirectPlayer(Player):
         if (old := self._current_node(name)) is None:
             new = self._store_node(with_share_resource(node))  # adds the resource for fractions of a GPU
         else:
-            with_defaults = with_identity(node, self._store.node_numbers[name] % NODE_COUNT_MAX)  # adds default labels and a Pod CIDR
+            with_defaults = with_node_defaults(node, self._store.node_numbers[name] % NODE_COUNT_MAX)  # adds default labels and a Pod CIDR
             new = {**with_defaults, "status": old["status"]}
             states = self._node_history[name]
             # A simulated cluster records a new state only if the node's allocatable resources, labels or annotations change.

@@ -1,6 +1,6 @@
 """The scheduler of a direct replay, which runs a trace of jobs without an apiserver or kubelets.
 
-It is the same scheduling loop as in a cluster. It receives Pod changes from the in-memory store ``DirectPods`` instead of from
+It is the same scheduling loop as in a cluster. It receives Pod changes from the in-memory store ``DirectPodStore`` instead of from
 informers, and writes its bindings to that store. Pods are identified by their index in the trace.
 """
 
@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from kubesim._core.replay.attempts import DirectPods
+from kubesim._core.replay.attempts import DirectPodStore
 from kubesim._core.replay.infos import PodInfoFactory
 from kubesim._core.replay.publisher import DirectPublisher
 from kubesim._core.replay.watcher import SchedulerWatcher
@@ -29,7 +29,7 @@ MESSAGES_CACHED = 4096
 
 
 class DirectScheduler(SchedulingLoop):
-    """The scheduling loop, connected to a ``DirectPods`` store.
+    """The scheduling loop, connected to a ``DirectPodStore`` store.
 
     A trace is usually a table of resource requests, but may be given as Pod objects (``trace.objects``). For speed, the Pod object in
     each ``PodInfo`` (the scheduler's record of a Pod) is kept up to date only in that case, or if a custom plugin may read it.
@@ -38,12 +38,12 @@ class DirectScheduler(SchedulingLoop):
         wait_reasons: A number for each distinct cause of a scheduling failure. The store records only the number.
     """
 
-    def __init__(self, kernel: Kernel, config: ClusterConfig, store: DirectPods, trace: Trace, pods: TracePods) -> None:
+    def __init__(self, kernel: Kernel, config: ClusterConfig, store: DirectPodStore, trace: Trace, pods: TracePods) -> None:
         assert config.scheduler is not None
         self.wait_reasons: dict[str, int] = {"": 0}
         publisher = DirectPublisher(store, lru_cache(MESSAGES_CACHED)(self._wait_reason_number))
         scheduler = _without_gang_plugin(config.scheduler)
-        super().__init__(kernel, self, publisher, scheduler, plugins=config.scheduler_plugins, has_whole_gangs=True)
+        super().__init__(kernel, self, publisher, scheduler, plugins=config.scheduler_plugins, gangs_are_atomic=True)
         publisher.gpus = self.engine.table.gpus
         self._store, self._trace, self._pods = store, trace, pods
         self.has_custom_plugins = any(framework.custom for framework in self.engine.frameworks.values())
@@ -80,7 +80,7 @@ class DirectScheduler(SchedulingLoop):
 
     def record_start_in_object(self, info: PodInfo) -> None:
         """Update the status in ``info.obj`` with the Pod's phase and start time."""
-        info.obj = {**info.obj, "status": status_of(info.started)}
+        info.obj = {**info.obj, "status": status_of(info.start_seconds)}
 
     # ---- the requests of binding cycles --------------------------------------------------------------------------------------
 

@@ -14,7 +14,7 @@ import numpy as np
 from kubesim.types import Object
 from kubesim.workload.traces.csv_rows import Column
 from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, nodes_from_machines
-from kubesim.workload.traces.options import MACHINE, ReadContext
+from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.grid import Grid
@@ -27,7 +27,7 @@ MACHINES_2017 = ("time", "machine", "event", "detail", "cpu", "memory", "disk")
 MACHINES_2018 = ("machine", "time", "domain_1", "domain_2", "cpu", "memory", "status")
 STATUSES = ("Terminated", "Running", "Waiting", "Failed", "Ready", "Cancelled", "Interrupted")
 # Maps each column title to the field that it fills. ``headers_for`` takes a field, followed by the titles that it may have in a file.
-# The unit MACHINE means that an amount is a fraction of one machine.
+# The unit MACHINE_FRACTION means that an amount is a fraction of one machine.
 COLUMNS = {
     **headers_for("job", "job_id", "job_name"),
     **headers_for("task", "task_id", "task_name"),
@@ -38,7 +38,7 @@ COLUMNS = {
     **headers_for("cpu"),
     **headers_for("status"),
     **headers_for("disk"),
-    **headers_for("memory", "memory", "plan_mem", unit=MACHINE),
+    **headers_for("memory", "memory", "plan_mem", unit=MACHINE_FRACTION),
     **ignored_headers(("task_type", "Unnamed: 0")),
     "plan_cpu": Column("cpu", "m", 10),  # in percent of a core, so one unit is 10 millicores
 }
@@ -82,7 +82,7 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the tasks. A task without a submit time arrives at its start, and each instance runs as long as the whole task did."""
     grid = _grid(content, context)
     # The 2018 trace, which has "task_name", gives memory in percent of a machine.
-    columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE, 0.01)} if "task_name" in grid.header else COLUMNS
+    columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE_FRACTION, 0.01)} if "task_name" in grid.header else COLUMNS
     frame = to_frame(grid, Layout(columns, REQUIRED), context.warn, context.mapping)
     if "end" in frame:
         _drop_incomplete(frame, context)
@@ -104,7 +104,7 @@ def _drop_incomplete(frame: Frame, context: ReadContext) -> None:
     has_ended = (end > 0) & (end >= start) & ~np.isin(frame.texts("status"), ("Waiting", "Ready"))
     is_valid = (frame.numbers("cpu") >= 0) & (memory >= 0) & (frame.numbers("instances") >= 1)
     _, memory_unit = frame.headers["memory"]
-    is_valid &= (memory <= 1) | (memory_unit != MACHINE)
+    is_valid &= (memory <= 1) | (memory_unit != MACHINE_FRACTION)
     _, arrival_unit = frame.headers["arrival"]
     frame.set("arrival", start, arrival_unit)  # a negative time is before the trace began
     frame.skip(~(has_ended & is_valid), "tasks without an end, instances or valid requests", context.warn)

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.workload.traces.formats.common import ParsedJobs, new_frame
-from kubesim.workload.traces.options import MACHINE, ReadContext
+from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables.content import SQLITE, Content
 
 FILES = ("packing_trace_zone_a_v1",)  # the usual file names, without suffixes
@@ -45,7 +45,12 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     columns = {"name": name, "owner": tenant, "priority": pod_priority, "cpu": cores[type_index], "memory": memory[type_index]}
     frame = new_frame(content.name, np.arange(1, len(name) + 1), **columns, arrival=arrival, duration=np.maximum(end - arrival, 0))
     # For each field, give its header in the file and its unit: days, or a fraction of a machine.
-    frame.headers |= {"arrival": ("starttime", "d"), "duration": ("endtime", "d"), "cpu": ("core", MACHINE), "memory": ("memory", MACHINE)}
+    frame.headers |= {
+        "arrival": ("starttime", "d"),
+        "duration": ("endtime", "d"),
+        "cpu": ("core", MACHINE_FRACTION),
+        "memory": ("memory", MACHINE_FRACTION),
+    }
     context.warn(f"{content.name}: amounts are those on machineId {machine} (set another with --machine id=N)")
     context.warn(f"{content.name}: disk and network requests are not modelled")
     frame.skip(hosted_ids[type_index] != vm_type, f"requests of types that machineId {machine} does not host", context.warn)

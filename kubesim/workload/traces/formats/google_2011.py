@@ -14,7 +14,7 @@ import numpy as np
 from kubesim.types import Object
 from kubesim.workload.traces.csv_rows import Column
 from kubesim.workload.traces.formats.common import ParsedJobs, nodes_from_machines, set_labels
-from kubesim.workload.traces.options import MACHINE, ReadContext
+from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.frame import Frame, SkippedRows
@@ -23,8 +23,8 @@ from kubesim.workload.traces.tables.headers import Layout, to_frame
 FILES, NODE_FILES = ("task_events",), ("machine_events",)  # the usual file names, without suffixes
 HEADER = ("time", "missing", "job", "task", "machine", "event", "owner", "class", "priority", "cpu", "memory", "disk", "constraint")
 MACHINE_HEADER = ("time", "machine", "event", "platform", "cpu", "memory")
-# The unit MACHINE means that an amount is a fraction of a machine.
-LAYOUT = Layout({each: Column(each, MACHINE if each in ("cpu", "memory") else "") for each in HEADER})
+# The unit MACHINE_FRACTION means that an amount is a fraction of a machine.
+LAYOUT = Layout({each: Column(each, MACHINE_FRACTION if each in ("cpu", "memory") else "") for each in HEADER})
 SUBMIT, SCHEDULE, EVICT, LOST, UPDATE_RUNNING = 0, 1, 2, 6, 8  # some of the trace's event types; those from EVICT to LOST end a run
 START_US = 600e6  # the timestamp at which the trace begins; earlier events have the timestamp 0
 AFTER_END_US = 9e18  # events after the end of the trace have the timestamp 2^63 - 1, which exceeds this

@@ -163,7 +163,7 @@ def _skip_job_steps(frame: Frame) -> None:
     if "name" in frame:
         is_step = np.array(["." in name for name in frame.cells["name"].texts()])
         if is_step.any():
-            frame.skip(is_step, "steps, whose JobID has a point", lambda _: None, are_parts=True)
+            frame.skip(is_step, "steps, whose JobID has a point", lambda _: None, is_counted_elsewhere=True)
 
 
 def _skip_jobs_that_never_started(frame: Frame, context: ReadContext) -> None:

@@ -15,7 +15,7 @@ import numpy as np
 from kubesim.types import Object
 from kubesim.workload.traces.csv_rows import Column, Warn
 from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, deduplicate_names, make_nodes, set_labels, set_time_limits
-from kubesim.workload.traces.options import MACHINE, ReadContext
+from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.frame import Frame
@@ -103,7 +103,7 @@ def _merge_partial_runs(frame: Frame, warn: Warn) -> None:
         return
     job = frame.cells["name"].factorized[0]  # for each row, an integer that identifies its job
     has_summary_line = np.isin(job, job[~is_partial])
-    frame.skip(is_partial & has_summary_line, "partial runs of jobs that have a line of their own", warn, are_parts=True)
+    frame.skip(is_partial & has_summary_line, "partial runs of jobs that have a line of their own", warn, is_counted_elsewhere=True)
     # The remaining partial runs belong to jobs without a summary line. ``first_runs`` are indexes into ``partial_rows``.
     partial_rows = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUN_STATUSES))
     _, first_runs, job = np.unique(frame.cells["name"].factorized[0][partial_rows], return_index=True, return_inverse=True)
@@ -111,7 +111,7 @@ def _merge_partial_runs(frame: Frame, warn: Warn) -> None:
     duration[partial_rows[first_runs]] = np.bincount(job, np.nan_to_num(duration[partial_rows]))
     frame.set("duration", duration, frame.headers["duration"][1])
     is_later_run = np.isin(np.arange(len(frame)), np.delete(partial_rows, first_runs))
-    frame.skip(is_later_run, "further parts of preempted jobs, whose run time is added to the first part", warn, are_parts=True)
+    frame.skip(is_later_run, "further parts of preempted jobs, whose run time is added to the first part", warn, is_counted_elsewhere=True)
 
 
 def _nodes(text: str, frame: Frame, context: ReadContext) -> list[Object]:
@@ -124,7 +124,7 @@ def _nodes(text: str, frame: Frame, context: ReadContext) -> list[Object]:
     # A job can use any processors, so how they are grouped into nodes does not affect its waiting time.
     if not 0 < node_count <= cores or node_count > SINGLE_CORE_NODES_MAX:
         node_count = cores if cores <= SINGLE_CORE_NODES_MAX else -(-cores // CORES_PER_NODE)  # rounded up
-    bytes_per_core = 0 if frame.headers["memory"][1] == MACHINE else int(values.amounts(frame, "memory").max())
+    bytes_per_core = 0 if frame.headers["memory"][1] == MACHINE_FRACTION else int(values.amounts(frame, "memory").max())
     if bytes_per_core and "memory" not in context.machine:
         context.warn(f"{frame.source}: the log does not tell the nodes' memory, so it is no limit (set it with --machine memory=SIZE)")
     cores_per_node, remainder = divmod(cores, node_count)

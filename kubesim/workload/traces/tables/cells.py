@@ -9,7 +9,7 @@ from typing import Any, Self
 
 import numpy as np
 
-from kubesim._core.support.columns import decimals
+from kubesim._core.support.columns import parse_decimals
 from kubesim.workload.traces.csv_rows import EMPTY
 
 JOINER = "\0"  # separates the cells within a chunk
@@ -119,7 +119,7 @@ def _text(value: Any) -> str:
 
 def _floats(chunk: str) -> Any:
     """Convert a chunk to an array of floats, with NaN for an empty cell. Raises ValueError if a cell is not a plain number."""
-    numbers = decimals(chunk)  # the compiled fast path, for simple decimals only
+    numbers = parse_decimals(chunk)  # the compiled fast path, for simple decimals only
     if numbers is not None:
         return numbers
     if chunk.encode("ascii").translate(None, _NUMBER_BYTES):  # other characters remain; float() would accept "inf" and "1_000"

@@ -42,8 +42,8 @@ class Frame:
     point_may_group: bool = False  # whether "." may be a thousands separator
     # The file's columns that map to no field, keyed by header and with all original rows. A user's function that orders the batch queue
     # may read them.
-    others: "Frame | None" = None
-    origins: Any = None  # each row's index in ``others``; None until rows are removed or reordered
+    extra_columns: "Frame | None" = None
+    original_rows: Any = None  # each row's index in ``extra_columns``; None until rows are removed or reordered
     skipped: list[SkippedRows] = dataclasses.field(default_factory=list)
 
     def __len__(self) -> int:
@@ -118,7 +118,7 @@ class Frame:
 
     def keep(self, rows: Any) -> None:
         """Keep only the rows with these indices."""
-        self.origins = rows if self.origins is None else self.origins[rows]
+        self.original_rows = rows if self.original_rows is None else self.original_rows[rows]
         self.lines, self.cells = self.lines[rows], {field: cells.take(rows) for field, cells in self.cells.items()}
 
     def warn_about_rows(self, is_affected: Any, what: str, warn: Warn) -> None:
@@ -126,10 +126,10 @@ class Frame:
         if is_affected.any():
             warn(f"{self.location(is_affected.argmax())}: {what} ({is_affected.sum():,} of {len(self):,} rows)")
 
-    def skip(self, is_skipped: Any, what: str, warn: Warn, *, are_parts: bool = False) -> None:
+    def skip(self, is_skipped: Any, what: str, warn: Warn, *, is_counted_elsewhere: bool = False) -> None:
         """Remove the rows at which the array ``is_skipped`` is true, with a warning. Raises ValueError if no row would remain.
 
-        ``what`` describes the rows in messages. Set ``are_parts`` if other rows describe the same jobs,
+        ``what`` describes the rows in messages. Set ``is_counted_elsewhere`` if other rows describe the same jobs,
         so that the work of the removed rows is not reported as left out.
         """
         if is_skipped.all():
@@ -137,9 +137,9 @@ class Frame:
         self.warn_about_rows(is_skipped, f"leaving out {what}", warn)
         if is_skipped.any():
             rows = np.flatnonzero(is_skipped)
-            cells = {name: self.cells[name].take(rows) for name in WORK_FIELDS if name in self and not are_parts}
-            removed = replace(self, lines=self.lines[rows], cells=cells, headers=dict(self.headers), others=None, skipped=[])
-            self.skipped.append(SkippedRows(what, len(rows), None if are_parts else removed))
+            cells = {name: self.cells[name].take(rows) for name in WORK_FIELDS if name in self and not is_counted_elsewhere}
+            removed = replace(self, lines=self.lines[rows], cells=cells, headers=dict(self.headers), extra_columns=None, skipped=[])
+            self.skipped.append(SkippedRows(what, len(rows), None if is_counted_elsewhere else removed))
             self.keep(np.flatnonzero(~is_skipped))
 
 

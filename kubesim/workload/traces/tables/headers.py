@@ -20,7 +20,7 @@ from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.grid import Grid
 
 Columns = Mapping[str, Column | None]  # by header; None is a column to skip without a warning
-# The fields that the simulation itself uses. All other columns of a file are also kept by header, in ``Frame.others``.
+# The fields that the simulation itself uses. All other columns of a file are also kept by header, in ``Frame.extra_columns``.
 MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu", "memory", "gpu", "instances", "nodes", "owner"))
 UNKNOWN_COLUMNS = "ignoring unknown columns: "
 _EXTENDED_RESOURCE = re.compile(r"\S+\.\S+/\S+")  # such as "nvidia.com/gpu"
@@ -79,7 +79,7 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     frame = Frame(grid.source, grid.lines, cells, headers, _decimal_mark(cells, grid.separator), grid.separator == ";")
     modelled = {index for field, (index, _) in found.items() if field in MODELLED_FIELDS}
     others = {title: grid.columns[index] for index, title in enumerate(grid.header) if title and index not in modelled}
-    frame.others = replace(frame, cells=others, headers={title: (title, "") for title in others}, skipped=[])
+    frame.extra_columns = replace(frame, cells=others, headers={title: (title, "") for title in others}, skipped=[])
     for field, (_, column) in found.items():
         if column.factor != 1:
             frame.set(field, frame.numbers(field) * column.factor, column.unit)

@@ -81,10 +81,10 @@ def amounts(frame: Frame, field: str) -> Any:
     value_of = quantity.milli_value if field == "cpu" else quantity.value
     if values is not None:
         exact = np.nan_to_num(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
-        lacks_unit = field == "memory" and not unit and ((exact > 0) & (exact < trace_cells.BARE_BYTES_MIN)).any()
+        lacks_unit = field == "memory" and not unit and ((exact > 0) & (exact < trace_cells.UNITLESS_MEMORY_BYTES_MIN)).any()
         if not (lacks_unit or ((exact < 0) | (exact > trace_cells.AMOUNT_MAX)).any()):
             nearest = np.rint(exact)
-            return np.where(abs(exact - nearest) <= trace_cells.NOISE * exact, nearest, np.ceil(exact)).astype(np.int64)
+            return np.where(abs(exact - nearest) <= trace_cells.ROUNDING_TOLERANCE * exact, nearest, np.ceil(exact)).astype(np.int64)
     return frame.convert([field], lambda row: value_of(trace_cells.amount(row, field)), np.int64)
 
 

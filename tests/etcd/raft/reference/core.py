@@ -1,7 +1,7 @@
 """The state machine of one member: its state, its transitions, what it sends, and the part of step() that all roles share.
 
 What a role does with a message is in ``roles``. Nothing here does I/O: messages are collected in ``messages`` (to leave at once)
-and ``after_append`` (promises, which leave when the state they promise is durable). Upstream: raft/raft.go.
+and ``messages_after_append`` (promises, which leave when the state they promise is durable). Upstream: raft/raft.go.
 """
 
 from collections.abc import Callable
@@ -63,7 +63,7 @@ class Raft:
         self.log = RaftLog(storage, settings.applying_bytes_max)
         self.tracker = Tracker(settings.inflight_max, settings.inflight_bytes_max)
         self.messages: list[Message] = []
-        self.after_append: list[Message] = []
+        self.messages_after_append: list[Message] = []
         self.read_states: list[ReadState] = []
         self.read_only = ReadOnly()
         self.pending_reads: list[Message] = []  # reads before the leader's first commit of its term
@@ -113,7 +113,7 @@ class Raft:
         elif term != message.term:
             message = message.with_sender(message.from_, term)
         if message.type in messages.AFTER_APPEND_TYPES:
-            self.after_append.append(message)
+            self.messages_after_append.append(message)
         else:
             assert message.to != self.id, f"a {message.type} to itself"
             self.messages.append(message)
@@ -418,7 +418,7 @@ class Raft:
 
     def apply_conf_change(self, change: ConfChange) -> ConfState:
         """Switch to the configuration after ``change``. Raises ValueError with the broken rule."""
-        return self._switch_config(*membership.changed(self.tracker, self.log.last_index, change))
+        return self._switch_config(*membership.apply_change(self.tracker, self.log.last_index, change))
 
     def _switch_config(self, config: Config, progress: ProgressMap) -> ConfState:
         self.tracker.config, self.tracker.progress = config, progress

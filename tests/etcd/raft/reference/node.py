@@ -100,7 +100,7 @@ class Node:
         raft, log = self.raft, self.raft.log
         return bool(
             raft.messages
-            or raft.after_append
+            or raft.messages_after_append
             or raft.read_states
             or self._hard != (raft.term, raft.vote, log.committed)
             or self._soft != (raft.lead, raft.role)
@@ -126,7 +126,7 @@ class Node:
         if raft.settings.async_storage_writes:
             outgoing += self._storage_messages(entries, hard, snapshot, committed)
         else:
-            outgoing += [message for message in raft.after_append if message.to != raft.id]
+            outgoing += [message for message in raft.messages_after_append if message.to != raft.id]
             self._remember_for_advance(snapshot, committed)
         ready = Ready(soft, hard, entries, snapshot, committed, tuple(outgoing), tuple(raft.read_states), must_sync)
         self._accept(ready)
@@ -137,8 +137,8 @@ class Node:
     ) -> list[Message]:
         raft = self.raft
         outgoing = []
-        if entries or hard is not None or snapshot is not None or raft.after_append:
-            responses = tuple(raft.after_append) + self._append_response(snapshot)
+        if entries or hard is not None or snapshot is not None or raft.messages_after_append:
+            responses = tuple(raft.messages_after_append) + self._append_response(snapshot)
             append = Message(
                 messages.STORAGE_APPEND, to=APPEND_THREAD, from_=raft.id, entries=entries, snapshot=snapshot, responses=responses
             )
@@ -171,7 +171,7 @@ class Node:
     def _remember_for_advance(self, snapshot: Snapshot | None, committed: tuple[Entry, ...]) -> None:
         assert not self._on_advance, "ready() before advance()"
         raft = self.raft
-        self._on_advance += [message for message in raft.after_append if message.to == raft.id]
+        self._on_advance += [message for message in raft.messages_after_append if message.to == raft.id]
         self._on_advance += self._append_response(snapshot)
         if committed:
             self._on_advance.append(Message(messages.STORAGE_APPLY_RESPONSE, to=raft.id, from_=APPLY_THREAD, entries=committed))
@@ -184,7 +184,7 @@ class Node:
             self._hard = ready.hard_state
         raft.read_states = []
         raft.messages = []
-        raft.after_append = []
+        raft.messages_after_append = []
         raft.log.accept_unstable()
         if ready.committed:
             raft.log.accept_applying(ready.committed[-1].index, payload_size(ready.committed), self._apply_unstable)
