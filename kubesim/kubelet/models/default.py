@@ -79,7 +79,7 @@ class DefaultModel:
     seed: int = 0
     latencies: Latencies = field(default_factory=Latencies)
     images: Mapping[str, Image] = field(default_factory=dict)
-    _image_cache: dict[str, Image] = field(default_factory=dict, repr=False)  # the cache of ``image``
+    _known: dict[str, Image] = field(default_factory=dict, repr=False)  # the cache of ``image``
 
     def behaviour(self, pod: Object) -> PodBehaviour:
         """Parse the Pod's annotations."""
@@ -105,9 +105,9 @@ class DefaultModel:
 
     def image(self, image: str) -> Image:
         """The entry in ``images``, or else an image of 8 to 264 MiB whose size depends only on its name and the seed."""
-        known = self._image_cache.get(image)
+        known = self._known.get(image)
         if known is None:
-            known = self._image_cache[image] = self._look_up(image)
+            known = self._known[image] = self._look_up(image)
         return known
 
     def _look_up(self, image: str) -> Image:

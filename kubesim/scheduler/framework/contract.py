@@ -227,9 +227,7 @@ class Plugin:
     reads_other_nodes: ClassVar[bool] = False  # has no effect; kept for plugins written against 0.1.0
     score_reads_feasible: ClassVar[bool] = False  # pre_score looks at the feasible rows (CLUSTER scope only)
     score_reads_pods: ClassVar[bool] = True  # has no effect; kept for plugins written against 0.1.0
-    waits_for_event_after_error: ClassVar[bool] = (
-        False  # after an ERROR from its Filter, the Pod waits for one of its ``events``, not for a back-off
-    )
+    repeats_errors: ClassVar[bool] = False  # after an ERROR from its Filter, the Pod waits for one of its ``events``, not for a back-off
     may_fail: ClassVar[bool] = False  # its Filter may reject with ERROR, which ends the cycle even if other nodes fit
     post_filter_is_shared: ClassVar[bool] = False  # Pods with an equal signature may share one PostFilter result
 

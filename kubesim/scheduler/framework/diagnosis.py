@@ -162,7 +162,7 @@ class Diagnosis:
             if index >= 0 and (rejection := self._rejection_of(index, code)).code == ERROR:
                 plugin = self._filters[index][0]
                 message = f'running "{plugin.name}" filter plugin: {", ".join(rejection.reasons)}'
-                return CycleError(message, (plugin.name,) if plugin.waits_for_event_after_error else ())
+                return CycleError(message, (plugin.name,) if plugin.repeats_errors else ())
         return None
 
     def resolvable_rows(self) -> Ints:

@@ -90,7 +90,7 @@ class DynamicResources(Plugin):
     normalization = Normalization.BY_MAX
     needs_pre_filter = True  # PostFilter fails if PreFilter did not run
     may_fail = True  # Filter may return an error, which ends the cycle even if other nodes fit
-    waits_for_event_after_error = True  # after such an error, the Pod waits for one of ``events`` instead of a back-off
+    repeats_errors = True  # after such an error, the Pod waits for one of ``events`` instead of a back-off
     post_filter_is_shared = True  # Pods with an equal signature may share one PostFilter result
     gated_by = "resourceClaims"  # PreEnqueue is skipped for Pods without this spec field
 

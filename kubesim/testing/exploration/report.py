@@ -59,32 +59,32 @@ class Violation(PicklableError, AssertionError):
         coverage: With ``keep_going``, what was covered; otherwise None.
     """
 
-    def __init__(self, finding: Finding, seed: int, faults: Plan, report_data: ReportData) -> None:
+    def __init__(self, finding: Finding, seed: int, faults: Plan, evidence: ReportData) -> None:
         self.oracle, self.summary, self.differences = finding.oracle, finding.summary, list(finding.differences)
-        self.name = report_data.known_kopf_failure or name_of(finding.oracle, finding.symptom, faults)
+        self.name = evidence.known_kopf_failure or name_of(finding.oracle, finding.symptom, faults)
         self.faults = faults
-        self.timeline = report_data.timeline
-        self.last_error = report_data.last_error.strip()
-        self.log = [line for lines in report_data.logs.values() for line in lines]
+        self.timeline = evidence.timeline
+        self.last_error = evidence.last_error.strip()
+        self.log = [line for lines in evidence.logs.values() for line in lines]
         self.replay = encode(seed, faults)
         self.coverage: Coverage | None = None
         self._findings: list[Violation] = []
         self.__cause__ = finding.cause
-        super().__init__(self._text(report_data))
+        super().__init__(self._text(evidence))
 
-    def _text(self, report_data: ReportData) -> str:
+    def _text(self, evidence: ReportData) -> str:
         lines = [self.summary if self.faults or self.oracle == "determinism" else f"the scenario fails without faults: {self.summary}"]
         hidden = len(self.differences) - DIFFERENCES_SHOWN_MAX
         differences = [*self.differences[:DIFFERENCES_SHOWN_MAX], *([f"... {hidden} more"] if hidden > 0 else [])]
-        logs = {f"log of {name}": each for name, each in report_data.logs.items()}
+        logs = {f"log of {name}": each for name, each in evidence.logs.items()}
         for heading, items in {"faults": self.faults, "differences": differences, "timeline": self.timeline, **logs}.items():
             lines += [f"{heading}:", *(indent(str(item), "  ") for item in items)] if items else []
         if not self.log and self.last_error not in self.summary:
             lines.append(self.last_error)
         is_surplus = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
-        if report_data.patience and self.oracle in TIMING_SENSITIVE_ORACLES and not is_surplus:
+        if evidence.patience and self.oracle in TIMING_SENSITIVE_ORACLES and not is_surplus:
             lines.append(
-                f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {report_data.patience:g} s."
+                f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s."
             )
         return "\n".join([*lines, f"name: {self.name}", f"replay: {self.replay}"])
 
@@ -94,7 +94,7 @@ class Violation(PicklableError, AssertionError):
         return self._findings or [self]
 
     @staticmethod
-    def combine(findings: list["Violation"], coverage: "Coverage") -> "Violation":
+    def of_all(findings: list["Violation"], coverage: "Coverage") -> "Violation":
         """Return a copy of the first violation, with a message that reports all of them."""
         combined = copy(findings[0])
         combined._findings, combined.coverage, combined.__cause__ = findings, coverage, findings[0].__cause__

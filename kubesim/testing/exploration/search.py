@@ -86,7 +86,7 @@ class Search:
     def result(self) -> Coverage:
         """Return the coverage. Raises Violation if there are findings."""
         if self._findings:
-            raise Violation.combine(list(self._findings.values()), self._coverage)
+            raise Violation.of_all(list(self._findings.values()), self._coverage)
         return self._coverage
 
     def _systematic_plans(self, max_runs: int) -> list[Plan]:
