@@ -124,7 +124,7 @@ class DeviceCauses:
 
     @cached_property
     def _exclusively_allocated(self) -> set[str]:
-        return set(self._in_use.whole)
+        return set(self._in_use.exclusive)
 
 
 def _pool_problem(pool: str, specs: list[Mapping[str, Any]]) -> str:

@@ -161,6 +161,7 @@ class ProcessOperator(Operator, ExternalProgram):
         return self.failure(f"did not start, or hangs: it asked for no resource within {self.timeout:g} s (timeout=, --timeout)")
 
     def failure(self, what: str) -> OperatorError:
+        """Kill the program, and return the error to raise, with a hint if its last output shows a known cause."""
         self.kill()  # reads the rest of the output
         self.last_error = "\n".join(self._last_lines)
         error = super().failure(what)

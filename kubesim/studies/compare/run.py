@@ -150,6 +150,7 @@ def _with_equal_sampling(configs: dict[str, Any], with_scheduler_config: Sequenc
         return configs
 
     def with_adaptive_sampling(config: ClusterConfig) -> ClusterConfig:
+        assert config.scheduler is not None
         return replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE_PERCENTAGE))
 
     return {name: config if name in with_scheduler_config else with_adaptive_sampling(config) for name, config in configs.items()}

@@ -153,7 +153,8 @@ class DecisionLoop:
         self._player, self._until_ns = player, until_ns
         self._offers = player.offers  # pauses the scheduler at each Pod, so that this loop can choose the Pod's node
         self._offers_nodes = offers_nodes
-        self._job_columns, self._dispatcher = (None, None) if queue is None else queue
+        self._job_columns = None if queue is None else queue[0]
+        self._dispatcher = None if queue is None else queue[1]
         self.current: Decision | JobDecision | None = None
         if offers_nodes:
             self._offers.start_offering()
