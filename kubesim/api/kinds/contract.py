@@ -10,6 +10,7 @@ errors in upstream's order.
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import Any, NamedTuple
 
 from kubesim.api.errors import FieldError
@@ -41,14 +42,18 @@ def _no_errors(*_: Object) -> Sequence[FieldError]:
     return ()
 
 
+class ErrorGroup(Enum):
+    """A group of the validation errors that an update can have. Upstream reports the groups in an order that depends on the kind."""
+
+    INVALID_METADATA = auto()  # what ``Kind.validate`` finds in the new object's metadata
+    INVALID_FIELDS = auto()  # what it finds in the other fields
+    CHANGED_METADATA = auto()  # what ``Kind.validate_update``, which compares the old and the new object, finds in the metadata
+    CHANGED_FIELDS = auto()  # what it finds in the other fields
+
+
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """One kind of the API, at its storage version. Each module api/kinds/<kind>.py exports an instance as ``KIND``.
-
-    ``update_order`` reproduces the order in which upstream reports the errors of an update. Each letter stands for a group of errors:
-    M for the metadata errors of ``validate``, S for its other errors, m for the metadata errors of ``validate_update``, and u for its
-    other errors. A letter may repeat or be absent.
-    """
+    """One kind of the API, at its storage version. Each module api/kinds/<kind>.py exports an instance as ``KIND``."""
 
     group: str
     version: str
@@ -75,7 +80,7 @@ class Kind:
     selectable_fields: Mapping[str, Callable[[Object], str]] = field(default_factory=dict)  # besides name and namespace
     has_generation: bool = True  # metadata.generation starts at 1 and increases when the spec changes
     allow_unconditional_update: bool = True
-    update_order: str = "MSmu"  # see the class docstring
+    update_error_order: tuple[ErrorGroup, ...] = tuple(ErrorGroup)  # as upstream reports them; a group may repeat or be absent
     generates_names: bool = True  # False: generateName gets no random suffix, as for IPAddress upstream
     allow_create_on_update: bool = False
     scale: Mapping[str, str] | None = None  # custom resources only: the JSON paths of its scale subresource

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, zones
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts import cron
 from kubesim.api.kinds.parts.cells import field_cell, length_cell, selector_cell, time_since_cell
 from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors
@@ -98,8 +98,7 @@ def _containers(cron_job: Object) -> list[Object]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
-    update_order="mSu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="batch",
     version="v1",
     kind="CronJob",

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import DRIVER_NAME_SIZE_MAX, enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -86,9 +86,7 @@ def _tokens_cell(driver: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # The order in which an update reports errors, as upstream does: forbidden changes to the metadata (m), invalid values in other
-    # fields (S), then forbidden changes to other fields (u).
-    update_order="mSu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="storage.k8s.io",
     version="v1",
     kind="CSIDriver",

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.checks import driver_name_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -60,8 +60,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S), changes to other fields (u).
-    update_order="MSu",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="storage.k8s.io",
     version="v1",
     kind="CSINode",

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
@@ -122,9 +122,7 @@ def _node_selector_cell(daemon_set: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # The order in which an update reports errors, as upstream: the metadata errors of ``validate_update`` (m), its other errors (u), and
-    # then the non-metadata errors of ``validate`` (S).
-    update_order="muS",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_FIELDS),
     group="apps",
     version="v1",
     kind="DaemonSet",

@@ -6,7 +6,7 @@ Upstream: pkg/apis/resource/validation/validation.go.
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.device_rules import configuration_errors, list_item_errors, selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
@@ -21,8 +21,7 @@ def _validate(device_class: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), metadata changes (m), other fields (S).
-    update_order="MmS",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS),
     group="resource.k8s.io",
     version="v1",
     kind="DeviceClass",

@@ -9,7 +9,7 @@ from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, map_items, with_defaults, without_key
@@ -146,8 +146,7 @@ def _endpoints_cell(endpoint_slice: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), changes to other fields (u).
-    update_order="Mu",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_FIELDS),
     group="discovery.k8s.io",
     version="v1",
     kind="EndpointSlice",

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import count_cell, field_cell
 from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -269,8 +269,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
-    update_order="mSu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="autoscaling",
     version="v2",
     kind="HorizontalPodAutoscaler",

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell, load_balancer_addresses
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -170,9 +170,7 @@ def _ports_cell(ingress: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # The order in which upstream reports the errors of an update, one letter per group: forbidden changes to metadata (m),
-    # invalid metadata (M), other invalid fields (S), forbidden changes to other fields (u).
-    update_order="mMSu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="networking.k8s.io",
     version="v1",
     kind="Ingress",

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, required_syntax_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -80,9 +80,7 @@ def _parameters_cell(ingress_class: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # The order in which an update reports errors, as upstream does: forbidden changes to the metadata (m) and to other fields (u), then
-    # invalid values in the metadata (M) and in other fields (S).
-    update_order="muMS",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="networking.k8s.io",
     version="v1",
     kind="IngressClass",

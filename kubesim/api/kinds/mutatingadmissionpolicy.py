@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.admission_policies import PARAMETER_KIND, environment_of, operation_errors, policy_errors
 from kubesim.api.kinds.parts.admission_rules import REINVOCATION_POLICIES, default_policy_spec
 from kubesim.api.kinds.parts.cells import length_cell
@@ -54,8 +54,7 @@ def _mutation_errors(mutation: Object, environment: Environment, path: str) -> l
 
 
 KIND = Kind(
-    # The order in which upstream reports the errors of an update, one letter per group: invalid metadata (M), other invalid fields (S).
-    update_order="MS",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
     version="v1",
     kind="MutatingAdmissionPolicy",

@@ -7,7 +7,7 @@ Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaul
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding, operation_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
@@ -19,8 +19,7 @@ def _validate(binding: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports the errors of ``validate``: first those in the metadata (M), then the others (S).
-    update_order="MS",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
     version="v1",
     kind="MutatingAdmissionPolicyBinding",

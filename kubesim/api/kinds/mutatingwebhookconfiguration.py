@@ -3,7 +3,7 @@
 Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
 """
 
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.copy_on_write import map_field_items, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.webhooks import COLUMNS, configuration_errors, default_webhook
@@ -19,8 +19,7 @@ def _default_webhook(webhook: Object) -> Object:
 
 
 KIND = Kind(
-    # An update reports the errors of ``validate``: first those in the metadata (M), then the others (S).
-    update_order="MS",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
     version="v1",
     kind="MutatingWebhookConfiguration",

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import selector_cell
 from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -110,8 +110,8 @@ def _ip_block_errors(block: Object, path: str) -> list[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S), metadata changes (m), other fields (S).
-    update_order="MSmS",
+    # Upstream validates twice, and so reports some errors twice.
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS),
     group="networking.k8s.io",
     version="v1",
     kind="NetworkPolicy",

@@ -9,7 +9,7 @@ from posixpath import normpath
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import VOLUME_SPEC, as_struct, diff
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.claim import NOT_POSITIVE, access_mode_errors, access_modes_text, storage_class_cell
@@ -130,9 +130,15 @@ def _claim_cell(volume: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # The order in which an update reports validation errors, one letter per group. Invalid values in the metadata (M) and in other fields
-    # (S) come first, and twice, as in upstream. Forbidden changes to the metadata (m) and to other fields (u) follow.
-    update_order="MSMSmu",
+    # Upstream validates twice, and so reports some errors twice.
+    update_error_order=(
+        ErrorGroup.INVALID_METADATA,
+        ErrorGroup.INVALID_FIELDS,
+        ErrorGroup.INVALID_METADATA,
+        ErrorGroup.INVALID_FIELDS,
+        ErrorGroup.CHANGED_METADATA,
+        ErrorGroup.CHANGED_FIELDS,
+    ),
     group="",
     version="v1",
     kind="PersistentVolume",

@@ -14,7 +14,7 @@ from typing import Any
 from kubesim._core.support.revised import fields_to_validate
 from kubesim.api import field, names, resources
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field
 from kubesim.api.kinds.parts.label_keys import SPREAD_CONSTRAINTS, merge_label_keys
@@ -179,8 +179,7 @@ def _validate_create(pod: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), metadata (M), other fields (S), changes to other fields (u).
-    update_order="mMSu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="",
     version="v1",
     kind="Pod",

@@ -8,7 +8,7 @@ from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import count_cell
 from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -62,8 +62,7 @@ def _int_or_percent_cell(name: str) -> Any:
 
 
 KIND = Kind(
-    # The groups of validation errors that an update reports after the common metadata errors. "S" is invalid values outside the metadata.
-    update_order="S",
+    update_error_order=(ErrorGroup.INVALID_FIELDS,),
     group="policy",
     version="v1",
     kind="PodDisruptionBudget",

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
@@ -26,9 +26,7 @@ def _join_container_field(template: Object, name: str) -> str:
 
 
 KIND = Kind(
-    # The order in which an update reports validation errors, one letter per group: forbidden changes to the metadata (m), invalid values
-    # outside the metadata (S), and forbidden changes outside the metadata (u).
-    update_order="mSu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="",
     version="v1",
     kind="PodTemplate",

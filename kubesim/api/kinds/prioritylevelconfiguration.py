@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -130,8 +130,7 @@ def _limit_response_errors(response: Object, path: str) -> list[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S), changes to other fields (u).
-    update_order="MSu",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="flowcontrol.apiserver.k8s.io",
     version="v1",
     kind="PriorityLevelConfiguration",

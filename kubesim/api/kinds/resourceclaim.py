@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import errors
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, map_field, without_status
 from kubesim.api.kinds.parts.device_status import claim_status_errors
@@ -40,8 +40,7 @@ def _state_cell(claim: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), changes to other fields (u).
-    update_order="mu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS),
     group="resource.k8s.io",
     version="v1",
     kind="ResourceClaim",

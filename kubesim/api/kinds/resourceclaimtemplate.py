@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import errors, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.devices import CLAIM_SPEC_LAYOUT, default_spec, spec_errors
@@ -34,8 +34,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports only the errors of ``validate_update``: first those in the metadata (m), then the others (u).
-    update_order="mu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS),
     group="resource.k8s.io",
     version="v1",
     kind="ResourceClaimTemplate",

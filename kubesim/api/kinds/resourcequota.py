@@ -9,7 +9,7 @@ from typing import Any
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import empty_status, get_in, keep_all_but_status, keep_status, map_field, map_spec
@@ -141,8 +141,7 @@ def _usage_cell(limits: bool) -> Any:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
-    update_order="mSu",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="",
     version="v1",
     kind="ResourceQuota",

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, json_text, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
@@ -85,9 +85,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # The order in which an update reports validation errors, one letter per group: forbidden changes to the metadata (m) and to other
-    # fields (u), then invalid values in the metadata (M) and in other fields (S).
-    update_order="muMS",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="",
     version="v1",
     kind="Secret",

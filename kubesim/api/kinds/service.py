@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import load_balancer_addresses
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -119,9 +119,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # The order in which an update reports errors, as upstream does: forbidden changes to the metadata (m) and to other fields (u), then
-    # invalid values in the metadata (M) and in other fields (S).
-    update_order="muMS",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="",
     version="v1",
     kind="Service",

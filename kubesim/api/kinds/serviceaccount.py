@@ -1,6 +1,6 @@
 """The ServiceAccount kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here."""
 
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field_items
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
@@ -13,8 +13,7 @@ def _clean_secret_references(account: Object) -> Object:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
-    update_order="muMS",
+    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="",
     version="v1",
     kind="ServiceAccount",

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding
 from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
@@ -33,8 +33,7 @@ def _validate(binding: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S).
-    update_order="MS",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
     version="v1",
     kind="ValidatingAdmissionPolicyBinding",

@@ -4,7 +4,7 @@ here.
 Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
 """
 
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.copy_on_write import map_field_items
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.webhooks import COLUMNS, configuration_errors, default_webhook
@@ -16,8 +16,7 @@ def _default(configuration: Object) -> Object:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S).
-    update_order="MS",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
     version="v1",
     kind="ValidatingWebhookConfiguration",

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import errors, field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import ID_RANGE_MESSAGE, driver_name_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -62,8 +62,7 @@ def _prepare_create(attachment: Object) -> Object:
 
 
 KIND = Kind(
-    # An update reports errors in this order: metadata (M), other fields (S), changes to other fields (u).
-    update_order="MSu",
+    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="storage.k8s.io",
     version="v1",
     kind="VolumeAttachment",

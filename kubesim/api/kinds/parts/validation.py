@@ -9,7 +9,7 @@ from typing import Any
 
 from kubesim.api import names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
@@ -23,24 +23,17 @@ def create_errors(kind: Kind, obj: Object) -> Sequence[FieldError]:
 def update_errors(kind: Kind, new: Object, old: Object) -> Sequence[FieldError]:
     """Validate an update of the main resource.
 
-    The common metadata errors come first. The string ``kind.update_order`` gives the order of the others, with one letter per group:
-
-    - M: the errors that ``kind.validate`` finds in the new object's metadata.
-    - S: the errors that ``kind.validate`` finds in the other fields.
-    - m: the errors that ``kind.validate_update``, which compares the old and the new object, finds in the metadata.
-    - u: the errors that ``kind.validate_update`` finds in the other fields.
-
-    A letter may repeat or be absent. A kind omits S if the errors in its fields depend on the old object; its ``validate_update`` then
-    reports them.
+    The common metadata errors come first, and ``kind.update_error_order`` gives the order of the others. A kind omits ``INVALID_FIELDS`` if
+    the errors in its fields depend on the old object; its ``validate_update`` then reports them.
     """
     object_errors = kind.validate(new)
     change_errors = kind.validate_update(new, old)
     if not object_errors and not change_errors:
         return ()
     errors = common_errors(kind, new, old)
-    for letter in kind.update_order:
-        candidates = object_errors if letter in "MS" else change_errors
-        is_metadata_group = letter in "Mm"
+    for group in kind.update_error_order:
+        candidates = object_errors if group in (ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS) else change_errors
+        is_metadata_group = group in (ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_METADATA)
         errors += [error for error in candidates if error.field.startswith("metadata.") is is_metadata_group]
     return errors
 
