@@ -2,7 +2,7 @@
 
 All fields appear under their Go names, in declaration order (``api.go_order``). An absent pointer, slice or map is null; other absent
 fields have their zero value. As in upstream's internal PodSpec type, ``hostNetwork`` and similar fields appear in the security context.
-Type codes such as "a" (list), "m" (map) and "@" (struct) are listed in ``schema.py``.
+Type codes such as "a" (list), "m" (map), "@" (struct) and "*" (any type) are listed in ``schema.py``.
 """
 
 import difflib
@@ -105,5 +105,5 @@ def diff(old: Any, new: Any, schema: str, keep: Iterable[str] = ()) -> str:
     if names := [go_name(name) for name in keep]:
         before, after = ({name: side[name] for name in side if name in names} for side in (before, after))
     left, right = _indented_json(before, 0).splitlines(), _indented_json(after, 0).splitlines()
-    shown = list(difflib.unified_diff(left, right, lineterm=""))[2:]
+    shown = list(difflib.unified_diff(left, right, lineterm=""))[2:]  # without the "---" and "+++" lines
     return "".join(f"{line}\n" for line in shown)

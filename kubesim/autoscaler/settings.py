@@ -62,6 +62,7 @@ class AutoscalerSettings:
         from kubesim.autoscaler.karpenter.autoscaler import Karpenter
         from kubesim.autoscaler.view import View
 
+        # A ``View`` is the autoscaler's model of the cluster. In Karpenter's, a Pod that is only nominated to a node uses nothing there.
         autoscaler: Autoscaler
         if isinstance(self.options, KarpenterOptions):
             view = View(_without_topology(scheduler or SchedulerConfig()), plugins, counts_nominated=False)
@@ -112,7 +113,7 @@ def _node_pools(source: Any) -> tuple[Object, ...]:
     if not objects:
         raise ValueError("expected manifests with a NodePool")
     for obj in objects:
-        read_node_pool(obj, [])
+        read_node_pool(obj, warnings=[])  # raises for an invalid NodePool
     return tuple(objects)
 
 

@@ -97,11 +97,11 @@ class DemandMixin:
 
     @recorded  # ``Cluster.fork`` repeats this call on the copy
     def _set_demand(self, key: Key, sources: Mapping[str, StepSeries | Function], capacities: Mapping[str, float], container: str) -> None:
-        group = self._replicas.group(key)
-        pods = self._replicas.serving(group) if group.ready else []
+        group = self._replicas.group(key)  # the workload's replicas; ``group.ready`` counts those that are Ready and reachable
+        pods = self._replicas.serving(group) if group.ready else []  # the check avoids a scan of all Pods
         for metric, source in sources.items():
             self.parts.usage.demand(group, metric).set(source, self.start_ns, pods, container, capacities.get(metric))
-        self.parts.usage.changed(None)
+        self.parts.usage.changed(pod=None)  # tell the HorizontalPodAutoscaler controller that the usage of any Pod may have changed
 
     def _demand_warnings(self) -> list[Problem]:
         return [*self._unused_metric_warnings(), *self._failing_autoscaler_warnings()]

@@ -44,9 +44,9 @@ def service_to_key(view: View, old: Object | None, new: Object | None) -> Iterab
 class ServiceLoadBalancer(ControllerBase):
     """Reconciles Services by ``namespace/name``."""
 
-    is_for_cloud = True
+    is_for_cloud = True  # runs only in a cluster with a cloud provider
     name = "service-lb-controller"
-    component = "service-controller"
+    component = "service-controller"  # the source of its Events
     resource = "services"
     watches: Mapping[str, Mapper] = {"services": service_to_key}
 
@@ -80,7 +80,7 @@ class ServiceLoadBalancer(ControllerBase):
             return [update("services", {**stored, "status": {**(stored.get("status") or {}), **ingress}}, "status"), done_event]
 
         with_cleanup_finalizer = with_finalizer(service, FINALIZER, present=True)
-        if with_cleanup_finalizer is None:
+        if with_cleanup_finalizer is None:  # the Service has the finalizer already
             return Result([start_event, *write_status(service)])
         return Result([start_event, RequestBatch([update("services", with_cleanup_finalizer)], on_success=write_status)])
 

@@ -19,6 +19,7 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
 
 BATCHED_KINDS = frozenset(("put_if", "put_each"))
+NO_LEASE = 0  # the lease ID of a key that has no lease
 BATCH_WRITES_MAX = 500  # the most writes in one batch; a single larger request is not split
 
 
@@ -85,7 +86,7 @@ class WriteBatcher:
                 writes += request[1]
             else:
                 _, key, value, mod_revision, *lease = request  # a "put_if", whose lease is optional
-                writes.append((key, value, mod_revision, *(lease or (0,))))
+                writes.append((key, value, mod_revision, *(lease or (NO_LEASE,))))
         self._client.submit(("put_each", tuple(writes)), _batch_callback(batch))
 
 

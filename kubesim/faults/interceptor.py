@@ -76,7 +76,7 @@ class Faults:
         self._now_ns = now_ns
         self._added_count = 0
         self._lagging: dict[str, tuple[int, int]] = {}  # by user: (revision of its lagging apiserver, time when that catches up)
-        self.watch_delay_until_ns = 0
+        self.watch_delay_until_ns = 0  # faults may hold back watch events until then, so a silent controller does not count as idle yet
         self.effects: Effects | None = None
         self.observers: list[Callable[[RequestInfo, str], object]] = []
         self.faults: list[Fault] = []
@@ -127,7 +127,10 @@ class Faults:
         return 0, 0
 
     def stale_read_revision(self, fault: Fault) -> int:
-        """Return the revision at which a read is served when this stale-read fault hits it."""
+        """Return the revision at which a read is served when this stale-read fault hits it.
+
+        That is ``fault.lag`` revisions ago or, without a lag, the revision at which the fault was added.
+        """
         return self._clamp_to_history(self._store.revision - fault.lag if fault.lag else fault.revision)
 
     def _clamp_to_history(self, revision: int) -> int:

@@ -21,6 +21,10 @@ KILLS_BEFORE_TRACING = 200  # well above what finally blocks and the cancellatio
 KILLS_MAX = 1_000
 
 
+def _never_ready() -> bool:
+    return False
+
+
 class ProcessThread:
     """Wraps a ``threading.Thread`` that has not started yet, so that it runs only between ``resume`` and its next ``block``.
 
@@ -43,7 +47,7 @@ class ProcessThread:
         self._resume_lock = _thread.allocate_lock()  # the thread blocks on this lock, and ``resume`` releases it
         self._resume_lock.acquire()
         self._target = thread.run
-        vars(thread)["run"] = self._run
+        vars(thread)["run"] = self._run  # overrides ``run`` on this instance only, so that ``thread.start`` calls the wrapper
 
     def _run(self) -> None:
         current.thread = self
@@ -61,10 +65,8 @@ class ProcessThread:
             self.is_finished = True
             self._yield_to_scheduler()
 
-    def block(self, is_ready: Callable[[], object] = bool, deadline_ns: int | None = None) -> None:
+    def block(self, is_ready: Callable[[], object] = _never_ready, deadline_ns: int | None = None) -> None:
         """Yield to the scheduler until ``is_ready()`` is true or the virtual time is ``deadline_ns``.
-
-        The default for ``is_ready``, ``bool``, returns False, so that only the deadline counts.
 
         Code outside the process that makes ``is_ready()`` true must call ``runtime.wake``.
         """
@@ -137,7 +139,7 @@ def _raise_in_next_handler() -> None:
     for frame, _ in traceback.walk_stack(sys._getframe()):
         if not frame.f_globals.get("__name__", "").startswith(("kubesim.", "threading")):
             frame.f_trace = trace
-    sys.settrace(lambda *_: None)
+    sys.settrace(lambda *_: None)  # Python calls a frame's ``f_trace`` only while the thread has a global trace function
 
 
 def _raise_killed() -> NoReturn:

@@ -26,6 +26,7 @@ def with_pods_pending(snapshot: Snapshot, kept_nodes: Collection[str]) -> Snapsh
     pods = {}
     pending_uids = set()  # the uids of the Pods that become pending
     for key, pod in snapshot.objects.get("pods", {}).items():
+        # The controller of a static Pod's mirror is its Node.
         is_immovable = is_terminal(pod) or (controller_of(pod) or {}).get("kind") in ("DaemonSet", "Node")
         if is_immovable and pod["spec"].get("nodeName") in kept_nodes:
             pods[key] = pod
@@ -36,6 +37,7 @@ def with_pods_pending(snapshot: Snapshot, kept_nodes: Collection[str]) -> Snapsh
     objects = {**snapshot.objects, "pods": pods, "nodes": nodes, "volumeattachments.storage.k8s.io": {}}
     # ``held`` has the uids of the objects that controllers and kubelets leave as dumped. The pending Pods must no longer be among them.
     held = snapshot.held - pending_uids
+    # Revision 0 marks the result as a dump, whose objects get new resourceVersions when it is loaded.
     return replace(snapshot, objects=objects, held=held, down_nodes=snapshot.down_nodes & nodes.keys(), revision=0)
 
 

@@ -136,9 +136,11 @@ def plan(
     for name, pool_names in memberships.items():
         if len(pool_names) > 1:
             raise ValueError(f"node {name} is in the pools {' and '.join(pool_names)}; expected selectors that do not overlap")
-    answer = run_on_copy(
-        cluster, lambda show: _Planner(cluster, parsed_pools, spare, simulations, SimulationRunner(cluster, show)).plan(manifest), progress
-    )
+
+    def make_plan(show_progress: Progress) -> Plan:
+        return _Planner(cluster, parsed_pools, spare, simulations, SimulationRunner(cluster, show_progress)).plan(manifest)
+
+    answer = run_on_copy(cluster, make_plan, progress)
     if unpooled := [name for name, pool_names in memberships.items() if not pool_names]:
         answer.warnings.insert(0, f"nodes that are in no pool stay, and are not in the cost: {list_briefly(unpooled)}")
     if spot := [pool.name for pool in parsed_pools if pool.spot_price is not None]:
@@ -163,11 +165,13 @@ class _Planner:
     def plan(self, manifest: Manifest) -> Plan:
         cluster, answer = self._cluster, self._answer
         involved_keys = competing_pod_keys(cluster)  # the objects that the plan depends on; they determine which warnings are relevant
+        # Rewrite the manifests so that all their Pods exist at once. With ``is_applied``, Jobs and bare Pods never finish.
         demand = schedulable_demand(cluster, manifest, is_applied=True)
         add_namespaces(cluster, demand.manifest)
         pods = self._plan_additions(demand)
         involved_keys += sorted({namespace_of(pod) for pod in pods})
         answer.uncounted = demand.uncounted | deferred_workloads(cluster)
+        # Warn of each workload that is uncounted, including the deferred ones, and of each change that the rewriting made.
         answer.warnings += Demand(manifest, answer.uncounted, demand.rewritten).warnings
         if not answer.add:
             if reason := self._why_no_removals(demand):
@@ -177,7 +181,9 @@ class _Planner:
         if self._wants_spare:
             self._check_spare()
         involved_keys += (key_of(each) for resource in ("nodes", "cronjobs.batch") for each in cluster.objects(resource))
-        add_warnings(answer, cluster, pods, ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume"), involved_keys)
+        # The user is warned if the cluster was loaded from a dump that lacks one of these kinds.
+        needed_kinds = ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume")
+        add_warnings(answer, cluster, pods, needed_kinds, involved_keys)
         answer.simulations = self._runner.count
         return answer
 

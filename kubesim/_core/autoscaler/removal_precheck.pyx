@@ -130,7 +130,7 @@ cdef class ReplacementNodes:
     """The nodes that could be launched as a replacement, the cheapest first.
 
     ``free_CR`` has their free resources, by column of the node table. ``type_C`` has their instance types, numbered like those of the
-    existing nodes (``Columns.type_N``).
+    existing nodes (``RemovalPrecheck.columns.type``).
     """
 
     cdef const int64_t[:, ::1] free_CR
@@ -160,7 +160,8 @@ cdef class RemovalPrecheck:
             comes first. None if the check cannot be exact for them.
         choices: The possible replacement nodes.
         keeps_spot: Whether to refuse a replacement if all removed nodes are spot nodes.
-        is_plain: A function that returns whether the check can be exact for the Pods of a node. None skips this test.
+        is_plain: A function that returns whether the check can be exact for the Pods of a node despite the cluster's inter-Pod
+            affinity rules. None if there are no such rules.
     """
 
     cdef Search search, everywhere
@@ -230,7 +231,8 @@ cdef class RemovalPrecheck:
 
     cdef int add(self, NodeBase node) except -1:
         """Add a node to the set that is being checked."""
-        # A Pod is "simple" if it has a mask, no preferred node affinity, and at most one required node affinity term.
+        # An exact check needs both ``is_plain`` and that all Pods of the node are "simple": each has a mask, no preferred node affinity,
+        # and at most one required node affinity term.
         if self.is_exact and (self.columns.non_simple_count[node.row] or (self.is_plain is not None and not self.is_plain(node))):
             self.is_exact = False
         pods = node.largest_first()
@@ -295,7 +297,7 @@ cdef class RemovalPrecheck:
                 if row >= 0 and self.columns.phase[row] == UPCOMING:
                     return False
             else:  # only look for a row with enough free resources, without placing the Pod
-                row = self.fit_index.first(self.search, pod, None, None)
+                row = self.fit_index.first(self.search, pod, mask=None, tentative_pods=None)
             if row < 0:  # the Pod is left over, and must go on the replacement node
                 for index in range(pod.demand.size):
                     self.leftover_R[pod.demand.columns[index]] += pod.demand.amounts[index]

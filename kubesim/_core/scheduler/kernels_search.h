@@ -24,13 +24,15 @@ INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *
     const float SLACK = 0x1p-10f;
     const float cpu_request = query->balance[0].request, memory_request = query->balance[1].request;
     const int is_least = query->strategy == LEAST_ALLOCATED;
-    /* bound = slope * (the sum of the two utilizations) + gain * (how much the Pod reduces the gap between them) + offset */
+    /* The balance score is 100 - gap / 2, and the total counts half of its change, so each percent of gap is worth 0.25 points.
+     * bound = slope * (the sum of the two utilizations) + gain * (how much the Pod reduces the gap between them) + offset */
     const float slope = query->allocation_weight * (is_least ? -0.5 : 0.5), gain = query->balance_weight * 0.25;
     const float offset = query->allocation_weight * ((is_least ? 100.0 : 0.0) + SLACK) + query->balance_weight * (0.5 + SLACK);
     for (ptrdiff_t start = 0; start < size; start += BLOCK_ROWS) {
         fvec high = FSPLAT(-INFINITY);
         for (ptrdiff_t row = start; row < start + BLOCK_ROWS; row += GROUP_ROWS) {
-            /* The utilization of each resource in percent, first without the Pod and then with it. */
+            /* The utilization of each resource in percent, first without the Pod and then with it.
+             * `search.percent` is the percentage of the node that one unit of the resource amounts to. */
             fvec cpu = FLOATS_AT(search.used[0], row), memory = FLOATS_AT(search.used[1], row);
             fvec gap_before = FABS(cpu - memory);
             cpu += FLOATS_AT(search.percent[0], row) * cpu_request;

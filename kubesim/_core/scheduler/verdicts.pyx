@@ -31,8 +31,9 @@ def record_rejections(
 
     Args:
         rejecting_filter_N: The index of the first filter that rejected each row, or ``not_rejected``. It is updated in place.
-        code_N: The reason code of each rejected row. It is updated in place.
-        codes_N: This filter's reason code for each row, or 0 if the row passes.
+        code_N: The output: for each rejected row, the reason code of the first filter that rejected it. It is updated in place.
+        codes_N: The input: this filter's reason code for each row, or 0 if the row passes.
+        filter_index: The index of this filter.
     """
     # Updating the dict ``counts`` for each row would be slow, so rows are first counted in a small hash table of recently seen codes.
     cdef int64_t slot_codes[RECENT_SIZE]
@@ -48,7 +49,8 @@ def record_rejections(
         code = codes_N[row]
         if code and rejecting_filter_N[row] == not_rejected:
             rejecting_filter_N[row], code_N[row] = filter_index, code
-            # The hash mixes in the high bits, because the codes of NodeResourcesFit differ in their lowest bits and in bit 61.
+            # The slot is bits 0 to 5 of the code XOR bits 56 to 61, because the codes of NodeResourcesFit differ in their lowest bits
+            # and in bit 61.
             slot = (code ^ code >> (62 - RECENT_BITS)) & (RECENT_SIZE - 1)
             if slot_codes[slot] != code:
                 flush(counts, slot_codes[slot], slot_counts[slot])

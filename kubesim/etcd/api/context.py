@@ -63,7 +63,10 @@ class Call:
 
 
 class Context:
-    """One member and the state of its API. There is one context per member, which all calls share."""
+    """One member and the state of its API. There is one context per member, which all calls share.
+
+    ``service`` executes the member's requests, which are submitted to it as tuples.
+    """
 
     def __init__(self, member: Member, service: Service, settings: ApiSettings, cluster_id: int) -> None:
         self.member = member
@@ -138,7 +141,7 @@ class Context:
             self.state.auth.check_admin(self.caller(call))
 
     def check_member(self, call: Call, serves_learner: bool) -> None:
-        """Raise LearnerRefuses for a call that learners do not serve, and NoLeader for one that requires a leader if there is none."""
+        """Raise NotSupportedForLearner if a learner may not serve the call, and NoLeader if it requires a leader and there is none."""
         raft = self.member.node.raft
         if raft.learner and not serves_learner:
             raise NotSupportedForLearner
@@ -174,9 +177,9 @@ class Context:
         self._request_number += 1
         # The ID consists of 16 bits of the member's ID, 16 bits of its epoch (the count of its starts), and 32 bits of a counter.
         request_id = (self.member.member_id & 0xFFFF) << 48 | (self.member.epoch & 0xFFFF) << 32 | self._request_number & 0xFFFFFFFF
-        header: Fields = {"ID": request_id | 1 << 63}
+        header: Fields = {"ID": request_id | 1 << 63}  # with the top bit set, every ID has the same encoded length
         caller = self.caller(call) if as_user and self.state.auth.enabled else None
-        if caller is not None and caller.revision:
+        if caller is not None and caller.revision:  # an anonymous caller has the auth revision 0
             header["username"], header["auth_revision"] = caller
         request = {"header": header, kind: message}
         encoded = encode(INTERNAL_RAFT_REQUEST, request)

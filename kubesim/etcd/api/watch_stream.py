@@ -62,13 +62,14 @@ class Watch:
         self.is_progress_due = self.wants_progress  # false once events were sent in the current progress interval
 
 
+def _never_full() -> bool:
+    return False
+
+
 class WatchStream:
-    """The watches of one stream. The transport supplies ``send`` and ``is_full``, and calls ``resume`` when its buffer drains.
+    """The watches of one stream. The transport supplies ``send`` and ``is_full``, and calls ``resume`` when its buffer drains."""
 
-    The default of ``is_full``, ``bool``, always returns False.
-    """
-
-    def __init__(self, context: Context, call: Call, send: Callable[[Fields], object], is_full: Callable[[], bool] = bool) -> None:
+    def __init__(self, context: Context, call: Call, send: Callable[[Fields], object], is_full: Callable[[], bool] = _never_full) -> None:
         self._context = context
         self._call = call
         self._send = send
@@ -201,7 +202,11 @@ class WatchStream:
                 self._deliver(watch)
 
     def _deliver(self, watch: Watch) -> None:
-        """Send a watch's pending events, until the send buffer is full."""
+        """Send a watch's pending events, until the send buffer is full.
+
+        ``watch.is_behind`` means that the next events are sent in batches, whereas ``watcher.is_behind`` only means that the store has
+        revisions left to read. ``watcher.is_over`` is true after a cancellation or compaction.
+        """
         watcher = watch.watcher
         while self._is_open and watcher is not None and not watcher.is_over:
             if self._is_full():

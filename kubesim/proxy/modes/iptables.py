@@ -3,6 +3,7 @@
 A ``Table`` has one ``Rule`` for each destination (IP, protocol, port) of a Service. ``rule.usable`` holds the endpoints that the node may
 use under the Cluster and the Local traffic policy. A Service port has these chains: KUBE-SVC balances over all endpoints, KUBE-SVL over
 those on the node, KUBE-EXT handles external traffic, and KUBE-FW checks its source. Each endpoint has a KUBE-SEP chain.
+``port.internal_local`` and ``port.external_local`` say whether the Service's internal and external traffic policies are Local.
 
 Upstream: pkg/proxy/iptables/proxier.go. Chain names end in the first 16 characters of base32(sha256(name + protocol [+ endpoint])).
 """
@@ -148,4 +149,5 @@ def _balancing_rules(name: str, port: ServicePort, endpoints: Sequence[Endpoint]
         yield f'-A {name} -m comment --comment "{port.name} -> {endpoint.address}"{share} -j {chain("KUBE-SEP", port, endpoint.address)}'
 
 
-MODE = Mode("iptables", lambda: at_random, dump)
+# ``chooser`` creates the function that picks endpoints on one node. ``at_random`` has no state, so all nodes share it.
+MODE = Mode("iptables", chooser=lambda: at_random, dump=dump)

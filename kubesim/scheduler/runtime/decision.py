@@ -68,7 +68,8 @@ def refusal_result(info: PodInfo, plugin: str, rejection: Rejection) -> Schedule
 
 def refusal_message(rejection: Rejection) -> str:
     """Return upstream's message for a Pod that Reserve or Permit rejected. It counts only the chosen node."""
-    return fit_message(1, "", histogram_of([(rejection, 1)]), "")
+    node_count = 1
+    return fit_message(node_count, pre_filter_message="", histogram=histogram_of([(rejection, node_count)]), post_filter_message="")
 
 
 def unschedulable(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> ScheduleResult:
@@ -85,7 +86,7 @@ def unschedulable(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) ->
 def _post_filter(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> PostFilterResult | None:
     """Run the PostFilter plugins until one makes the Pod schedulable. Return None if the profile has none."""
     messages = []
-    requests: tuple[Any, ...] = ()
+    requests: tuple[Any, ...] = ()  # the API requests that the plugins want sent together with the Pod's status update
     clears_nomination = False
     if not state.framework.post_filter:
         return None

@@ -37,6 +37,7 @@ NOT_OLDER_THAN = "NotOlderThan"
 BOOKMARK_SECONDS = 60.0
 LEASES = "leases.coordination.k8s.io"
 LEASE_POLL_NS = 5 * SECOND  # see ``WatchStream._poll_leases``
+TIMEOUT_SECONDS_MAX = 1e9  # a longer timeout is shortened to this, about 30 years
 TIMEOUT_SECONDS_MIN = 1800  # default timeout; upstream picks randomly between this and twice this
 
 
@@ -131,6 +132,7 @@ class EventEncoder:
 class WatchStream:
     """One open watch. Raises ApiError for invalid options.
 
+    ``options`` are the request's query parameters, and ``encode`` is the encoder for the response format that the client asked for.
     A nonzero ``stale_read_revision`` injects a stale read: the initial events show that earlier revision, as on an apiserver that lags.
     """
 
@@ -239,7 +241,8 @@ class WatchStream:
 
     def end_after(self, seconds: float) -> None:
         """End the stream after a duration on the cluster's clock, once the events pending by then are sent."""
-        self._end_timer = self._server.kernel.after(round(min(seconds, 1e9) * SECOND), self._time_out, priority=PRIORITY_BACKGROUND)
+        delay_ns = round(min(seconds, TIMEOUT_SECONDS_MAX) * SECOND)
+        self._end_timer = self._server.kernel.after(delay_ns, self._time_out, priority=PRIORITY_BACKGROUND)
 
     def _time_out(self) -> None:
         self._is_timed_out = True
@@ -266,7 +269,7 @@ class WatchStream:
         self.has_ended = True
 
     def freeze(self) -> None:
-        """Send nothing until ``thaw``."""
+        """Send nothing until ``thaw``. This is used while the operator that opened the watch is paused."""
         self._is_frozen = True
 
     def thaw(self) -> None:

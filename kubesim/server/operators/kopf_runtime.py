@@ -51,7 +51,14 @@ def check_kopf() -> None:
 class KopfRuntime(Runtime):
     """Runs ``kopf.operator`` in its main thread, and each synchronous handler in a separate thread.
 
+    Args:
+        kernel: The simulation's event loop.
+        clock: The operator's virtual clock.
+        on_wake: Called when a thread may be able to run again, so that the owner schedules a round.
+
     Attributes:
+        ready: kopf sets this event once the operator has started.
+        stopping: Setting this event asks kopf to shut down.
         exit: Why the operator has ended; None while it runs.
         on_output: Gets each text that the operator logs or prints, with its level.
         is_stalled: A function that returns whether to stop waiting for a handler that is blocked on something outside the simulation.
@@ -120,6 +127,7 @@ class KopfRuntime(Runtime):
 
             @kopf.on.login(id="kubesim", registry=registry)
             async def login(**_: Any) -> Any:
+                # The high priority makes kopf prefer this session to the credentials from the operator's own login handlers.
                 return kopf.AiohttpSession(server=endpoint.url, aiohttp_session=session, default_namespace="default", priority=10**9)
 
             options: dict[str, Any] = {"ready_flag": self.ready, "stop_flag": self.stopping, "identity": "kubesim", "standalone": True}
