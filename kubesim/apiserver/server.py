@@ -45,7 +45,9 @@ class ApiServer(Driver):
 
     The base class ``Driver`` provides ``call`` and ``submit``, which run a request's handler against etcd.
 
-    ``profile`` lists the enabled admission plugins, and ``track_fields`` turns on ``managedFields`` for all objects.
+    ``profile`` lists the enabled admission plugins, and ``track_fields`` turns on ``managedFields`` for all objects. ``bootstrap`` creates
+    the initial objects at once. ``compaction_ns`` is the interval between etcd compactions, and ``watch_history_events_max`` is how many
+    compacted changes the watch cache keeps. ``audit`` lists functions to call after every write.
     """
 
     def __init__(
@@ -94,7 +96,7 @@ class ApiServer(Driver):
         )
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process
         self._handlers = handlers(pipeline, self._sink)
-        if bootstrap:  # otherwise ``ApiProcess`` does both, once it can write to etcd
+        if bootstrap:  # otherwise the simulated process that hosts this server does both, once it can write to etcd
             self.bootstrap()
             self.custom_resources.start()
         self.dynamic.mark_stale()  # the store may hold policies or webhooks already
@@ -154,8 +156,11 @@ class ApiServer(Driver):
     ) -> tuple[list[Object], int, Watch]:
         """List a selection. Returns the objects, their revision, and a watch from that revision."""
         registered = self.registry.by_name.get(resource)
+        # Read the store directly if there is no filter. Leases (LAZILY_RENEWED) need a list request, because reading can renew them.
         if registered is not None and not (namespace or label_selector or field_selector or resource in LAZILY_RENEWED):
-            return self.peek_all(resource), self.store.revision, self.watch_cache.watch(registered, "", "", "", None, on_ready)
+            return self.peek_all(resource), self.store.revision, self.watch_cache.watch(
+                registered, namespace="", label_selector="", field_selector="", revision=None, on_ready=on_ready
+            )
         options = {"labelSelector": label_selector, "fieldSelector": field_selector}
         response = self.call(Request("list", resource, namespace, options={key: text for key, text in options.items() if text}))
         watch = self.watch(resource, namespace=namespace, label_selector=label_selector, field_selector=field_selector, on_ready=on_ready)

@@ -47,7 +47,10 @@ class KubeletUsage(Usage):
             self.changed(worker.pod)
 
     def demand(self, group: Group, metric: str) -> Demand:
-        """Return the demand on a workload for a metric, creating it with a value of 0 if necessary."""
+        """Return the demand on a workload for a metric, creating it with a value of 0 if necessary.
+
+        ``group`` is the object that tracks the workload's replicas.
+        """
         if (group.key, metric) not in self.demands:
             demand = self.demands[group.key, metric] = Demand(self._kubelets.kernel, group, metric)
             if metric == MEMORY:
@@ -61,7 +64,7 @@ class KubeletUsage(Usage):
         for uid, pod in (previous_pods | demand.pods).items():
             if (worker := self._pod_worker(pod)) is not None:
                 share_bytes = demand.share() // 1000 if uid in demand.pods else 0
-                worker.add_memory(container_of(pod, demand.container)["name"], share_bytes)
+                worker.add_memory(container_of(pod, demand.container)["name"], share_bytes)  # replaces the earlier share
         previous_pods.clear()
         previous_pods.update(demand.pods)
 
@@ -130,7 +133,8 @@ class KubeletUsage(Usage):
 def _with_share(sample: Sample, demand: Demand, container: Object, worker: PodWorker | None) -> Sample:
     """Add a container's share of the demand to its sample. Usage other than memory is capped at the container's limit.
 
-    The kubelet's memory curve already includes an earlier share, which is subtracted here.
+    The kubelet's memory curve already includes an earlier share (``traffic_memory_bytes``), which is subtracted here. A ``Sample`` is a
+    fixed base, a function that returns the current share, and a limit on their sum.
     """
     if demand.metric == MEMORY:
         earlier_share = 0 if worker is None else 1000 * worker.traffic_memory_bytes(container["name"])

@@ -2,6 +2,9 @@
 
 The client wraps the callback-based ``EtcdClient`` in calls that block while virtual time passes. Each call is recorded in the quorum's
 history, which ``Quorum.check`` verifies. A *spawned function* is user code that ``Quorum.spawn`` runs concurrently on a simulated host.
+
+The ``Environment`` is what the clients of a quorum share. Its ``process_name()`` names the spawned function that is calling, or is None.
+Its ``driver`` runs the simulation: ``wait`` does so until a callback is called, and ``exclusive`` keeps other threads from running it.
 """
 
 from collections.abc import Callable, Sequence
@@ -70,7 +73,7 @@ class Client(Keyspace):
         """Start a watch. A read comes first, to determine the start revision or to raise Compacted before this call returns."""
         if revision:
             with suppress(FutureRevision):
-                self._execute(("range", key, None, revision, 0))
+                self._execute(("range", key, None, revision, 0))  # (operation, key, range_end, revision, limit)
         start_revision = revision or self.revision + 1
         with self._environment.driver.exclusive():
             return _ClientFeed(self, WatchRecord(key, range_end, start_revision))

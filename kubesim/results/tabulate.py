@@ -6,6 +6,7 @@ scheduler without an API server. Both convert the Pods to arrays (``PodColumns``
 
 In the tables, times are seconds since the start, cpu is in cores, and gpu is in devices. The suffix of an array's name gives its
 dimensions: A Pod objects, J jobs, V versions of Node objects, E node states, R resources, G shared GPUs of a node, T distinct times.
+Of a value per node state, ``history.total`` is the sum over all nodes at each time; ``integral`` and ``peak`` are per node, over time.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -79,7 +80,7 @@ def tabulate_replay(trace: Trace, attempts: Attempts, nodes: Sequence[Object] | 
 
     ``nodes`` is a list of Node objects if the nodes never changed, and otherwise the states of each node by name.
     """
-    states = nodes if isinstance(nodes, Mapping) else {node["metadata"]["name"]: [NodeState(0, node, True)] for node in nodes}
+    states = nodes if isinstance(nodes, Mapping) else {node["metadata"]["name"]: [NodeState(0, node, ready=True)] for node in nodes}
     return _build_results(from_attempts(trace, attempts, list(states)), states, end_ns, _faults_table((), 0), warnings, trace)
 
 
@@ -137,8 +138,8 @@ def _pod_columns(pods: PodColumns) -> dict[str, Any]:
         "reason": pods.reason,
         "wait_reason": pods.wait_reason,
         "finished": pods.finished_A,
-        "batch": pods.batch_A,
-        "initial": pods.initial_A,
+        "batch": pods.batch_A,  # whether the Pod's restartPolicy lets it finish
+        "initial": pods.initial_A,  # whether the Pod already had a node when the run began
         **{name: partial(in_units, name, pods.amounts[name]) for name in _reported_resources(pods)},
     }
 

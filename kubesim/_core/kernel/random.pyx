@@ -31,6 +31,8 @@ cdef extern from *:
 
 cdef enum:
     LOG_TERMS = 12
+    ALPHABET_SIZE = 27
+    ASCII_MAX = 127  # as the largest character of a new string, it selects one byte per character
 
 SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"     # of Kubernetes' generated names: no vowels or easily confused characters
 SUFFIX_LENGTH_MAX = 253
@@ -83,7 +85,7 @@ cdef void write_uuid(char* out, const uint64_t* words) noexcept nogil:
 
 
 cdef str uuid_text(const uint64_t* words):
-    cdef str text = PyUnicode_New(36, 127)
+    cdef str text = PyUnicode_New(36, ASCII_MAX)
     write_uuid(<char*>PyUnicode_1BYTE_DATA(text), words)
     return text
 
@@ -218,8 +220,8 @@ cdef class Stream:
 
     cdef void draw_uuid(self, uint64_t* words) noexcept nogil:
         """Draw a random UUID as two words, for ``uuid_text``."""
-        words[0] = (self.draw() & <uint64_t>0xFFFFFFFFFFFF0FFF) | <uint64_t>0x4000
-        words[1] = (self.draw() & <uint64_t>0x3FFFFFFFFFFFFFFF) | <uint64_t>0x8000000000000000
+        words[0] = (self.draw() & <uint64_t>0xFFFFFFFFFFFF0FFF) | <uint64_t>0x4000  # version 4
+        words[1] = (self.draw() & <uint64_t>0x3FFFFFFFFFFFFFFF) | <uint64_t>0x8000000000000000  # the variant bits 10
 
     def suffix(self, Py_ssize_t length=5):
         """Draw the random suffix of a generated name from SUFFIX_ALPHABET, as Kubernetes' ``utilrand.String`` does."""
@@ -228,8 +230,8 @@ cdef class Stream:
         cdef Py_ssize_t index
         if not 0 < length <= SUFFIX_LENGTH_MAX:
             raise ValueError(f"length is {length}; expected 1 to {SUFFIX_LENGTH_MAX}")
-        text = PyUnicode_New(length, 127)
+        text = PyUnicode_New(length, ASCII_MAX)
         out = <char*>PyUnicode_1BYTE_DATA(text)
         for index in range(length):
-            out[index] = ALPHABET[self.draw_below(27)]
+            out[index] = ALPHABET[self.draw_below(ALPHABET_SIZE)]
         return text

@@ -87,8 +87,10 @@ cdef class BatchRunner:
         cdef QueuedPod queued
         cdef list members = [self.queue.pods[uid] for uid in self.gang_index.members(first.namespace, first.facts.group)]
         for queued in members:
+            # Give up on a member with another spec, with a nominated node, or that a PreEnqueue plugin gates.
             if queued.info.facts is not first.facts or queued.info.nominated_name() or queued.gate is not None:
                 return 0
+        # The post-selection plugins are Permit and PreBind.
         if self.outcomes.assumptions.has_post_selection_plugins(first) or not cycle.all_copies_fit(first, len(members)):
             return 0
         for queued in members:
@@ -108,7 +110,7 @@ cdef class BatchRunner:
         cdef int64_t deadline_ns = self.queue.deadline_ns()
         if deadline_ns < 0 and self.timer_ns < 0:
             return 0
-        cdef int priority = 0 if self.queue.is_backing_off() and self.table.node_count else PRIORITY_BACKGROUND
+        cdef int priority = 0 if self.queue.is_backing_off() and self.table.node_count else PRIORITY_BACKGROUND  # 0 is the normal priority
         if deadline_ns == self.timer_ns and priority == self.timer_priority:
             return 0
         if self.timer_ns >= 0:

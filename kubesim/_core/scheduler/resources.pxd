@@ -10,7 +10,7 @@ cdef enum:
     FINGERPRINTS_MAX = 512  # the size of the hash table ``ResourceScores.recent_fingerprints``
 
 
-cdef class Column:
+cdef class Column:  # a float64 per row; an integer argument named ``column`` is instead a resource's index in the table
     cdef readonly object array
     cdef double *values
     cdef int64_t position  # the value of ``Rows.position`` when the values were computed; -1 if they never were
@@ -35,9 +35,9 @@ cdef class ResourceScores:
     cdef Rows rows
     cdef Py_ssize_t capacity
     cdef Py_ssize_t size            # the rows to scan: up to the last row that ever had a node, rounded up to whole blocks
-    cdef list allocated             # (column, weight) of each resource that NodeResourcesFit scores
-    cdef list balanced              # the columns that NodeResourcesBalancedAllocation scores
-    cdef list resources             # a ``Resource`` for each column of the table
+    cdef list allocated             # (index in the table, weight) of each resource that NodeResourcesFit scores
+    cdef list balanced              # the indexes of the resources that NodeResourcesBalancedAllocation scores
+    cdef list resources             # a ``Resource`` for each resource of the table
     cdef Column slots               # how many more Pods fit on each row
     cdef int64_t[::1] block_changed_at, group_changed_at  # ``Rows.position`` at the last change of each 64 rows, and each 4 rows
     cdef Column current, base       # the current Pod's totals, and the balance score of each row without the Pod

@@ -1,7 +1,7 @@
 """Compute the plugins NodeResourcesFit and NodeResourcesBalancedAllocation for one Pod on all nodes at once.
 
-The result is a *total* for each row (node) of the node table: its weighted score, or -inf if the Pod does not fit. ``Scan`` calls
-``ResourceScores.prepare``, which has four steps:
+The result is a *total* for each row (node) of the node table: its weighted score, or -inf if the Pod does not fit. ``Scan``, the
+compiled search for a Pod's node, calls ``ResourceScores.prepare``, which has four steps:
 
 1. ``sync`` copies the changed rows of the table into float64 arrays (``Column``).
 2. ``set_query`` translates the Pod's requests (``Demand``) into a ``Query``, with one ``Term`` for each resource that is checked or scored.
@@ -9,7 +9,10 @@ The result is a *total* for each row (node) of the node table: its weighted scor
 4. ``score`` runs the vectorized C loops (*kernels*) of kernels.h. In a cached array, it recomputes only the rows that have changed.
 
 ``Rows.position`` counts the changes to the table, and each ``Column`` stores the position at which it was computed. Changes are tracked
-per *block* of 64 rows and per *group* of LANES_MAX rows. Array suffixes give the dimensions: N rows, R resources.
+per *block* of 64 rows and per *group* of 4 rows (LANES_MAX, the width of a SIMD vector).
+
+An integer named ``column`` is not a ``Column``, but the index of a resource in the table. Array suffixes give the dimensions: N rows,
+R resources. ``Rows.nonzero_used_N2`` and ``Demand.scored`` are cpu and memory with upstream's defaults for containers that request none.
 The reference implementations are the two Python plugins.
 """
 
@@ -178,6 +181,7 @@ cdef class ResourceScores:
     cdef bint can_search(self) except -1:
         """Return whether to use ``Kernels.search``, which finds the best rows without scoring all. Allocate its arrays if so."""
         cdef Py_ssize_t column, row
+        # In the common case, the filter and both scores use the same two resources, and NodeResourcesFit weights them equally.
         if self.size < SEARCH_ROWS_MIN or not is_common_case(&self.query):
             return False
         for column in range(NOMINAL_COLUMNS):  # the two requested resources must be cpu and memory

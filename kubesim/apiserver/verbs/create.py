@@ -59,7 +59,8 @@ def _before_create(api: Pipeline, resource: Resource, request: Request, new: Obj
         metadata["resourceVersion"] = sent_metadata["resourceVersion"]
     obj = kind.prepare_create({**new, "metadata": metadata})
     if errors := create_errors(kind, obj):
-        # Upstream's messages show the empty lists and maps that the client sent. Only the option "decoded" still has them.
+        # Upstream's messages show the empty lists and maps that the client sent, which ``obj`` no longer has.
+        # The request's option "decoded" keeps the body as it was before they were removed.
         errors = rerender_with_empty_values(errors, partial(create_errors, kind), obj, request.options.get("decoded"))
         raise invalid(kind.kind, name, errors, kind.group)
     return obj
@@ -81,6 +82,7 @@ def create_batch(sink: ServerSink, api: Pipeline, resource: Resource, request: R
         writes = sink.writes(batch)
         if not writes:
             yield from _create_event(api, resource, batch[0])
+        # The etcd request "put_each" returns one result per write: its revision, or an exception.
         revisions = (yield ("put_each", tuple(writes))) if writes else ()
         for event, write, revision in zip(batch, writes, revisions):
             if isinstance(revision, Exception):  # the etcd lease that gives the Event its TTL has expired meanwhile

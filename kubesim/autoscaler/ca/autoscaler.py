@@ -3,7 +3,8 @@
 ``view`` is the autoscaler's copy of the cluster state. Decisions are computed in a ``Trial``: tentative changes to that copy, which are
 undone afterwards. A *pool* is a configured type of machine, and has one node group per zone. A group's *offering* is the cloud's
 description of that machine in that zone, with its price and boot time. The ``fleet`` launches and removes the machines. The ``kernel`` is
-the simulation's event loop, and a ``stream`` is a random number generator.
+the simulation's event loop, and a ``stream`` is a random number generator: ``decision_stream`` makes one for a single decision, and
+``self.stream`` lasts for the whole run. Each node has a *row* number, and ``view.at`` maps a row to its node.
 
 Upstream: core/static_autoscaler.go.
 """
@@ -114,7 +115,7 @@ class ClusterAutoscaler(Autoscaler):
                 delay_ns = max(delay_ns, parse_go_duration(text))
             except ValueError:
                 self.warn(f"{SCALE_UP_DELAY} is {text!r}, which is no duration such as 90s or 24h, so it is ignored")
-        return pod.created_ns + delay_ns + bool(delay_ns)  # one more nanosecond: the Pod must be strictly older than a delay
+        return pod.created_ns + (delay_ns + 1 if delay_ns else 0)  # the Pod must be strictly older than a delay
 
     def _pods_past_delay(self, pods: list[Pod]) -> list[Pod]:
         """Return the Pods whose scale-up delay has passed, and schedule the loop for the earliest of the others."""
@@ -126,7 +127,7 @@ class ClusterAutoscaler(Autoscaler):
     def _are_all_new(self, pods: list[Pod]) -> bool:
         """Return whether the Pods are so new that more may follow. In that case the loop neither adds nor removes nodes."""
         now_ns = self.kernel.now_ns
-        gpu_pods_created_ns = [pod.created_ns for pod in pods if pod.facts.requests.real.get(GPU)]
+        gpu_pods_created_ns = [pod.created_ns for pod in pods if pod.facts.requests.real.get(GPU)]  # ``facts`` is the parsed spec
         awaits_gpu_pods = bool(gpu_pods_created_ns) and now_ns < min(gpu_pods_created_ns) + GPU_POD_AGE_NS_MIN
         return awaits_gpu_pods or all(now_ns < pod.created_ns + POD_AGE_NS_MIN for pod in pods)
 
@@ -191,7 +192,7 @@ class ClusterAutoscaler(Autoscaler):
                 return False
             self._launch(group, count, cause)
             message = f"Scale-up: group {group.name} size set to {size + count} instead of {size} (max: {group.offering.pool.max})"
-            self.environment.event(None, "Normal", "ScaledUpGroup", message)
+            self.environment.event(None, "Normal", "ScaledUpGroup", message)  # None: the Event is about the autoscaler itself
             resizes.append(f"{{{group.name} {size}->{size + count} (max: {group.offering.pool.max})}}")
         for pod in option.pods if resizes and self.environment.records_events else ():
             self.environment.event(pod, "Normal", "TriggeredScaleUp", f"pod triggered scale-up: [{' '.join(resizes)}]")
@@ -234,7 +235,7 @@ class ClusterAutoscaler(Autoscaler):
             return UNHEALTHY
         with self._explanation_trial() as trial:
             unplaced, placed = filter_out_schedulable(trial, self.decision_stream)
-            if pod in placed:
+            if pod in placed:  # ``placed`` maps a Pod to the row of the node that it fits on
                 return self.describe_planned_node(self.view.at[placed[pod]])
             planner = self._scale_up_planner()
             reasons = planner.reasons(trial, [pod])[0]
@@ -243,7 +244,11 @@ class ClusterAutoscaler(Autoscaler):
             if (wait_ns := self._scale_up_due_ns(pod) - self.kernel.now_ns) > 0:
                 setting = SCALE_UP_DELAY if SCALE_UP_DELAY in pod.annotations else "new-pod-scale-up-delay"
                 return f"{setting} delays its scale-up for another {format_duration(round(wait_ns, -9))}"
-            return f"a scale-up is due: it fits a new node of {', '.join(fitting_groups)}" + (f". Next, {best[1]}" if best else "")
+            message = f"a scale-up is due: it fits a new node of {', '.join(fitting_groups)}"
+            if best is None:
+                return message
+            _, explanation = best
+            return f"{message}. Next, {explanation}"
         groups_by_reason: dict[str, list[str]] = {}
         for name, objections in reasons.items():
             groups_by_reason.setdefault(", ".join(objections), []).append(name)

@@ -4,7 +4,8 @@ An *offering* is an instance type (called a pool, not to be confused with a Node
 a *catalogue* of the offerings that it can launch, called its *choices*. A *batch* is one simulated placement of a set of Pods on existing
 and new nodes. ``view`` is the autoscaler's copy of the cluster, in which each node has a row number; ``view.at`` maps a row to its node.
 
-Array suffixes give the dimensions: N nodes (rows), C choices, G NodePools, R resources.
+Array suffixes give the dimensions: N nodes (rows), C choices, G NodePools, R resources, K rows in search order. ``view.columns.group_N``
+is the index of each node's NodePool.
 """
 
 from array import array
@@ -83,7 +84,8 @@ class State:
         self._requested_values: dict[str, dict[str, None]] = {}
 
         # Derived from the NodePools and the nodes, and kept up to date by ``refresh``.
-        self._relaxations = Relaxations(self.view, False, False)  # the order in which a Pod's preferences are dropped
+        # ``Relaxations`` gives the order in which a Pod's preferences are dropped.
+        self._relaxations = Relaxations(self.view, respects_preferences=False, has_soft_taints=False)
         self._consolidate_after_ns_G = np.zeros(0, np.int64)
         self._limits_by_node_pool: dict[str, dict[str, int]] = {}
         self._replacement_nodes: ReplacementNodes | None = None  # the cache of ``choices``
@@ -175,9 +177,9 @@ class State:
             offered.sort(key=lambda pair: pair[0].price)
             rows = np.array([row for _, row in offered], np.int64)
             price_C = np.array([offering.price for offering, _ in offered], float)
-            type_C = np.array([self._fleet.pool_indexes[offering.pool.name] for offering, _ in offered], np.int64)
+            instance_type_C = np.array([self._fleet.pool_indexes[offering.pool.name] for offering, _ in offered], np.int64)
             free_CR = table.allocatable_NR[rows, :width] - table.used_NR[rows, :width]
-            self._replacement_nodes = ReplacementNodes(free_CR, price_C, type_C)
+            self._replacement_nodes = ReplacementNodes(free_CR, price_C, instance_type_C)
         return self._replacement_nodes
 
     def is_available(self, offering: Offering) -> bool:
@@ -251,9 +253,8 @@ class State:
         pods = [*pending, *displaced]
         topology = self._topology(pods, leaving)
         for pod in displaced:
-            if (
-                pod.node is not None and not pod.has_simple_constraints
-            ):  # free the Pod's volumes and devices, which would block its replacement
+            # Free the Pod's volumes and devices, which would block its replacement. A Pod with simple constraints has none.
+            if pod.node is not None and not pod.has_simple_constraints:
                 trial.remove_pods([pod], pod.node.row)
         limits = {name: dict(left) for name, left in self._limits_by_node_pool.items()}
         if limits:

@@ -9,7 +9,8 @@ a useful one.
    enough resources were free.
 3. After a cluster event, ``wakes`` says whether the backlog must check its Pods against the nodes that changed.
 
-A *row* is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec.
+A *row* is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec. ``facts.features`` has a bit for each
+feature that the Pod uses, such as DEVICES (resource claims), SPREAD (topology spread) and POD_TERMS (Pod affinity).
 """
 
 from collections.abc import Hashable
@@ -80,7 +81,7 @@ class BacklogScreen:
         if self._fits_nowhere_in_class(slot, class_number, pod):
             ignores_no_request = checked_requests is pod.facts.demand
             if key is not None and not per_node_plugins and ignores_no_request:
-                backlog.shortcuts[key] = class_number
+                backlog.shortcuts[key] = class_number  # the cache in which ``Backlog.admit`` looks up the class of later Pods
         elif copies > 1 or not self._fits_nowhere_with_topology(slot, base_class, pod):
             backlog.release(slot)
             return NO_SLOT
@@ -103,7 +104,8 @@ class BacklogScreen:
     def _fits_nowhere_in_class(self, slot: int, class_number: int, pod: PodInfo) -> bool:
         """Move a slot to a class; return whether its Pod then fits on no node."""
         self.backlog.assign(slot, class_number)
-        _, slot_worth_retrying, _ = self.backlog.cut(slot, pod.facts.priority, 0)  # searches a sequence of slots, here only this one
+        # ``cut`` splits a sequence of slots, here only this one, at the first that is worth retrying. ``since=0`` skips no node change.
+        _, slot_worth_retrying, _ = self.backlog.cut(slot, pod.facts.priority, since=0)
         return slot_worth_retrying == NO_SLOT
 
     def _fits_nowhere_with_topology(self, slot: int, base_class: PodClass, pod: PodInfo) -> bool:

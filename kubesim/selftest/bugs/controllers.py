@@ -5,6 +5,7 @@ cluster, and returns the violations that it observed. ``fake/...`` annotations s
 
 ``@scenario`` takes an id (usually a Kubernetes issue number), a title, the rule that is violated, and whether the cause is a "bug" or lies
 in Kubernetes' "design". ``lab.run`` takes seconds, and ``lab.stall_watch`` stalls the controllers' watch of a resource.
+``Lab(faulty=[...])`` takes the controllers that replace the built-in ones.
 """
 
 from collections.abc import Sequence
@@ -22,6 +23,7 @@ from kubesim.controllers.job import ORPHAN, JobController
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.controllers.service_account import ServiceAccountController
 from kubesim.controllers.statefulset import StatefulSetController
+from kubesim.kernel.time import SECOND
 from kubesim.selftest.bugs import scenario
 from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.selftest.link import InterceptedLink
@@ -167,7 +169,8 @@ def _without_conflict_check(action: Action) -> Action:
 @scenario("k8s-82149", "the budget's status is written over an eviction, and one Pod too many is evicted", DISRUPTIONS, "bug")
 def budget_race(faulty: bool) -> list[str]:
     """Evict a Pod, let the controller recount from a cache that lacks the eviction, and then evict a second Pod."""
-    lab = Lab("pre-1.36", faulty=[_OverwritingDisruptionController()] if faulty else [])
+    # Before Kubernetes 1.36, controllers do not wait until their caches show their own writes.
+    lab = Lab(mode="pre-1.36", faulty=[_OverwritingDisruptionController()] if faulty else [])
     pod = {"apiVersion": "v1", "kind": "Pod", **template("web", {"fake/stop-delay": "30"}, terminationGracePeriodSeconds=60)}
     for name in "abc":
         lab.create({**pod, "metadata": {**pod["metadata"], "name": name}})
@@ -311,9 +314,9 @@ class _RewritingServiceAccountController(ServiceAccountController):
         """Update the default ServiceAccount, and requeue after one second."""
         account = view.get("serviceaccounts", f"{key}/default")
         if account is None:
-            return Result(super().reconcile(key, view, now_ns).actions, 10**9)
+            return Result(super().reconcile(key, view, now_ns).actions, requeue_after_ns=SECOND)
         request = Request("update", "serviceaccounts", key, "default", {**account, "imagePullSecrets": [{"name": str(now_ns)}]})
-        return Result([request], 10**9)
+        return Result([request], requeue_after_ns=SECOND)
 
 
 @scenario("restless", "a controller that writes although nothing is to be done", IDLE, "bug")

@@ -43,8 +43,11 @@ def restore(file: Path, flags: Flags, verify_hash: bool = True, filesystem: File
         snapshot = Snapshot(len(infos), FIRST_TERM, ConfState(voters), content)
         directory.save_snapshot(snapshot.index, pack(snapshot))
         # The first segment of the write-ahead log has only Raft's hard state: the first term, no vote, and the snapshot as committed.
-        records, _ = wal.encode([wal.Record(wal.HARD_STATE, wal.hard_state_payload(FIRST_TERM, NONE, snapshot.index))], 0)
-        directory.files.write_atomically(directory.segment_path(1), wal.begin(1) + records)
+        records, _ = wal.encode([wal.Record(wal.HARD_STATE, wal.hard_state_payload(FIRST_TERM, NONE, snapshot.index))], crc=0)
+        segment_number = 1
+        segment_header = wal.begin(segment_number)
+        directory.files.write_atomically(directory.segment_path(segment_number), segment_header + records)
+        # ``is_first`` marks the member as one of the cluster's initial members.
         directory.store_identity(member_id, cluster_id_of([info.member_id for info in infos]), is_first=True)
     finally:
         directory.close()

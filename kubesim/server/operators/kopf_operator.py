@@ -36,7 +36,15 @@ WEBHOOK_POLL_SECONDS = 0.005
 
 
 class KopfOperator(Operator):
-    """Runs a kopf operator. If the cluster already serves an HTTP API, pass it as ``app``; otherwise one is created."""
+    """Runs a kopf operator.
+
+    Args:
+        supervisor: Manages the operators of the cluster.
+        name: The operator's name, or None for a generated one.
+        program: The operator's code and arguments.
+        timeout: The real seconds after which a round counts as hung.
+        app: The cluster's HTTP API, if it already serves one; otherwise one is created.
+    """
 
     combinations = 10  # how many combinations of faults the fault exploration (``explore``) tries on this operator by default
     is_in_lockstep = True  # its requests are served inside ``turn``, so the cluster's clock waits for it
@@ -47,8 +55,8 @@ class KopfOperator(Operator):
         app = app or application(supervisor)
         self.runtime: KopfRuntime | None = None
         self._program = program
-        self._epoch_ns = self.kernel.now_ns // SECOND * SECOND
-        self._clock_lead_ns = 0  # how far the operator's clock is ahead of the cluster's
+        self._epoch_ns = self.kernel.now_ns // SECOND * SECOND  # the cluster's time at which the event loops' clocks read 0
+        self._clock_lead_ns = 0  # how far the operator's clock is ahead of the cluster's; only a subclass advances it
         self._pause_count = 0  # the number of active pause faults
         # Convergence waits for the timers that were pending at the last change in the cluster.
         self._seen_change_count = -1
@@ -74,6 +82,7 @@ class KopfOperator(Operator):
         runtime.is_suspended = self._pause_count > 0
         runtime.on_output = self._on_output
         runtime.servers.append(self.gateway.loop)
+        # The runtime adds the client ports of its event loop to this shared set, so that the gateway knows which requests to collect.
         runtime.async_ports = self.gateway.ordered_ports
         return runtime
 
@@ -90,7 +99,7 @@ class KopfOperator(Operator):
     def _on_output(self, text: str, level: int) -> None:
         self.log.extend((self.kernel.now_ns, line) for line in text.splitlines())
         if level >= logging.ERROR:
-            self.record(text)
+            self.record(text)  # appends to ``last_error``
 
     def failure(self, what: str) -> OperatorError:
         """Kill the operator, and return the error to raise. The error includes the operator's recent output."""

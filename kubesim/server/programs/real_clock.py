@@ -23,7 +23,13 @@ FAST_FORWARD_SKIP_NS = 5 * SECOND
 
 
 class RealClock(Clock):
-    """Paces the cluster with a background timer, whose ticks serve the program and wait for real time."""
+    """Paces the cluster with a background timer, whose ticks serve the program and wait for real time.
+
+    Args:
+        operator: The program. Its ``requests.distinct_count`` grows with each request whose method and path are new since the last change.
+        fallback_reason: Why the program's virtual clock is off; empty if it has none.
+        start_seconds: The ``time.monotonic()`` that corresponds to the cluster's current time.
+    """
 
     def __init__(self, operator: Program, fallback_reason: str, start_seconds: float) -> None:
         self._operator = operator
@@ -114,7 +120,8 @@ class RealClock(Clock):
         return self._operator.requests.is_paused or time.monotonic() - self._last_change_seconds > patience + MARGIN_SECONDS
 
     def busy_until_ns(self) -> int:
-        return self._next_tick_ns and max(self._next_tick_ns, self._kernel.now_ns + 1)
+        """Return a future time while the cluster is paced by real time, and otherwise 0."""
+        return max(self._next_tick_ns, self._kernel.now_ns + 1) if self._next_tick_ns else 0
 
     def caveats(self) -> dict[str, str]:
         name, patience = self._operator.name, self._operator.patience_seconds

@@ -47,9 +47,9 @@ def cluster_requirements(config: ClusterConfig, trace: Trace) -> Iterator[str]:
         "a kubelet model": not isinstance(config.model, InstantModel) or config.kubelet is not None,
         "control_planes and etcd_members": config.is_spread,  # the control plane has several hosts
         "watch_latency": config.watch_latency_ns not in LATENCIES_NS,  # direct mode supports only these latencies
-        "shuffle_ties": config.shuffle_ties,
+        "shuffle_ties": config.shuffle_ties,  # simultaneous events run in random order
         "debug": config.debug,
-        "record": not config.record,
+        "record": not config.record,  # only a cluster can turn off the recording of results
         "scheduler extenders": config.scheduler is not None and config.scheduler.extenders,
         "an autoscaler with Pods that are given as objects": config.autoscaler is not None and trace.objects is not None,
         "nodes that are given as unhealthy": not_ready_warnings(config.nodes),

@@ -59,12 +59,14 @@ class _HeartbeatsCommit(Raft):
 
 
 class _StableToIgnoresTerm(RaftLog):
+    """Marks an entry as durable when a disk write ends, even if an entry of another term has replaced it meanwhile."""
     def stable_to(self, index: int, term: int) -> None:
         is_unstable = self.unstable_offset <= index <= self.last_index
         super().stable_to(index, self.term(index) if is_unstable else term)
 
 
 class _WritesWithoutTerm(Node):
+    """Omits the term from the responses to a disk write, so that Raft cannot discard those of an earlier term."""
     def write_responses(self, snapshot: Snapshot | None) -> tuple[Message, ...]:
         return tuple(message._replace(term=0) for message in super().write_responses(snapshot))
 
@@ -80,14 +82,15 @@ def _forget_vote(original: Any) -> Any:
 
 
 def _send_before_fsync(original: Any) -> Any:
-    def take(self: Member, ready: Any) -> None:
+    def handle_ready(self: Member, ready: Any) -> None:
         self._send_all(ready.messages)
         original(self, ready._replace(messages=()))
 
-    return take
+    return handle_ready
 
 
 def _ignore_fsync(original: Any) -> Any:
+    """Let an fsync complete without raising ``synced_count``, the number of records that survive a power failure."""
     def synced(self: Disk, *arguments: Any) -> None:
         before = self.synced_count
         original(self, *arguments)

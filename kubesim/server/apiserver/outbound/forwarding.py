@@ -62,7 +62,7 @@ async def forward(call: Call, backend: Backend, server: ApiServer) -> Response |
         return _unavailable("service unavailable")
     except FAILURES as error:
         return _unavailable(go_error_message(error, request.url, server_name(request)))
-    return StreamingResponse(_stream_body(response), "", response.status, end_to_end_headers(response.headers))
+    return StreamingResponse(_stream_body(response), content_type="", status=response.status, headers=end_to_end_headers(response.headers))
 
 
 async def forward_socket(
@@ -70,9 +70,8 @@ async def forward_socket(
 ) -> Response | None:
     """Proxy a WebSocket until it closes. If it cannot be opened, return the error before anything is sent."""
     request = backend_request(call, backend, server)
-    if request is None or server.outbound_client.knows(
-        request
-    ):  # a Python function that stands in for the backend cannot serve a WebSocket
+    # ``knows`` is true if a Python function stands in for the backend. Such a function cannot serve a WebSocket.
+    if request is None or server.outbound_client.knows(request):
         return _unavailable("service unavailable")
     try:
         await tunnel(

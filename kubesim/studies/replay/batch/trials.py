@@ -22,11 +22,14 @@ from kubesim.studies.replay.player import Player
 
 
 class SchedulerTrials:
-    """The trials that the compiled batch queue calls. The argument ``limit_N`` is how many of the unit's Pods each node may take."""
+    """The trials that the compiled batch queue calls. The argument ``limit_N`` is how many of the unit's Pods each node may take.
+
+    ``player`` creates the Pods of the trace as their jobs arrive, and knows which of them are running.
+    """
 
     def __init__(self, player: Player) -> None:
         self._player, self._engine = player, player.engine
-        self.has_pods_below = player.engine.table.has_pods_below
+        self.has_pods_below = player.engine.table.has_pods_below  # (priority) -> whether any Pod has a lower one; for preemption
         self._possible_rows_cache: dict[int, Bools] = {}  # by unit
         self._cache_epoch = -1  # the table's ``node_epoch`` for which that cache is valid
 
@@ -72,7 +75,8 @@ class SchedulerTrials:
             running = self._running_pods()
             with self._engine.trial() as trial:
                 _remove_pods(trial, running, running)
-                self._possible_rows_cache[unit] = self._engine.feasible_N(self._parsed_pods(unit)[-1]).copy()
+                smallest_pod = self._parsed_pods(unit)[-1]
+                self._possible_rows_cache[unit] = self._engine.feasible_N(smallest_pod).copy()
         possible_N = self._possible_rows_cache[unit]
         return np.pad(possible_N, (0, max(row_count - len(possible_N), 0)))
 
