@@ -65,7 +65,11 @@ class Strategy:
 
 
 class Pipeline:
-    """The stages of a write, and the state that they need. Request handlers get this as ``api``, and reach storage through it."""
+    """The stages of a write, and the state that they need. Request handlers get this as ``api``, and reach storage through it.
+
+    ``plugins`` are the built-in admission plugins, and ``converter`` converts objects between API versions for dynamic admission. With
+    ``track_fields``, every object gets ``managedFields``; otherwise they are maintained only in the objects that already have them.
+    """
 
     def __init__(
         self, storage: Storage, plugins: Sequence[Plugin], converter: VersionConverter, service_cidr: str, track_fields: bool
@@ -170,7 +174,7 @@ class Pipeline:
         lease = 0
         if resource.name == EVENTS:
             lease = self.event_leases.current() or (yield from self.event_leases.grant())
-        stored = yield from self.storage.put(write.request, resource, key, obj, 0, lease)
+        stored = yield from self.storage.put(write.request, resource, key, obj, mod_revision=0, lease=lease)  # 0: the key must not exist
         if stored is None and extension is not None:
             yield from extension.after_failure(obj, None)
         return stored
@@ -198,7 +202,7 @@ class Pipeline:
 
     def finish_deletion(self, request: Request, resource: Resource, key: bytes, obj: Object, revision: int) -> Generator[Any, Any, None]:
         """Record a removal that etcd has accepted, and release what the object had allocated."""
-        self.storage.log.committed(request, resource, key, obj, revision, True)
+        self.storage.log.committed(request, resource, key, obj, revision, is_deleted=True)
         if resource.name in self.extensions:
             yield from self.extensions[resource.name].after_delete(obj)
 
@@ -212,7 +216,7 @@ class Pipeline:
             self.admission.policy_revision = max(self.admission.policy_revision, revision)
 
     def event_fast_path_limits(self, event: Object) -> Mapping[str, int] | None:
-        """Check whether Events like this one may skip ``write``. ``ServerSink`` stores such Events directly, which is faster.
+        """Check whether Events like this one may skip ``write``. The event recorder then stores them directly, which is faster.
 
         Return the size limits within which ``write`` would store them unchanged, or None if they must go through ``write``.
         """

@@ -118,7 +118,15 @@ class Watch:
 
 
 class WatchCache:
-    """Distributes a store's change log to the selections. ``revision`` is the last revision that has been distributed."""
+    """Distributes a store's change log to the selections. ``revision`` is the last revision that has been distributed.
+
+    Args:
+        kernel: The simulation's event loop.
+        store: etcd's key-value store.
+        registry: The resources that the apiserver serves.
+        on_policy_change: Called with the resource and the revision when an object that admission reads, such as a LimitRange, changes.
+        history_events_max: How many changes to keep beyond a compaction, for watches that resume from an older revision.
+    """
 
     def __init__(
         self,
@@ -265,7 +273,7 @@ class WatchCache:
             on_policy(change)
         previous = change.previous
         for selection in self._indexed[resource].candidates(change.value, None if previous is None else previous.value):
-            event = _event_of(change, selection.matches, None)
+            event = _event_of(change, selection.matches, tombstone=None)
             if event is not None:
                 selection.events.append(event)
                 self._woken[selection] = None
@@ -295,13 +303,13 @@ class WatchCache:
         if revision < self._store.compact_revision:
             for kept_revision, kept_resource, new, old in self._retained:
                 if kept_revision > revision and kept_resource is resource:
-                    event = _event_between(new, old, kept_revision, matches, None)
+                    event = _event_between(new, old, kept_revision, matches, tombstone=None)
                     if event is not None:
                         events.append(event)
             revision = self._retained_until
         for change in self._store.changes(revision):
             if self._resource_of(change) is resource:
-                event = _event_of(change, matches, None)
+                event = _event_of(change, matches, tombstone=None)
                 if event is not None:
                     events.append(event)
         return events

@@ -80,7 +80,10 @@ def print_json(value: Any) -> None:
 
 
 def print_report(answer: str, sections: Iterable["Section"], headings: bool = False, rows_max: int | None = None) -> None:
-    """Print the summary ``answer`` and the tables of ``sections``, as wide as the terminal, or 100 columns wide in a pipe."""
+    """Print the summary ``answer`` and the tables of ``sections``, as wide as the terminal, or 100 columns wide in a pipe.
+
+    With ``headings``, each section's heading is printed too. ``rows_max`` limits the rows of each table.
+    """
     from kubesim.report.document import WIDTH
     from kubesim.report.terminal import render
 

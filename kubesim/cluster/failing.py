@@ -45,11 +45,13 @@ class FaultMixin:
 
     @cached_property
     def _target(self) -> ClusterTarget:
+        """The interface through which faults act on this cluster."""
         return ClusterTarget(cast("Cluster", self))
 
     @cached_property
     def faults(self) -> Injector:
         """The injected faults: ``log`` lists each start and end, ``end(number)`` ends one fault and ``end_all()`` all of them."""
+        # Record the calls of these four methods, so that a fork can repeat them on its own ``faults``.
         return self.journal.track(Injector(self._target), attrgetter("faults"), "schedule", "begin", "end", "end_all")
 
     @property
@@ -75,6 +77,8 @@ class FaultMixin:
         cluster, parts = cast("Cluster", self), self.parts
         if not isinstance(parts, HAControlPlane):
             raise RuntimeError("Cluster.quorum requires a multi-host control plane; create one with Cluster(control_planes=3)")
+        # The environment makes the ``Quorum`` use this cluster's hosts, faults and clock. It can call ``journal.abandon`` to rule out
+        # later forks. ``copy_obstacle`` is the reason why the cluster cannot be copied now, or "".
         environment = ClusterEnvironment(parts.etcd_cluster, parts.hosts, self.faults, cluster.spawn, self.journal.abandon)
         environment.driver = ClusterDriver(parts.kernel, cluster._drive)
         environment.copy_obstacle = lambda: cluster.copy_obstacle
@@ -109,12 +113,12 @@ class FaultMixin:
 
     def fail_node(self, name: str) -> None:
         """Power off a node: its kubelet and containers stop without notice. Raises ValueError for an unknown node."""
-        select_nodes(self.parts.apiserver, [name])
+        select_nodes(self.parts.apiserver, [name])  # raises for an unknown node
         self._begin("fail-node", node=name, name=name)
 
     def shutdown_node(self, name: str) -> None:
         """Shut a node down, gracefully if ``KubeletConfig.shutdown_grace_ns`` is set. Raises ValueError for an unknown node."""
-        select_nodes(self.parts.apiserver, [name])
+        select_nodes(self.parts.apiserver, [name])  # raises for an unknown node
         self._begin("shutdown-node", node=name, name=name)
 
     @recorded
@@ -123,7 +127,7 @@ class FaultMixin:
 
         The kubelet reports its status and starts its Pods again. A power fault ends once all the nodes that it names are running.
         """
-        select_nodes(self.parts.apiserver, [name])
+        select_nodes(self.parts.apiserver, [name])  # raises for an unknown node
         kubelets, node_states = self.parts.kubelets.nodes, self._target.nodes
         node_states.boot(self.parts.kubelets.node(name))
 

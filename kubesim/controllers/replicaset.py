@@ -4,8 +4,10 @@
 creates Pods in slow-start batches and deletes the least valuable ones first, at most 500 at a time. It adopts matching orphans, after an
 uncached GET of the ReplicaSet, and releases Pods that no longer match. A reconcile that adopts or releases Pods does nothing else.
 
-Counts come from the index ``OwnedPods``, which has a ``PodGroup`` for each owner, so Pods are scanned only to choose which to delete. All
-Pods of a ReplicaSet share its template's dicts and one list of owner references.
+Counts come from the index ``OwnedPods``, which has a ``PodGroup`` for each owner, so Pods are scanned only to choose which to delete.
+``view.derived(OwnedPods)`` returns the shared instance of that index.
+
+All Pods of a ReplicaSet share its template's dicts and one list of owner references.
 
 Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go).
 """
@@ -47,6 +49,8 @@ def pod_mapper(kind: str, resource: str, selector_of: SelectorOf) -> Mapper:
     @triggered_by(OWNED_PODS[kind])  # called only for the Pod events that ``OwnedPods`` has flagged as relevant to this kind of owner
     def to_owners(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         owned = view.derived(OwnedPods)
+        # ``OwnedPods`` has already processed this event: ``changed`` has the affected groups, and ``orphan`` is the Pod if it is a
+        # new or relabelled orphan.
         keys = []
         for group in owned.changed:
             if group.owner["kind"] == kind:
@@ -100,10 +104,10 @@ class ReplicaSetController(ControllerBase):
         if self.reports_terminating_replicas:
             status["terminatingReplicas"] = group.terminating if group else 0
         if surplus == 0 or terminating:
-            return Result(_status_update(self.resource, replica_set, status, None, surplus, now_ns), wait_ns)
+            return Result(_status_update(self.resource, replica_set, status, error=None, surplus=surplus, now_ns=now_ns), wait_ns)
         if surplus < 0:
             requests: Sequence[Request] = [self._create_request(replica_set)] * min(-surplus, BURST_REPLICAS)
-            event = RecordEvent(replica_set, "Normal", "SuccessfulCreate", "Created pod: ")
+            event = RecordEvent(replica_set, "Normal", "SuccessfulCreate", "Created pod: ")  # the batch appends each Pod's name
             on_failure = _failure_callback(replica_set, "FailedCreate", "Error creating")
         else:
             assert group is not None

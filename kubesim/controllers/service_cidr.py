@@ -48,7 +48,7 @@ class ServiceCidrController(ControllerBase):
             return DONE
         deletion_time = service_cidr["metadata"].get("deletionTimestamp")
         if not deletion_time:
-            updated = with_finalizer(service_cidr, FINALIZER, True)
+            updated = with_finalizer(service_cidr, FINALIZER, present=True)  # None if it has the finalizer already
             if updated is not None:
                 return Result([update(SERVICE_CIDRS, updated)])
             return _set_ready_condition(service_cidr, "True", "", "Kubernetes Service CIDR is ready", now_ns)
@@ -57,7 +57,7 @@ class ServiceCidrController(ControllerBase):
         left_ns = parse_time(deletion_time) + GRACE_NS - now_ns
         if left_ns > 0:
             return Result(requeue_after_ns=left_ns)
-        updated = with_finalizer(service_cidr, FINALIZER, False)
+        updated = with_finalizer(service_cidr, FINALIZER, present=False)
         return DONE if updated is None else Result([update(SERVICE_CIDRS, updated)])
 
 

@@ -46,7 +46,11 @@ class ScenarioError(ManifestError):
 
 
 class _Reader(Checker):
-    """Collects the faults and the problems of the documents of one source."""
+    """Collects the faults and the problems of the documents of one source.
+
+    The argument ``at`` of each method is the field path of the value, for error messages; it is unrelated to a fault's start time "at".
+    The inherited ``value`` and ``record`` check a value or a mapping, and return it converted, or note the problem and return None.
+    """
 
     def __init__(self, target: Target, source: str = "", kinds: Kinds = None, warn: Warn = None) -> None:
         super().__init__(source)
@@ -65,7 +69,7 @@ class _Reader(Checker):
         return self._faults
 
     def read(self, at: str, value: Any, seed: int = 0) -> None:
-        """Read a fault, a list of faults, a scenario or a ``random`` entry. ``at`` is its field path, for error messages."""
+        """Read a fault, a list of faults, a scenario or a ``random`` entry."""
         if isinstance(value, list | tuple):
             if len(self._faults) + len(value) > FAULTS_MAX:
                 self.complain(at, f"expected at most {FAULTS_MAX} faults")
@@ -87,11 +91,11 @@ class _Reader(Checker):
 
     def _read_random(self, at: str, options: Mapping[str, Any]) -> None:
         """Expand a ``random`` entry into one API fault of each kind, all with the same options."""
-        fault_options = {"lag": api.RANDOM_LAG, **options}
+        fault_options = {"lag": api.RANDOM_LAG, **options}  # "lag": by how many revisions a stale read is behind
         rate = self.value(join(at, "rate"), fault_options.pop("rate", 0.1), api.PROBABILITY)
         for kind in self.value(join(at, "kinds"), fault_options.pop("kinds", api.RANDOM_KINDS), list) or ():
             if not self.problems:
-                self.read_fault(at, {**fault_options, "kind": kind, "probability": rate}, 0)
+                self.read_fault(at, {**fault_options, "kind": kind, "probability": rate}, seed=0)
 
     def read_fault(self, at: str, value: Mapping[str, Any], seed: int) -> None:
         """Read one fault."""

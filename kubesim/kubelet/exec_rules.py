@@ -46,6 +46,7 @@ class ExecRule:
     """Responds to the commands that begin with ``prefix``. ``namespace``, ``pod`` and ``container`` are glob patterns to match.
 
     Attributes:
+        reads_stdin: Wait until the client has closed standard input, and pass that input in ``ExecCall.stdin``.
         calls: The commands to which this rule has responded, oldest first.
         on_error: Called with an exception that ``respond`` has raised.
     """

@@ -50,7 +50,7 @@ class Process:
         self.runtime: Runtime | None = None  # None unless the process is alive
         self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers that it can connect to
         self._function = function
-        self._wakeup = Wakeup(kernel, self._run_round, 0, PRIORITY_LATE)
+        self._wakeup = Wakeup(kernel, self._run_round, delay_ns=0, priority=PRIORITY_LATE)  # schedules one round at a time
         self._timer = 0  # the handle of the kernel timer for the next round, or 0
         self._pause_count = 0
         self._on_end: list[Callable[[], object]] = []
@@ -131,6 +131,7 @@ class Process:
     def _wait_for_end(self, timeout_ns: int) -> None:
         def start(done: Callable[[None], None]) -> None:
             # `wait` has a timeout too, but its TimeoutError would be indistinguishable from one that the function raises.
+            # The priority makes the timeout fire after a round that is due at the same time, in which the process may still end.
             timer = self.kernel.after(timeout_ns, done, None, priority=PRIORITY_BACKGROUND + 1)
             self._on_end += (partial(self.kernel.cancel, timer), partial(done, None))
 

@@ -14,6 +14,7 @@ from kubesim.snapshot.parsing import HEAD_BYTES, documents
 from kubesim.types import Object
 
 SHORT_NAMES = {"pvs": "persistentvolumes", "pvcs": "persistentvolumeclaims"}
+# These match the names of files with Nodes, of a support bundle's files (group 1 is the resource), and of must-gather's Pod files.
 _NODES = re.compile(r"(?:^|[/:])nodes?(?:/[^/]+)?\.\w+$")
 _RESOURCE = re.compile(r"cluster-resources/([a-z-]+)(?:/[^/]+)?(?<!-errors)\.json$")
 _MUST_GATHER_PODS = re.compile(r"(?:^|[/:])namespaces/[^/]+/(?:core/pods|pods/[^/]+/[^/]+)\.yaml(?:\.gz)?$")
@@ -78,6 +79,7 @@ class BundleReader:
     def note(self, snapshot: Snapshot) -> None:
         """Add warnings to ``snapshot`` that name the skipped files."""
         base_names = (re.split("[/:]", name)[-1] for name in self._non_object_files)
+        # A what-if analysis never shows a ``minor`` warning, and always shows a ``general`` one.
         snapshot.warn("files without Kubernetes objects are skipped", base_names, minor=True)
         snapshot.warn("files whose objects do not name their kind are skipped", self._untyped_files, general=True)
 

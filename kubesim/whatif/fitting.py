@@ -85,7 +85,7 @@ class Capacity(Answer):
 def capacity(
     cluster: Cluster, *sources: Source, at_least: int | None = None, limit: int = PODS_MAX, progress: Progress | None = None
 ) -> Capacity:
-    """Count how many more of a Pod, a workload or a mix fit into a copy of the cluster.
+    """Count how many more of a Pod, a workload or a set of workloads fit into a copy of the cluster.
 
     Args:
         cluster: The cluster to analyse. It stays unchanged.
@@ -201,6 +201,7 @@ class _Filler:
         kernel, peek = self._cluster.kernel, self._cluster.apiserver.peek
         deadline_ns, preempts = kernel.now_ns + SCHEDULING_TIMEOUT_NS, False
         has_claims = bool(claims_of_pod(pod) or pod["spec"].get("resourceClaims"))
+        # Advance the event loop (``kernel``) from one event time to the next. ``converged`` means that the cluster is idle.
         while not node_of(pod) and not self._cluster.converged and kernel.now_ns < deadline_ns:
             kernel.run_due(kernel.next_time())
             pod = peek("pods", namespace_of(pod), name_of(pod)) or pod

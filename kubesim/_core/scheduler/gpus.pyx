@@ -53,7 +53,7 @@ cdef class GpuColumns:
 
     cpdef int64_t share(self, PodInfo info) except -1:
         """Return the thousandths of one GPU that a Pod requests. Its label is parsed once, or once for its template."""
-        if info.gpu_share < 0:
+        if info.gpu_share < 0:  # not parsed yet
             info.gpu_share = self.share_of(info.labels) if info.template is None else self.share(info.template)
         return info.gpu_share
 
@@ -81,6 +81,7 @@ cdef class GpuColumns:
         """Bring the arrays up to date. O(Pods on the changed rows)."""
         cdef Py_ssize_t row, capacity = self.rows.count_N.shape[0]
         if self.changes is None:  # ``changes`` tracks when each row last changed, on a logical clock
+            # Track the changes of nodes and of their used resources, and no additional change logs.
             self.changes = RowChanges(self.table, (), tracks_amounts=True)
             self.free_NG, self.largest_N, self.scratch_G = np.zeros((0, 1), np.int64), np.zeros(0), np.zeros(1, np.int64)
         self.changes.read_logs()
@@ -160,7 +161,7 @@ cdef class GpuColumns:
         else:
             info.gpus = (best_fit_gpu(free, count, need),), need
         # If the arrays were synced after the Pod was assumed, mark its row as changed again, so that they pick up this assignment.
-        if self.changes.amounts_position == self.rows.position:
+        if self.changes.amounts_position == self.rows.position:  # ``changes`` has read all changes of the used resources
             self.rows.touch(info.row)
         return True
 

@@ -93,8 +93,8 @@ def mutate(
         if invocation.problem:
             errors.append(PolicyError(invocation, invocation.problem))
             continue
-        bindings = bind(invocation)
-        matched = match_conditions(policy.conditions, bindings, not policy.fails_closed)
+        variables = bind(invocation)
+        matched = match_conditions(policy.conditions, variables, ignores_errors=not policy.fails_closed)
         if matched.error:
             errors.append(PolicyError(invocation, matched.error, "Invalid"))
         if not matched.matches or (is_reinvocation and invocation.identity not in reinvocation.to_reinvoke):
@@ -132,9 +132,9 @@ def _raise_errors(operation: Operation, errors: list[PolicyError]) -> None:
     raise ApiError(403, errors[0].reason or "Forbidden", texts[0], {**error.details, "causes": [{"message": text} for text in texts]})
 
 
-def _mutated(operation: Operation, mutation: Mutation, bindings: Mapping[str, Any], version: str, converter: VersionConverter) -> Object:
+def _mutated(operation: Operation, mutation: Mutation, variables: Mapping[str, Any], version: str, converter: VersionConverter) -> Object:
     """Return the object in ``version``, after one mutation."""
-    value = mutation.rule.evaluate(*with_variables(bindings))
+    value = mutation.rule.evaluate(*with_variables(variables))
     obj: Any = operation.external_form(operation.obj, version) if operation.needs_conversion(version) else operation.obj
     if mutation.type == JSON:
         if not isinstance(value, list):
@@ -167,7 +167,7 @@ def _json_patched(obj: Object, operations: list[Any]) -> Object:
 def _merge_apply_configuration(obj: Object, value: Struct, schema: str) -> Object:
     """Merge an ApplyConfiguration into ``obj``, as server-side apply does. Raises _MutationFailed."""
     _check_type_names(value, OBJECT)
-    field_type = Field("@", ref=schema)
+    field_type = Field("@", ref=schema)  # "@" is the type code for a reference to a named schema
     patch = {**to_json(value), "apiVersion": obj["apiVersion"], "kind": obj["kind"]}
     try:
         typed.check(patch, field_type)

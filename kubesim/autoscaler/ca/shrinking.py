@@ -7,7 +7,8 @@ Each loop has two steps:
 2. ``act`` drains and deletes the nodes whose timer has expired, and gives the other unneeded nodes a PreferNoSchedule taint.
 
 ``view`` is the autoscaler's copy of the cluster, and ``fleet`` taints, drains and deletes machines. Each node has a *row* number, which
-indexes ``view.at`` and the ``_N`` arrays. A node is *empty* if it has no Pods to evict (``node.movable``).
+indexes ``view.at`` and the ``_N`` arrays. A node is *empty* if it has no Pods to evict (``node.movable``). A *blocker* is a reason why
+a node cannot be drained, such as a PodDisruptionBudget.
 
 Upstream: core/scaledown/{unneeded,budgets,actuation}.
 """
@@ -32,10 +33,15 @@ from kubesim.kernel.time import SECOND, format_duration
 from kubesim.workload.pools import Pool
 
 CANDIDATE_TAINT = "DeletionCandidateOfClusterAutoscaler"
+_FOREGROUND, _BACKGROUND = False, True  # the values of ``is_background`` for ``wake_at``
 
 
 class ScaleDownController:
-    """Keeps the timers of scale-down and removes nodes. ``wake_at(time_ns, is_background)`` schedules the autoscaler's loop."""
+    """Keeps the timers of scale-down and removes nodes.
+
+    ``groups`` are the node groups. ``wake_at(time_ns, is_background)`` schedules the autoscaler's loop; a background wake-up does not keep
+    the cluster from counting as idle.
+    """
 
     def __init__(self, autoscaler: Autoscaler, options: CaOptions, groups: Sequence[Group], wake_at: Callable[[int, bool], None]) -> None:
         self._autoscaler, self._options, self._groups, self._wake_at = autoscaler, options, groups, wake_at
@@ -120,9 +126,8 @@ class ScaleDownController:
         rows = self._eligible_rows()
         if not (rows or previous_timers or self._blocker_expiries_ns):
             return
-        recheck_times_ns = list(
-            map(self._columns.removal_blocked_until_ns_N.item, rows)
-        )  # a node that was found to be needed is skipped until then
+        # A node that was found to be needed is skipped until its recheck time.
+        recheck_times_ns = list(map(self._columns.removal_blocked_until_ns_N.item, rows))
         due_rows = [row for row, time_ns in zip(rows, recheck_times_ns) if time_ns <= now_ns]
         next_recheck_ns = min([time_ns for time_ns in recheck_times_ns if time_ns > now_ns], default=NEVER_NS)
         unneeded, needed = self._simulate_removals(trial, due_rows)
@@ -145,7 +150,7 @@ class ScaleDownController:
         unneeded, needed = simulator.attempt_all(rows, count_max)
         self._risky = simulator.risky
         if len(unneeded) == count_max and count_max > previous_count:  # the limit may still be growing, so the next loop may find more
-            self._wake_at(now_ns, False)
+            self._wake_at(now_ns, _FOREGROUND)
         return unneeded, needed
 
     def _postpone_rechecks(self, next_recheck_ns: int, needed: dict[int, int]) -> None:
@@ -158,20 +163,20 @@ class ScaleDownController:
         recheck_ns = self._options.unremovable_node_recheck_timeout_ns
         excluded_until_ns_N = self._columns.removal_blocked_until_ns_N
         if next_recheck_ns <= self._autoscaler.changed_ns + recheck_ns:
-            self._wake_at(next_recheck_ns, False)
+            self._wake_at(next_recheck_ns, _FOREGROUND)
         for row, until_ns in needed.items():
             excluded_until_ns_N[row] = now_ns + recheck_ns
             if until_ns:
                 self._blocker_expiries_ns[row] = max(until_ns, now_ns + recheck_ns)
         if self._blocker_expiries_ns:
             self._blocker_expiries_ns = {row: time_ns for row, time_ns in self._blocker_expiries_ns.items() if time_ns > now_ns}
-            self._wake_at(min(self._blocker_expiries_ns.values(), default=NEVER_NS), True)
+            self._wake_at(min(self._blocker_expiries_ns.values(), default=NEVER_NS), _BACKGROUND)
 
     def _removal_due_ns(self, node: Node) -> int:
         """Return the earliest time at which an unneeded node may be removed."""
         options, is_unready = self._options, self._view.phase(node) == UNREADY
         span_ns = options.scale_down_unready_time_ns if is_unready else options.scale_down_unneeded_time_ns
-        return max(self._unneeded_since_ns[node] + span_ns + 1, self._paused_until_ns)
+        return max(self._unneeded_since_ns[node] + span_ns + 1, self._paused_until_ns)  # + 1: the span must be exceeded
 
     # ---- acting --------------------------------------------------------------------------------------------------------------
 
@@ -183,7 +188,7 @@ class ScaleDownController:
             due_times_ns = list(map(self._removal_due_ns, self._unneeded_since_ns))
             future_times_ns = [time_ns for time_ns in due_times_ns if time_ns > now_ns]
             if future_times_ns:
-                self._wake_at(min(future_times_ns), False)
+                self._wake_at(min(future_times_ns), _FOREGROUND)
             if len(future_times_ns) < len(due_times_ns):  # some nodes are due now
                 due_nodes = [node for node, time_ns in zip(self._unneeded_since_ns, due_times_ns) if time_ns <= now_ns]
                 removed = self._within_limits(due_nodes)
@@ -239,6 +244,7 @@ class ScaleDownController:
         if node.movable:
             self._draining.add(node.name)
         else:
+            # Without a subject, the Event refers to the autoscaler's status ConfigMap.
             environment.event(None, "Normal", "ScaleDownEmpty", f'Scale-down: removing empty node "{node.name}"')
 
     def _protected_until_ns(self, pod: Pod) -> int:
@@ -322,6 +328,6 @@ class ScaleDownController:
         if due_ns <= now_ns:
             return KeepReason("Unneeded", "it is unneeded, and goes when the removals before it are done")
         timer = "scale-down-unneeded-time" if node.is_ready else "scale-down-unready-time"
-        message = f"it is unneeded, and goes in {format_duration(round(due_ns - now_ns, -9))}"
+        message = f"it is unneeded, and goes in {format_duration(round(due_ns - now_ns, -9))}"  # rounded to seconds
         flag = self._pausing_flag if due_ns == self._paused_until_ns else timer
         return KeepReason("NotUnneededLongEnough", message, due_ns, flag)

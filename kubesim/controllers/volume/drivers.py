@@ -2,7 +2,8 @@
 
 A *topology segment* is one value of a driver's topology label, such as a zone. A *supplied* CSIStorageCapacity is one that the user
 provided, for example in a cluster dump; annotations give its total size and the storage classes that share it. Informer events keep the
-used capacity and the segments up to date.
+used capacity and the segments up to date. ``caches`` is the controller manager's set of informers, and ``@reads_fields`` spares a handler
+the updates that leave the named fields unchanged.
 """
 
 from collections import Counter

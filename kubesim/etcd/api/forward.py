@@ -31,7 +31,11 @@ class ForwardedError(EtcdError):
 
 
 class Forwarder:
-    """Sends requests to the leader or to another member, and serves those that arrive from others."""
+    """Sends requests to the leader or to another member, and serves those that arrive from others.
+
+    ``member`` is the local etcd member, and ``service`` executes requests on it. A request is a tuple of an operation name, either
+    "member_promote" or "catch_up", and its arguments.
+    """
 
     def __init__(self, member: Member, service: Service) -> None:
         self._member = member
@@ -79,7 +83,7 @@ class Forwarder:
         self._last_request_id += 1
         request_id = self._last_request_id
         self._pending[request_id] = future
-        timer = member.after(deadline_ns - member.clock.now_ns, lambda: future.resolve(None, RequestTimeout()))
+        timer = member.after(deadline_ns - member.clock.now_ns, lambda: future.resolve(error=RequestTimeout()))
         member.send(host, ("ask", request_id, request))
         try:
             return await future
@@ -103,6 +107,6 @@ class Forwarder:
         if error is None:
             future.resolve(value)
         elif error[1] == NotLeader.message:
-            future.resolve(None, NotLeader())
+            future.resolve(error=NotLeader())
         else:
-            future.resolve(None, ForwardedError(*error))
+            future.resolve(error=ForwardedError(*error))

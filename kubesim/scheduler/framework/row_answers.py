@@ -44,7 +44,7 @@ class CachedRowResults:
         positions = (table.node_log.end, table.pod_log.end if reads_pods else 0)
         if positions != self._log_positions:
             rows = table.changed_rows(*self._log_positions) if reads_pods else table.node_log.since(self._log_positions[0])
-            if rows is None or len(rows) * FULL_REFRESH_DIVISOR > table.row_count:
+            if rows is None or len(rows) * FULL_REFRESH_DIVISOR > table.row_count:  # None: the log does not reach back that far
                 self.values_N[: table.row_count] = self._compute(self.state, None)
             else:
                 index = np.array(rows, np.int64)
@@ -75,10 +75,11 @@ class RowResultCache:
         self, plugin: Plugin, pod: PodInfo, state: Any, compute: Callable[[Any, Any], Any], scope: Scope, dtype: type
     ) -> CachedRowResults:
         table, signature = self._table, plugin.signature(pod)
-        version: Hashable = table.array_epoch
+        version: Hashable = table.array_epoch  # incremented when the table's arrays grow
         if scope is Scope.CLUSTER:
             plugin_version = plugin.version(state)
             signature = UNSIGNABLE if plugin_version is None else signature
+            # ``node_epoch`` counts the changes to Nodes, and ``generation`` how often the Pod index has dropped counts.
             version = (table.array_epoch, table.node_epoch, table.index_of_pods.generation, plugin_version)
         key = (plugin.name, dtype, signature)
         entry = self._entries.get(key)

@@ -48,15 +48,17 @@ class NodeUnschedulable(Plugin):
     """Rejects cordoned nodes, unless the Pod tolerates that."""
 
     name = "NodeUnschedulable"
-    extends = frozenset({"preFilter", "filter"})
+    extends = frozenset({"preFilter", "filter"})  # the extension points that it implements
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Return the cache key of a Pod: Pods with equal signatures share their filter results."""
         return _tolerates_cordon(pod)
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        return SKIP if _tolerates_cordon(pod) else Prepared(None)
+        return SKIP if _tolerates_cordon(pod) else Prepared(state=None)
 
     def filter(self, state: Any, rows: RowsOrAll) -> Ints:
+        # ``unschedulable_N`` has one flag per row, and ``take`` selects the given rows from it.
         return self.table.take(self.table.unschedulable_N, rows).astype(np.int64)
 
     def filter_row(self, state: Any, row: int) -> int:

@@ -48,12 +48,15 @@ class ServedKopf(KopfOperator):
     Normally it runs in lockstep with the cluster: its requests are served inside simulation events. That is impossible if the server
     follows the wall clock or has a data directory. The requests are then passed to the server's event loop, and the cluster's clock does
     not wait for the operator.
+
+    ``process`` is the API server with the cluster behind it, and ``program`` is the operator's code. ``user`` is the operator's name, which
+    is made unique among the cluster's controllers.
     """
 
     def __init__(self, process: Process, user: str, program: Program) -> None:
         supervisor = process.supervisor
         super().__init__(supervisor, supervisor.unused_name(None, user), program, READY_SECONDS_MAX, process.app)
-        self._driver = process.driver  # runs the cluster's clock; a ``SteppedDriver`` driver advances it only on request
+        self._driver = process.driver  # runs the cluster's clock; a ``SteppedDriver`` advances it only on request
         self._server_loop = asyncio.get_running_loop()
         self.is_in_lockstep = isinstance(process.driver, SteppedDriver) and not process.flags.data_dir
         if not self.is_in_lockstep:
@@ -164,7 +167,7 @@ class ServedKopf(KopfOperator):
     def waits_in_real_time(self) -> bool:
         """Whether the operator may need real time to make progress, so that advancing the cluster's clock is not enough."""
         threads = [] if self.runtime is None else self.runtime.threads
-        # A thread is "detached" while it waits in real time and the scheduler has stopped waiting for it.
+        # A thread is "detached" while it waits in real time and the runtime no longer waits for that thread to block.
         return not self.is_in_lockstep or any(each.is_detached and each.is_running for each in threads)
 
     def turn(self) -> None:

@@ -14,6 +14,7 @@ from kubesim.testing.exploration.state import Mask, NamePattern, State
 
 ObjectField = tuple[str, str]  # the name of an object, as in a Difference, and a path
 COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
+# Matches a Unix time, a date such as 2024-01-31, or a time of day.
 _TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
 
 
@@ -24,9 +25,11 @@ class GeneratedValues:
         self._patterns = name_patterns(reference, variations)
         states = [each.with_name_patterns(self._patterns) for each in (reference, *variations)]
         differences = (each for state in states[1:] for each in states[0].differences(state))
+        # Each item is (object name, field path, whether the field is set in both of the compared runs).
         changes = {(each.name, path, bool(old and new)) for each in differences for path, old, new in each.fields}
-        # A field that has different values is masked. It is still required to be set, unless some variation lacks it.
-        self._mask: Mask = {(name, path): (name, path, False) not in changes for name, path, is_set in changes if is_set}
+        sometimes_unset = {(name, path) for name, path, is_set in changes if not is_set}
+        # The mask maps each field whose value is ignored to whether it must still be set, which it must unless some variation lacks it.
+        self._mask: Mask = {(name, path): (name, path) not in sometimes_unset for name, path, is_set in changes if is_set}
         self._copied_fields = _find_copied_fields(sorted(field for field, is_required in self._mask.items() if is_required), states)
 
     def differences(self, reference: State, state: State) -> list[Difference]:

@@ -5,7 +5,8 @@ As upstream, the result is the first solution of a backtracking search.
 The search goes through claims, requests and devices in order, and tries combinations, not permutations. ``firstAvailable`` takes the first
 sub-request that leads to a solution. After a device fails, equivalent devices are skipped, which changes no result.
 
-A device may be shared by capacity (capacity.py). Binding conditions are not modelled.
+A device may be shared by capacity (capacity.py). Partitions of one device consume common *counters*, such as a GPU's memory (counters.py).
+Binding conditions are not modelled.
 
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating/allocator_incubating.go.
 """
@@ -107,7 +108,7 @@ class Allocator:
         self._traits_by_device: dict[str, Hashable] = {}
         self._try_count = 0
         self._classes = classes
-        self._node_name = node_name
+        self._node_name = node_name  # the search does not use it
         self._taken_by_claims: dict[str, list[int]] = {}  # device -> the claims of this Pod that take it now
         self._claims: list[Object] = []
         self._requests: list[list[list[DeviceRequest]]] = []  # by claim and request: the alternatives
@@ -126,7 +127,7 @@ class Allocator:
             for claim in claims
         ]
         self._chosen = [[] for _ in claims]
-        if not self._allocate_from_request(0, 0):
+        if not self._allocate_from_request(claim_index=0, request_index=0):
             if any(pool.is_complete and not pool.is_valid for pool in self._pools):
                 raise NodeFailure("invalid resource pools were encountered")
             return None
@@ -172,9 +173,10 @@ class Allocator:
 
     def _is_selectable(self, claim_index: int, device_request: DeviceRequest, device: Device) -> bool:
         spec, name = device_request.device_class.get("spec") or {}, device_request.device_class["metadata"]["name"]
-        if not matches_selectors(device, None, spec.get("selectors") or (), f"class {name}"):
+        if not matches_selectors(device, cel_value=None, selectors=spec.get("selectors") or (), owner=f"class {name}"):
             return False
-        return matches_selectors(device, None, device_request.body.get("selectors") or (), f"claim {_claim_key(self._claims[claim_index])}")
+        selectors = device_request.body.get("selectors") or ()
+        return matches_selectors(device, cel_value=None, selectors=selectors, owner=f"claim {_claim_key(self._claims[claim_index])}")
 
     def _has_capacity(self, device_request: DeviceRequest, device: Device) -> bool:
         share = consumed(device, device_request.body)
@@ -188,7 +190,7 @@ class Allocator:
         if claim_index == len(self._claims):
             return True
         if request_index == len(self._requests[claim_index]):
-            return self._allocate_from_request(claim_index + 1, 0)
+            return self._allocate_from_request(claim_index + 1, request_index=0)
         alternatives = self._requests[claim_index][request_index]
         return any(self._allocate_from_device(claim_index, request_index, each, chosen_count=0, start=0) for each in alternatives)
 
@@ -204,7 +206,8 @@ class Allocator:
         if len(self._chosen[claim_index]) + request.count - chosen_count > RESULTS_MAX:
             return False
         if request.takes_all:
-            return self._try_device(claim_index, request_index, request, chosen_count, 0, request.matching_devices[chosen_count])
+            next_device = request.matching_devices[chosen_count]
+            return self._try_device(claim_index, request_index, request, chosen_count, start=0, device=next_device)
         failed: set[Hashable] = set()
         for position, device in enumerate(self._candidates[start:], start):
             if not self._is_free(claim_index, request, device) or not self._is_selectable(claim_index, request, device):

@@ -16,13 +16,14 @@ class _Dumper(yaml.CSafeDumper):
 def _represent_string(dumper: Any, value: str) -> yaml.Node:
     if "\n" in value:
         return dumper.represent_scalar("tag:yaml.org,2002:str", value, style="|")
-    is_read_as_string = dumper.resolve(yaml.ScalarNode, value, (True, False)) == "tag:yaml.org,2002:str" and not _NUMBER.fullmatch(value)
+    as_unquoted = (True, False)  # PyYAML's ``implicit`` argument: (the scalar is plain, the scalar is quoted)
+    is_read_as_string = dumper.resolve(yaml.ScalarNode, value, as_unquoted) == "tag:yaml.org,2002:str" and not _NUMBER.fullmatch(value)
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=None if is_read_as_string and value not in _ALWAYS_QUOTED else '"')
 
 
 # What Go parses as a number. This includes forms that PyYAML takes for strings, such as 1e3, 0o17 and 089.
 _NUMBER = re.compile(r"[-+]?(?:(?:\.[0-9][0-9_]*|[0-9][0-9_]*(?:\.[0-9_]*)?)(?:[eE][-+]?[0-9]+)?|0[oOxXbB][0-9a-fA-F_]+)")
-_ALWAYS_QUOTED = frozenset(("y", "Y", "n", "N", "=", "<<"))
+_ALWAYS_QUOTED = frozenset(("y", "Y", "n", "N", "=", "<<"))  # YAML 1.1's one-letter booleans, its value key and its merge key
 _Dumper.add_representer(str, _represent_string)
 _Dumper.add_multi_representer(dict, _Dumper.represent_dict)
 _Dumper.add_multi_representer(list, _Dumper.represent_list)

@@ -66,6 +66,7 @@ class Content:
             return ""
         text = decode(self.raw, self.name).replace(JOINER, "\ufffd")  # JOINER (NUL) is reserved as the separator of stored cells
         self.raw = b""
+        # Allow 10% more lines than rows, since not every line is a row. The length test only avoids counting in short texts.
         if len(text) > ROWS_MAX and text.count("\n") > ROWS_MAX + ROWS_MAX // 10:
             raise ValueError(f"{self.name}: the file is too long; expected at most {ROWS_MAX:,} rows")
         return text
@@ -97,7 +98,7 @@ class Content:
             return {(0, ","): set(map(header_key, self.table.header))}
         # A comma is tried even if the line has none, so that a header with a single column is found.
         splits = ((index, each, line) for index, line in enumerate(self.head) for each in SEPARATORS if each in line or each == ",")
-        return {(index, separator): set(map(header_key, line.split(separator, 1000))) for index, separator, line in splits}
+        return {(index, separator): set(map(header_key, line.split(separator, maxsplit=1000))) for index, separator, line in splits}
 
     def has_columns(self, *headers: str) -> bool:
         """Return whether any of the first lines is a header with all these columns."""
@@ -122,7 +123,8 @@ class Content:
 
     def headless_grid(self, header: Sequence[str]) -> Grid:
         """Return the table of a file that has no header line, with ``header`` as its column names."""
-        return split_csv(self.text, self.name, self.first_row()[0], 0, header)
+        separator, _ = self.first_row()
+        return split_csv(self.text, self.name, separator, lines_before=0, header=header)
 
 
 def parts(folder: Path) -> list[Path]:
