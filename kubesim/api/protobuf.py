@@ -158,7 +158,8 @@ def _json_name(owner: str, name: str, type_: str) -> tuple[str, bool]:
     json_name = _JSON_NAMES.get(name, "")
     if json_name in struct.fields or json_name.startswith(("x-", "$")):
         return json_name, False
-    return name, "." in type_
+    is_message = "." in type_
+    return name, is_message  # a nested message that the JSON schema does not list is an inlined struct
 
 
 def _build(owner: str, built: dict[str, Layout]) -> Layout:
@@ -180,11 +181,12 @@ def _build(owner: str, built: dict[str, Layout]) -> Layout:
     return layout
 
 
-def _keeps_zero(owner: str, name: str, type_: str) -> bool:
+def _keeps_zero(definition_name: str, name: str, type_: str) -> bool:
     """Whether a zero on the wire is kept: in a pointer field, or in a number or boolean without ``omitempty``."""
     if type_ in ("int32", "int64", "bool", "double"):
-        return name not in omitted_zeros(owner)
-    return name in string_pointers(owner) or is_pointer(owner, name)  # an inlined struct has no definition
+        return name not in omitted_zeros(definition_name)
+    # ``is_pointer`` needs an OpenAPI definition, which an inlined struct lacks, so the table of string pointers is also read directly.
+    return name in string_pointers(definition_name) or is_pointer(definition_name, name)
 
 
 def _type_options(type_: str, built: dict[str, Layout]) -> dict[str, Any]:

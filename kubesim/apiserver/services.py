@@ -22,7 +22,7 @@ WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 
 
 class ServiceExtension:
-    """The hooks of the write pipeline for Services."""
+    """The hooks of the write pipeline for Services. ``stream`` is the random generator for picking free IPs and ports."""
 
     def __init__(self, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
         self._addresses = AddressAllocator(stream, cidr)
@@ -30,7 +30,7 @@ class ServiceExtension:
 
     def before_create(self, storage: Storage, service: Object, dry_run: bool) -> Generator[Any, Any, Object]:
         """The Service with a cluster IP and node ports. Raises ApiError 422 if they cannot be allocated."""
-        return (yield from self._allocate(storage, service, None, dry_run))
+        return (yield from self._allocate(storage, service, old=None, dry_run=dry_run))
 
     def prepare_update(self, service: Object, old: Object) -> Object:
         """Carry over the cluster IP and node ports that an update leaves out. Allocates nothing."""
@@ -128,8 +128,9 @@ class ServiceExtension:
         if previous_port and requested in (0, previous_port):
             return previous_port
         metadata = service["metadata"]
-        name = f"{metadata['namespace']}/{metadata['name']}"
-        new_ports = yield from self._ports.allocate([requested] if requested else [], int(not requested), name, dry_run)
+        owner = f"{metadata['namespace']}/{metadata['name']}"
+        missing_count = 0 if requested else 1  # how many free ports the allocator must pick
+        new_ports = yield from self._ports.allocate([requested] if requested else [], missing_count, owner, dry_run)
         return requested or new_ports[0]
 
 
@@ -178,18 +179,19 @@ def keep_allocated(service: Object, old: Object) -> Object:
 
     Upstream: patchAllocatedValues in pkg/registry/core/service/strategy.go.
     """
-    spec, before = service["spec"], old["spec"]
+    spec, old_spec = service["spec"], old["spec"]
     changes: Object = {}
-    if "ExternalName" not in (spec.get("type"), before.get("type")):
-        changes = {key: before[key] for key in ("ipFamilies", "ipFamilyPolicy") if not spec.get(key) and before.get(key)}
-        if spec.get("clusterIP") and spec["clusterIP"] != before.get("clusterIP") and spec.get("clusterIPs") == before.get("clusterIPs"):
+    if "ExternalName" not in (spec.get("type"), old_spec.get("type")):
+        changes = {key: old_spec[key] for key in ("ipFamilies", "ipFamilyPolicy") if not spec.get(key) and old_spec.get(key)}
+        has_new_cluster_ip = spec.get("clusterIP") and spec["clusterIP"] != old_spec.get("clusterIP")
+        if has_new_cluster_ip and spec.get("clusterIPs") == old_spec.get("clusterIPs"):
             changes["clusterIPs"] = [spec["clusterIP"]]  # an older client sets only clusterIP (NormalizeClusterIPs)
         for key in ("clusterIP", "clusterIPs"):
             other = "clusterIPs" if key == "clusterIP" else "clusterIP"
-            if not spec.get(key) and before.get(key) and spec.get(other) in (None, "", [], before.get(other)):
-                changes[key] = before[key]
-    if spec.get("type") in WITH_NODE_PORTS and before.get("type") in WITH_NODE_PORTS:
-        kept = {(entry.get("port"), entry.get("protocol")): entry["nodePort"] for entry in before["ports"] if entry.get("nodePort")}
+            if not spec.get(key) and old_spec.get(key) and spec.get(other) in (None, "", [], old_spec.get(other)):
+                changes[key] = old_spec[key]
+    if spec.get("type") in WITH_NODE_PORTS and old_spec.get("type") in WITH_NODE_PORTS:
+        kept = {(entry.get("port"), entry.get("protocol")): entry["nodePort"] for entry in old_spec["ports"] if entry.get("nodePort")}
         used = set(_node_ports_of(service))
         ports = [_with_kept_port(entry, kept, used) for entry in spec.get("ports") or ()]
         if ports != spec.get("ports"):

@@ -45,6 +45,7 @@ def replay(
       kubesim replay NASA-iPSC-1993.swf.gz --window 7d..14d --load 2
       kubesim replay jobs.csv --nodes 20 --column arrival=submitted:ms --column memory=ram:GiB
     """
+    # ``inputs`` has the values of the trace options, such as --window and --load.
     started = time.perf_counter()
     if (trace is None) == (generate is None):
         raise BadInput("expected either a TRACE or --generate N")
@@ -60,12 +61,13 @@ def replay(
         source = trace if generate is None else generate_trace(generate, seed)
         workload = read_workload(source, nodes=options.get("nodes"), **inputs)
         run = workload.start(workload.configure(options), seed)
-    with ReplayProgress(run.player) as progress:
+    with ReplayProgress(run.player) as progress:  # the player submits the jobs of the trace
         results = run.finish(progress.update)
     title = f"kubesim replay {trace or f'--generate {generate}'}"
     shared.save_output(output, table_format, results, report, lambda: results.report(title))
     print_warnings(results.warnings)
     if as_json:
+        # The mode says whether a whole cluster was simulated or only its scheduler. The digest is a hash that equal runs share.
         summary = {"seed": seed, "mode": run.mode, "mode_reason": run.mode_reason}
         summary |= {"digest": run.digest, "wall_seconds": round(time.perf_counter() - started, 3)}
         series = _downsample(results.series, JSON_SAMPLES)

@@ -67,15 +67,16 @@ class Decoder:
         if version is None:
             raise ManifestError([unknown_kind(self._apiserver, item)])
         resource = version.stored.resource
-        # The apiserver ignores the status of such an object. Leave it out of the check: it may come from another Kubernetes version.
+        # If the kind has a status subresource, the apiserver ignores the status in a manifest, except for a Node.
+        # Leave an ignored status out of the check, because it may come from another Kubernetes version.
         has_status = "status" in item.object and "status" in version.manifest_kind.subresources and resource != "nodes"
         status_field = {"status": item.object["status"]} if has_status else {}
-        item_to_check = item.with_object(without(item.object, "", status_field)) if status_field else item
+        item_to_check = item.with_object(without(item.object, path="", keys=status_field)) if status_field else item
         obj = _validate_and_clean(item_to_check, version)
         adapted = self._exports.adapted(item.with_object(obj | status_field if status_field else obj))
         if adapted is None:  # an exported object that is not to be applied
             return None
-        obj = without(adapted.object, "", status_field) if status_field else adapted.object
+        obj = without(adapted.object, path="", keys=status_field) if status_field else adapted.object
         if version.convert is not None:
             obj = version.convert(obj)
         if obj is not item.object:

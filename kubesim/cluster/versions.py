@@ -25,16 +25,16 @@ class Version(NamedTuple):
     """One served API version of a kind.
 
     Attributes:
-
-
+        manifest_kind: The kind in the version that the manifest uses.
+        stored: The kind in the version that the apiserver stores.
         convert: Converts an object from ``manifest_kind`` to ``stored``; None if they are the same.
         is_pending: Whether its CustomResourceDefinition is in the manifest and has not been applied yet.
         skips_webhook: Whether ``convert`` only replaces the apiVersion, because the user has supplied no implementation (a Python
             function or a real program) of the conversion webhook that it needs.
     """
 
-    manifest_kind: Kind  # the kind in the version that the manifest uses
-    stored: Kind  # the kind in the version that the apiserver stores
+    manifest_kind: Kind
+    stored: Kind
     convert: Callable[[Object], Object] | None = None
     is_pending: bool = False
     skips_webhook: bool = False
@@ -72,7 +72,7 @@ class Versions:
         # A view is a second API version of a built-in kind, such as autoscaling/v1.
         view = view_of(group, version_name, f"{kind.lower()}s")
         if view is not None and view.kind.kind == kind:
-            return Version(view.kind, registry.resource(view.resource).kind, view.stored)
+            return Version(view.kind, registry.resource(view.resource).kind, convert=view.stored)  # converts to the stored version
         definition = _by_kind(self._apiserver.peek_all(DEFINITIONS)).get((group, kind))
         return None if definition is None else self._custom_version(definition, version_name, is_pending=False)
 
@@ -82,7 +82,7 @@ class Versions:
             return None
         stored = kind_of(definition)
         if stored.version == version_name:
-            return Version(stored, stored, None, is_pending)
+            return Version(manifest_kind=stored, stored=stored, is_pending=is_pending)
         client = conversion.webhook_client_config(definition)
         skips_webhook = client is not None and not self._has_handler(webhook_request(client, {}, conversion.TIMEOUT_SECONDS))
         return Version(kind_of(definition, version), stored, partial(self._convert, definition, stored), is_pending, skips_webhook)
@@ -100,7 +100,7 @@ class Versions:
         """
         converted = {**obj, "apiVersion": stored.api_version}
         if (client := conversion.webhook_client_config(definition)) is not None:
-            review = conversion.review_of(definition, [obj], stored.api_version, "apply")
+            review = conversion.review_of(definition, [obj], stored.api_version, uid="apply")
             request = webhook_request(client, review, conversion.TIMEOUT_SECONDS)
             outbound = self._apiserver.outbound_client
             reply = outbound.ask(request) if self._has_handler(request) else None

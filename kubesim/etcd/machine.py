@@ -21,7 +21,11 @@ REFUSALS = {"request": "refused", "watch": "watch_refused"}  # a client's messag
 
 
 class Machine:
-    """A network host and its member, which may be stopped. ``peers`` are the members of the cluster when this one first starts."""
+    """A network host and its member, which may be stopped.
+
+    ``info`` identifies the member, and ``peers`` are the members of the cluster when this one first starts. ``observer`` receives the
+    member's events, for checks and metrics.
+    """
 
     def __init__(
         self,
@@ -36,7 +40,7 @@ class Machine:
         self.network = network
         self.peers = list(peers)
         self.member = Member(network.kernel, info, disk, self.send, settings, observer)
-        # Notify the network's listeners before the member fails or its clock is skewed.
+        # An idle cluster skips simulating its heartbeats. It must catch up on them before the member fails or its clock is skewed.
         self.member.before_fault = self.member.clock.before_skew = network.announce_fault
         self.member.on_message["request"] = self.request
         self.service = Service(self.member, TOKEN)  # serves the clients' requests
@@ -51,7 +55,8 @@ class Machine:
         self._booted_ns = self.network.kernel.now_ns
         self._forwarded.clear()
         self.member.start(self.peers)
-        self.member.call_in_process(self.service.publish)  # announce the member's name and client URLs to the cluster
+        # Announce the member's name and client URLs to the cluster, provided that the member's process is running.
+        self.member.call_in_process(self.service.publish)
 
     def send(self, destination: str, message: Any) -> None:
         """Send a message for the member. A proposal that is forwarded to the leader gets its send time, to detect duplicates."""

@@ -7,7 +7,9 @@
 - ``member_list`` and ``status`` return this member's view at once.
 - Any other request is a write. It is proposed, and the response is sent when its entry is applied.
 
-A write waits while there is no leader. Every request times out, by default after 7 s.
+A write waits while there is no leader. Every request times out, by default after 7 s. Timeouts and retries are set with
+``member.after_background``, whose timers do not keep the simulation from counting as idle.
+
 Upstream: etcd ``server/etcdserver/v3_server.go``, ``server.go``.
 """
 
@@ -263,7 +265,7 @@ class Service:
             done(None, error)
             return
         number = self._register(done)
-        self._propose(number, ConfChange((change,), context=Proposal(number, request)), 0)
+        self._propose(number, ConfChange((change,), context=Proposal(number, request)), size_bytes=0)
 
     def _check_caught_up(self, member_id: int) -> None:
         """Check that a learner has caught up, which only the leader knows. Raises NotLeader, NotLearner, LearnerNotReady."""
@@ -324,6 +326,6 @@ class Service:
         retry_ns = PUBLISH_RETRY_NS
         if info is not None and member.node.raft.lead != NONE:
             request = ("publish", member.member_id, member.name, self.client_urls)
-            member.propose(Proposal(None, request), size_of(request))
+            member.propose(Proposal(number=None, request=request), size_of(request))  # no number, since no client waits for the result
             retry_ns = member.settings.request_timeout_ns
         member.after_background(retry_ns, self.publish)

@@ -23,6 +23,8 @@ ID_BITS = 40  # the low bits of a message's ID identify the request or stream; t
 class ClientHost:
     """A host whose clients share one address in the simulated network.
 
+    It adds itself to ``hosts``, the registry of the hosts that faults can target.
+
     Attributes:
         program: The spawned function that runs on this host, if any. It has the host's name.
         on_kill: An ordered set of callbacks that cancel the function's watches when a fault kills it.
@@ -37,6 +39,7 @@ class ClientHost:
         self._clients: list[EtcdClient] = []
         self._is_killed = self._is_paused = False
         etcd.add_client_host(self.address, self._receive)
+        # This ``Process`` only lists the hooks that faults call; ``process.Process`` is what runs the spawned function.
         hosts.add(name, [Process(PROCESS, (self.address,), self._start, self._stop, self._pause, self._resume)])
 
     # -- clients
@@ -45,7 +48,7 @@ class ClientHost:
         """Return a new client of the members at ``endpoints``. The list is not copied, so the client sees members that are added later."""
         send = partial(self._send, len(self._clients) << ID_BITS)
         client = EtcdClient(self._etcd.kernel, self.address, endpoints, send, timeout_ns)
-        client.endpoints = endpoints
+        client.endpoints = endpoints  # share the caller's list, in place of the copy that the constructor made
         client.is_healthy = self._is_healthy
         client.watch_silence_ns = MISSED_PROGRESS_MAX * self._etcd.settings.progress_ns
         self._clients.append(client)

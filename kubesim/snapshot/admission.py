@@ -3,8 +3,8 @@
 The real cluster's mutating webhooks cannot be called. Instead, this plugin infers their mutations from the differences between the dumped
 Pods and their templates, and applies the same mutations to new Pods.
 
-A ``DumpedWorkload`` (called ``owner`` in the code) is a workload of the dump with its Pods. ``owner.newest`` is the newest Pod of its
-current template, and ``owner.changes(pod)`` returns the mutations that turned the template into that Pod.
+A ``DumpedWorkload`` is a workload of the dump with its Pods. ``workload.newest`` is the newest Pod of its current template, and
+``workload.changes(pod)`` returns the mutations that turned the template into that Pod.
 """
 
 from collections import Counter, defaultdict
@@ -43,9 +43,9 @@ class LearnedAdmission:
 
     def __init__(self, snapshot: Snapshot) -> None:
         self._owners = dumped_workloads(snapshot)
-        self._workloads: defaultdict[str, dict[str, DumpedWorkload]] = defaultdict(dict)  # by namespace
-        for owner in sorted(self._owners.values(), key=lambda owner: owner.newest["metadata"]["creationTimestamp"]):
-            self._workloads[namespace_of(owner.object)][workload_name(owner.object)] = owner
+        self._workloads_by_namespace: defaultdict[str, dict[str, DumpedWorkload]] = defaultdict(dict)  # by namespace, then Kind/name
+        for workload in sorted(self._owners.values(), key=lambda workload: workload.newest["metadata"]["creationTimestamp"]):
+            self._workloads_by_namespace[namespace_of(workload.object)][workload_name(workload.object)] = workload
         self._replaced_owners = snapshot.replaced_owners
         self._mutations_by_namespace: dict[str, PodMutations | None] = {}
 
@@ -56,64 +56,65 @@ class LearnedAdmission:
         # Skip mirror Pods, and replacements that are copies of dumped Pods and so have the mutations already.
         if MIRROR in annotations_of(pod) or reference.get("uid") in self._replaced_owners:
             return pod
-        owner = self._owners.get(reference.get("uid", "")) or self._find_owner_by_name(pod, attributes.namespace, cluster)
-        if owner:
-            return owner.changes(_pod_being_replaced(owner, pod, cluster)).apply_to(pod)
+        workload = self._owners.get(reference.get("uid", "")) or self._find_workload_by_name(pod, attributes.namespace, cluster)
+        if workload:
+            return workload.changes(_pod_being_replaced(workload, pod, cluster)).apply_to(pod)
         if attributes.namespace not in self._mutations_by_namespace:
             self._mutations_by_namespace[attributes.namespace] = self._namespace_mutations(attributes.namespace, cluster)
-        changes = self._mutations_by_namespace[attributes.namespace]
-        return changes.apply_to(pod) if changes else pod
+        mutations = self._mutations_by_namespace[attributes.namespace]
+        return mutations.apply_to(pod) if mutations else pod
 
-    def _find_owner_by_name(self, pod: Object, namespace: str, cluster: ClusterReader) -> DumpedWorkload | None:
+    def _find_workload_by_name(self, pod: Object, namespace: str, cluster: ClusterReader) -> DumpedWorkload | None:
         """Find the dumped workload by name, so that a new ReplicaSet or Job gets the mutations of its Deployment or CronJob."""
         reference = controller_of(pod) or {"kind": "", "name": ""}
         resource = INTERMEDIATE_OWNERS.get(reference["kind"])
         parent = cluster.peek(resource, namespace, reference["name"]) if resource else None
         name = workload_name(parent) if parent else f"{reference['kind']}/{reference['name']}"
-        return self._workloads[namespace].get(annotations_of(pod).get(ADMIT_AS, name))
+        return self._workloads_by_namespace[namespace].get(annotations_of(pod).get(ADMIT_AS, name))
 
     def _namespace_mutations(self, name: str, cluster: ClusterReader) -> PodMutations | None:
         """Return the mutations for a new workload: those common to the namespace's workloads, and its node selector annotation."""
-        owners = list(self._workloads[name].values())
-        changes = [owner.changes(owner.newest) for owner in owners if owner.object["kind"] != "DaemonSet"]
-        spec = _common_additions(changes) if len(changes) > 1 else {}
-        annotations = annotations_of(cluster.peek("namespaces", "", name) or NO_TEMPLATE)
+        workloads = list(self._workloads_by_namespace[name].values())
+        mutations = [workload.changes(workload.newest) for workload in workloads if workload.object["kind"] != "DaemonSet"]
+        spec = _common_additions(mutations) if len(mutations) > 1 else {}
+        annotations = annotations_of(cluster.peek("namespaces", "", name) or NO_TEMPLATE)  # NO_TEMPLATE is an empty object
         terms = (term.partition("=") for key in NODE_SELECTOR_ANNOTATIONS for term in annotations.get(key, "").split(",") if "=" in term)
         selector = {key.strip(): value.strip() for key, _, value in terms}
         # The annotation works only with an optional admission plugin, so ignore it if the newest Pod lacks the selector.
-        if selector and (not owners or selector.items() <= owners[-1].newest["spec"].get("nodeSelector", {}).items()):
+        if selector and (not workloads or selector.items() <= workloads[-1].newest["spec"].get("nodeSelector", {}).items()):
             spec["nodeSelector"] = spec.get("nodeSelector", {}) | selector
-        return PodMutations(NO_TEMPLATE, {"metadata": {}, "spec": spec}) if spec else None
+        # Mutations are the difference between a template and a Pod, so with an empty template all of ``spec`` counts as added.
+        return PodMutations(template=NO_TEMPLATE, pod={"metadata": {}, "spec": spec}) if spec else None
 
     def tolerates_extended_resources(self) -> bool:
         """Whether admission added a toleration for a resource that a Pod requests, as ExtendedResourceToleration does."""
-        for owner in self._owners.values():
-            spec = owner.newest["spec"]
-            template_tolerations = owner.object["spec"]["template"]["spec"].get("tolerations", ())
+        for workload in self._owners.values():
+            spec = workload.newest["spec"]
+            template_tolerations = workload.object["spec"]["template"]["spec"].get("tolerations", ())
             if any(each.get("key") in pod_requests(spec) and each not in template_tolerations for each in spec.get("tolerations", ())):
                 return True
         return False
 
 
-def _pod_being_replaced(owner: DumpedWorkload, new: Object, cluster: ClusterReader) -> Object:
+def _pod_being_replaced(workload: DumpedWorkload, new: Object, cluster: ClusterReader) -> Object:
     """Return the dumped Pod that ``new`` replaces.
 
     In a StatefulSet this is the Pod of the same name. Otherwise it is a Pod whose set of labels is now rarer than in the dump. The fallback
     is the newest Pod with the most common labels.
     """
-    fallback = owner.pods_by_label_set[0][-1]  # the largest group comes first, and the newest Pod of a group comes last
-    if owner.object["kind"] == "StatefulSet":
-        return next((pod for pod in owner.pods if name_of(pod) == name_of(new)), fallback)
-    if len(owner.pods_by_label_set) > 1 and controller_of(new) == controller_of(owner.newest):
-        pods = (pod for pod in cluster.peek_all("pods", namespace_of(owner.object)) if controller_of(pod) == controller_of(new))
+    fallback = workload.pods_by_label_set[0][-1]  # the largest group comes first, and the newest Pod of a group comes last
+    if workload.object["kind"] == "StatefulSet":
+        return next((pod for pod in workload.pods if name_of(pod) == name_of(new)), fallback)
+    if len(workload.pods_by_label_set) > 1 and controller_of(new) == controller_of(workload.newest):
+        pods = (pod for pod in cluster.peek_all("pods", namespace_of(workload.object)) if controller_of(pod) == controller_of(new))
         live = Counter(shared_labels(pod) for pod in pods if not is_terminal(pod) and not is_terminating(pod))
-        return next((group[-1] for group in owner.pods_by_label_set if live[shared_labels(group[0])] < len(group)), fallback)
+        return next((group[-1] for group in workload.pods_by_label_set if live[shared_labels(group[0])] < len(group)), fallback)
     return fallback
 
 
-def _common_additions(changes: Sequence[PodMutations]) -> Object:
+def _common_additions(mutations: Sequence[PodMutations]) -> Object:
     """Return the fields, containers, tolerations and nodeSelector terms added to every Pod, with the last Pod's values."""
-    added = [_additions(each) for each in changes]
+    added = [_additions(each) for each in mutations]
     common = {key: value for key, value in added[-1].items() if all(key in other for other in added)}
     spec: Object = {}
     for (field, *identity), value in common.items():
@@ -126,13 +127,13 @@ def _common_additions(changes: Sequence[PodMutations]) -> Object:
     # The added containers may mount volumes, for which emptyDirs stand in.
     containers = [*spec.get("containers", ()), *spec.get("initContainers", ())]
     mounted = {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}
-    volumes = [each for each in changes[-1].pod["spec"].get("volumes", ()) if each["name"] in mounted]
+    volumes = [each for each in mutations[-1].pod["spec"].get("volumes", ()) if each["name"] in mounted]
     return spec | ({"volumes": [{"name": each["name"], "emptyDir": {}} for each in volumes]} if volumes else {})
 
 
-def _additions(changes: PodMutations) -> dict[tuple[str, ...], object]:
+def _additions(mutations: PodMutations) -> dict[tuple[str, ...], object]:
     """Return what admission added to a Pod spec, keyed by (field, identifying values...) so that workloads can be compared."""
-    before, after = changes.template["spec"], changes.pod["spec"]
+    before, after = mutations.template["spec"], mutations.pod["spec"]
     found: dict[tuple[str, ...], object] = {}
     for field in ("containers", "initContainers") if before else ():
         names = {each["name"] for each in before.get(field, ())}

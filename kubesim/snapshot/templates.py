@@ -70,11 +70,14 @@ def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
         # The dump has no revisions for this owner, so rebuild those that its status or its newest Pod names.
         newest_pod_hashes = [labels_of(pod).get(REVISION_HASH_LABEL) for pod in pods.get(uid_of(owner), [])[-1:]]
         hashes = [status.get("currentRevision"), status["updateRevision"]] if "updateRevision" in status else newest_pod_hashes
-        for hash_ in filter(None, dict.fromkeys(hashes)):
-            rebuilt_revision = new_revision(owner, next_number(history), None)
-            name = hash_ if owner["kind"] == "StatefulSet" else f"{name_of(owner)}-{hash_}"
-            metadata = {**rebuilt_revision["metadata"], "name": name, "labels": {**labels_of(rebuilt_revision), REVISION_HASH_LABEL: hash_}}
+        for hash_label in filter(None, dict.fromkeys(hashes)):
+            rebuilt_revision = new_revision(owner, next_number(history), collision_count=None)
+            # A StatefulSet labels its Pods with the revision's whole name, and a DaemonSet with only the hash.
+            name = hash_label if owner["kind"] == "StatefulSet" else f"{name_of(owner)}-{hash_label}"
+            labels = {**labels_of(rebuilt_revision), REVISION_HASH_LABEL: hash_label}
+            metadata = {**rebuilt_revision["metadata"], "name": name, "labels": labels}
             data, number = rebuilt_revision["data"], rebuilt_revision["revision"]
+            # A placeholder is an object that stands in for one that the dump lacks.
             history.append(snapshot.get_or_add_placeholder(REVISIONS, namespace_of(owner), name, metadata, data=data, revision=number))
             rebuilt.append(key_of(owner))
     snapshot.warn("absent ControllerRevisions are rebuilt from the present templates", rebuilt)

@@ -1,6 +1,7 @@
 """Measure the effect of a drain or an outage on Pods, workloads and Services, by following the API server's writes.
 
-After the initial scan, the work is proportional to the number of changes. ``observe/replicas.py`` defines when a Pod counts as serving.
+After the initial scan, the work is proportional to the number of changes. A *shortage* is a period in which a Service has no ready
+endpoint, or a PodDisruptionBudget has too few ready Pods.
 """
 
 from collections import defaultdict
@@ -78,7 +79,8 @@ class ImpactTracker:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._start_ns = cluster, cluster.kernel.now_ns
-        self.services, self._budgets = availability.track_services(cluster), availability.track_disruption_budgets(cluster)
+        self.services = availability.track_services(cluster)  # measures the shortages of Services
+        self._budgets = availability.track_disruption_budgets(cluster)  # measures the shortages of PodDisruptionBudgets
         self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
         self._initial_pods = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
         self._initial_pods_by_node: defaultdict[str, list[Object]] = defaultdict(list)
@@ -173,7 +175,7 @@ class ImpactTracker:
                 impact.refused.append(workload)
         if waiting:
             impact.pending[workload] = len(waiting)
-            impact.reasons[workload] = without_preemption(why_pending(waiting[0]))
+            impact.reasons[workload] = without_preemption(why_pending(waiting[0]))  # the scheduler's message, minus its part on preemption
 
     def _has_completed(self, pod: Object) -> bool:
         """Whether the Pod belongs to a Job that is complete."""

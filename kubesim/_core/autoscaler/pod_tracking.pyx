@@ -2,7 +2,8 @@
 
 ``ViewBase`` records which node each Pod is on. ``AutoscalerBase`` updates it, and wakes the autoscaler when a change may affect a decision.
 A *movable* Pod is one that would need another node if its node were removed; a DaemonSet's Pod, for example, is not movable. The movable
-Pods make up the *workload*. ``pod.facts`` is the parsed Pod spec, and ``node.row`` is the node's index in the node table.
+Pods make up the *workload*. ``pod.info`` is the scheduler's record of a Pod, ``pod.facts`` is the parsed Pod spec, and ``node.row`` is the
+node's index in the node table. The arguments ``node_name`` and ``nominated`` name the node that a Pod is bound or nominated to, or are "".
 
 ``NodeTable.check`` verifies the node table, and tests/autoscaler/test_search.py verifies the per-node columns.
 """
@@ -33,7 +34,7 @@ cdef class ViewBase:
         """Add a Pod, or replace it by its new state."""
         cdef PodBase old = self.pods.get((<PodBase?> pod).uid)
         if old is not None:
-            pod.last_fit_row = old.last_fit_row
+            pod.last_fit_row = old.last_fit_row  # the node on which the Pod last fitted
             pod.order = pod.order[:2] + old.order[2:]  # the new cpu and memory, with the old creation time and sequence number
             self.remove_pod(pod.uid, now_ns)
         self.pods[pod.uid] = pod
@@ -75,7 +76,7 @@ cdef class ViewBase:
     def _detach_pods(self, NodeBase node not None):
         """Remove all Pods from a node, and keep them aside in case the node appears again."""
         for pod in list(node.pods.values()):
-            self.remove_from_node(pod, now_ns=0)
+            self.remove_from_node(pod, now_ns=0)  # resets the time at which the node's Pods last changed
             self.pods_of_unknown_nodes.setdefault(node.name, {})[pod.uid] = pod
 
     cdef int add_to_node(self, PodBase pod, NodeBase node, int64_t now_ns) except -1:
@@ -111,6 +112,8 @@ cdef class ViewBase:
 
 cdef inline bint has_only_resource_requests(PodBase pod) except -1:
     """Return whether a Pod has no host ports, volumes or claims, so that ``pod_accounting``, the table's compiled fast path, can count it.
+
+    The fast path also needs ``facts.demand``: the Pod's requests by column of the node table, which is None until the table computes them.
     """
     return pod.facts.demand is not None and not (pod.facts.host_ports or pod.facts.volume_count or pod.facts.claims)
 

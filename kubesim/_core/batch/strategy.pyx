@@ -59,4 +59,4 @@ cdef class Strategy:
         cdef UnitRequest request = self.resources.minimum_request(unit)  # as if all its Pods were like its smallest
         if self.resources.count(self.resources.free_NC, &request) < request.count:
             return False
-        return not self.needs_trial(unit) or self.trials.fits(unit, None)
+        return not self.needs_trial(unit) or self.trials.fits(unit, None)  # None: no limit on the unit's Pods per node

@@ -19,4 +19,5 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     return {**pod, "spec": {**spec, "tolerations": [*tolerations, *missing]}} if missing else pod
 
 
+# ``cache_by_spec``: the result depends only on the spec, so the plugin runs once for all Pods of a namespace that share a spec.
 PLUGIN = Plugin("ExtendedResourceToleration", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

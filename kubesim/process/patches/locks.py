@@ -3,8 +3,11 @@
 ``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a lock that ``Condition.wait`` allocates for that one wait.
 Replacing that lock therefore covers them all, wherever they were created.
 
-If ``runtime.adopts_threads`` is true, new threads are scheduled by the process's runtime; otherwise they run freely in real time. Each
-function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the original function, followed by the call's arguments.
+A process's *runtime* schedules its threads in virtual time. New threads are *adopted* into it if ``runtime.adopts_threads`` is true;
+otherwise they run freely in real time. ``thread.begin_real_wait()`` announces a wait in real time, so that the simulated servers keep
+running meanwhile.
+
+Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the original function, followed by the call's arguments.
 """
 
 import _queue
@@ -150,7 +153,7 @@ def _start_thread(thread: ProcessThread, original: Function, new_thread: threadi
     else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
         vars(new_thread)["run"] = partial(_run_until_killed, new_thread.run)
         runtime.unmanaged_threads.append(new_thread)
-        runtime.has_real_time_helpers = True
+        runtime.has_real_time_helpers = True  # the process now depends on code that runs outside virtual time
         with outside_process():
             original(new_thread)
 

@@ -86,7 +86,7 @@ class DynamicResources(Plugin):
     name = "DynamicResources"
     extends = frozenset({"preEnqueue", "preFilter", "filter", "preScore", "score", "postFilter", "reserve", "preBind"})
     feature = DEVICES  # the plugin is not called for Pods without this feature bit
-    score_scope = Scope.NODE
+    score_scope = Scope.NODE  # a node's score does not depend on the Pods on it or on other nodes
     normalization = Normalization.BY_MAX
     needs_pre_filter = True  # PostFilter fails if PreFilter did not run
     may_fail = True  # Filter may return an error, which ends the cycle even if other nodes fit
@@ -101,6 +101,7 @@ class DynamicResources(Plugin):
         self._failed_uids: set[str] = set()
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Return the key under which Pods share cached results. A Pod with claims shares none (``UNSIGNABLE``)."""
         return UNSIGNABLE if pod.facts.spec.get("resourceClaims") else None
 
     def pre_enqueue(self, pod: PodInfo) -> str | None:
@@ -132,6 +133,7 @@ class DynamicResources(Plugin):
             name, is_generated = entry.get("resourceClaimName"), False
             if name is None:
                 if entry["name"] not in statuses:
+                    # ``UntilPodUpdate`` is a string that tells the queue that only a change of the Pod itself can help.
                     return UntilPodUpdate(f'pod "{pod.key}": ResourceClaim not created yet')
                 name, is_generated = statuses[entry["name"]].get("resourceClaimName"), True
                 if name is None:
@@ -173,7 +175,7 @@ class DynamicResources(Plugin):
         for terms in state.node_terms:
             matches_K = reduce(or_, (term_matches_rows(term, table, rows) for term in terms), np.zeros(len(index), bool))
             codes_K[~matches_K] = ALLOCATED_ELSEWHERE
-        is_node_K = table.alive_N[index] != 0
+        is_node_K = table.alive_N[index] != 0  # false for the unused rows of the table
         codes_K[~is_node_K] = NO_DEVICES
         for position in np.flatnonzero((scores_K == FAILED) & (codes_K == NO_DEVICES) & is_node_K).tolist():
             # Search again, to get the error message.
@@ -252,6 +254,7 @@ class DynamicResources(Plugin):
     # ---- after node selection ------------------------------------------------------------------------------------------------
 
     def concerns(self, pod: PodInfo) -> bool:
+        """Return whether Reserve and PreBind apply to the Pod."""
         return bool(pod.facts.spec.get("resourceClaims"))
 
     def reserve(self, pod: PodInfo, row: int) -> Rejection | None:

@@ -5,7 +5,7 @@ provisioner on the node.
 
 The *reach* of a volume or provisioner is the set of nodes that it can serve, given as node selector terms. A *row* is a node's index in the
 node table. The filter returns a reason code for each node, which is 0 if the node passes. ``filter_row`` checks one node, and ``filter``
-checks many with numpy; its ``_K`` arrays have one entry per requested row.
+checks many with numpy; its ``_K`` arrays have one entry per requested row. ``self.objects`` is the scheduler's cache of API objects.
 
 Upstream: plugins/volumebinding/{volume_binding,binder}.go.
 """
@@ -104,8 +104,8 @@ class VolumeBinding(Plugin):
 
     name = "VolumeBinding"
     extends = frozenset({"preFilter", "filter", "preScore", "score", "reserve", "preBind"})
-    feature = STORAGE
-    filter_scope = Scope.CLUSTER
+    feature = STORAGE  # the plugin is skipped for Pods that use no storage
+    filter_scope = Scope.CLUSTER  # a node's result depends on more than that node and its Pods
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
@@ -136,7 +136,7 @@ class VolumeBinding(Plugin):
 
     def filter(self, state: Claims, rows: RowsOrAll) -> Ints:
         codes_K = self._bound_codes(state, rows) | self._unbound_codes(state, rows)
-        return np.where(self.table.take(self.table.alive_N, rows), codes_K, NO_VOLUME)
+        return np.where(self.table.take(self.table.alive_N, rows), codes_K, NO_VOLUME)  # a row that has no node fails
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         """Return the filter as steps for the compiled scheduler. Each step is a cached mask of the nodes outside one reach.
@@ -150,7 +150,7 @@ class VolumeBinding(Plugin):
         objects = self.objects
         bound, waiting = outcome.state
         volumes = [objects.get("persistentvolumes", claim["spec"]["volumeName"]) for claim in bound]
-        required_reaches = [() if volume is None else reach_of(volume) for volume in volumes]
+        required_reaches = [() if volume is None else reach_of(volume) for volume in volumes]  # a missing volume reaches no node
         for claim in waiting:
             if _selected_node(claim) or volumes_for(objects, claim):
                 return None

@@ -62,8 +62,8 @@ class VolumeZone(Plugin):
 
     name = "VolumeZone"
     extends = frozenset({"preFilter", "filter"})
-    feature = STORAGE
-    filter_scope = Scope.CLUSTER
+    feature = STORAGE  # the plugin is skipped for Pods that use no storage
+    filter_scope = Scope.CLUSTER  # a node's result depends on more than that node and its Pods
 
     def signature(self, pod: PodInfo) -> Hashable:
         return UNSIGNABLE if has_storage(pod.facts.spec) else None  # UNSIGNABLE: other Pods cannot reuse this Pod's result
@@ -110,6 +110,10 @@ class VolumeZone(Plugin):
         return (mismatch_K & has_any_zone_label_K).astype(np.int64)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
+        """Return the filter as steps for the compiled cycle: a mask of the failing nodes, which ``domains`` caches.
+
+        Return no steps if PreFilter skips the Pod. If it rejects the Pod, return None, which makes the scheduler use the numpy methods.
+        """
         outcome = self.pre_filter(pod)
         if isinstance(outcome, Prepared):
             return domains.mask((self.name, outcome.state), lambda: self.filter(outcome.state, None))

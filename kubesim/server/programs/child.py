@@ -15,9 +15,17 @@ OUTPUT_BYTES_MAX = 8192
 
 
 class ChildProcess:
-    """Starts ``command`` in a new process group, which is killed by ``kill`` or when this object is collected. Raises OSError."""
+    """Starts ``command`` in a new process group, which is killed by ``kill`` or when this object is collected. Raises OSError.
+
+    ``env`` is added to the inherited environment, and stdout and stderr go to the file ``log``.
+
+    Attributes:
+        exit_status: Returns the exit status, or None while the process runs.
+        tree: The process and its descendants.
+    """
 
     def __init__(self, command: Sequence[str], env: Mapping[str, str], log: Path) -> None:
+        # Make the operator reach the simulated apiserver on the loopback address ``HOST``, without in-cluster settings or an HTTP proxy.
         environment = {name: value for name, value in {**os.environ, **env}.items() if name not in IN_CLUSTER_VARIABLES}
         environment |= {name: f"{HOST},{environment.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")}
         environment["PYTHONUNBUFFERED"] = "1"

@@ -1,5 +1,7 @@
-"""Matches the patterns of three arguments of ``explore``: ``faults`` and ``skip_faults`` choose the faults to try, and ``accept`` names
-known findings.
+"""Pattern matching for the arguments of ``explore``, which reruns a test scenario with different faults injected.
+
+``faults`` and ``skip_faults`` choose the faults to try. ``accept`` names known *findings*, which are the problems that ``explore`` reports.
+An ``Injection`` is one fault at one point of the scenario, and a ``Plan`` is the injections of one run.
 """
 
 from collections.abc import Iterable
@@ -8,6 +10,7 @@ from fnmatch import fnmatchcase
 from kubesim.faults import api
 from kubesim.testing.exploration.plan import STEP_KINDS, Injection, Plan
 
+# The faults of API requests and watch events, and then ``STEP_KINDS``: crashes, pauses and restarts with a stale cache.
 FAULT_KINDS = (api.INTERNAL, api.LOST_ANSWER, api.CRASH_BEFORE, api.CRASH_AFTER, api.CONCURRENT, api.DELAY_EVENT, api.COALESCE, *STEP_KINDS)
 
 
@@ -43,7 +46,7 @@ def _parse_pattern(argument: str, pattern: str) -> list[str]:
 
 
 def _matches(patterns: list[list[str]], fault: Injection) -> bool:
-    names = fault.resource, fault.resource.partition(".")[0]
+    names = fault.resource, fault.resource.partition(".")[0]  # with and without the API group: "jobs.batch" and "jobs"
     return any(
         fnmatchcase(fault.kind, kind) and fnmatchcase(fault.verb, verb) and any(fnmatchcase(name, resource) for name in names)
         for kind, verb, resource in patterns

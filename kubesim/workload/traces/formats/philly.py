@@ -22,7 +22,9 @@ FILES, NODE_FILES = ("cluster_job_log",), ("cluster_machine_list",)  # the usual
 MACHINE_HEADER = ("machineId", "number of GPUs", "single GPU mem")
 # Of the machine list, only the number of GPUs is read. That column is required.
 MACHINES = Layout(
-    {**headers_for("gpu", "number of GPUs"), **ignored_headers(("machineId", "single GPU mem"))}, (("gpu",),), can_map=False
+    columns={**headers_for("gpu", "number of GPUs"), **ignored_headers(("machineId", "single GPU mem"))},
+    required=(("gpu",),),
+    can_map=False,  # the user cannot assign other columns to the fields
 )
 
 
@@ -33,11 +35,13 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the jobs that ran. A job's duration is that of all its attempts together."""
-    jobs, lines = content.json, lines_of(content.text, "jobid", len(content.json))
+    jobs = content.json
+    lines = lines_of(content.text, "jobid", len(jobs))  # each job's line number in the file, for messages
     gpu_counts = [_gpus_per_server(job, f"{content.name}:{line}") for job, line in zip(jobs, lines)]
+    # kubesim's field name -> the key in the log. A "vc" is a virtual cluster: a team's share of the GPUs.
     keys = {"name": "jobid", "arrival": "submitted_time", "owner": "vc", "user": "user"}
     frame = new_frame(content.name, lines, **{field: [job.get(key) for job in jobs] for field, key in keys.items()})
-    frame.headers |= {field: (key, "") for field, key in keys.items()}
+    frame.headers |= {field: (key, "") for field, key in keys.items()}  # (the name in the file, no unit)
     frame.set("nodes", np.array(list(map(len, gpu_counts))))
     frame.set("gpu", np.array(list(map(sum, gpu_counts))))
     frame.set("duration", _durations(jobs, frame, context))
