@@ -49,7 +49,7 @@ UNOWNED_PATHS: tuple[Path, ...] = (("f:apiVersion",), ("f:kind",), ("f:metadata"
 REPLICAS: Paths = frozenset((("f:spec", "f:replicas"),))
 _SCALE = "io.k8s.api.autoscaling.v1.Scale"
 # A stand-in resource for Scale objects, which the /scale subresource reads and writes, but which are never stored.
-SCALE = Resource(Kind(group="autoscaling", version="v1", kind="Scale", plural="scales", schema=_SCALE, subresources=("status",)), "")
+SCALE = Resource(Kind(group="autoscaling", version="v1", kind="Scale", plural="scales", schema=_SCALE, subresources=("status",)), prefix="")
 STATUS: tuple[Path, ...] = (("f:status",),)
 SPEC: tuple[Path, ...] = (("f:spec",),)
 IGNORED_BY_STATUS_WRITES: Mapping[str, tuple[Path, ...]] = {  # by resource: the fields besides ``spec`` that a status write ignores
@@ -139,15 +139,16 @@ def _without_unowned(managed: ManagedFields, manager: str) -> ManagedFields:
     return ManagedFields(claims, managed.times)
 
 
+# One arbitrary value of each scalar type, for ``_structure_of``.
 _SCALAR_PLACEHOLDERS: dict[type, Any] = {str: "", int: 0, bool: False, float: 0.5, type(None): None}
 _built_in_create_cache: dict[bytes, Object] = module_cache()  # like ``FieldTracker._create_cache``, but shared by all servers
 
 
 def _structure_of(value: Any) -> Any:
-    """Return the value with each scalar outside of lists replaced by a constant of its type: ``{"replicas": 3}`` becomes ``{"replicas":
-    0}``.
+    """Return the value with each scalar outside of lists replaced by a constant of its type.
 
-    Objects with the same structure have the same field paths. Lists are kept as they are, because the paths of their items contain values.
+    For example, ``{"replicas": 3}`` becomes ``{"replicas": 0}``. Objects with the same structure have the same field paths. Lists are kept
+    as they are, because the paths of their items contain values.
     """
     if isinstance(value, dict):
         return {key: _structure_of(each) for key, each in value.items()}
@@ -177,7 +178,7 @@ class FieldTracker:
         if from_cache is not None:
             return from_cache
         try:
-            managed = self._updated(resource, request, obj, None, _initial_managers(obj, None, ""))
+            managed = self._updated(resource, request, obj, old=None, managed=_initial_managers(obj, old=None, subresource=""))
         except (ApiError, ValueError):
             return obj  # A list item lacks its key fields. As upstream, leave the object untracked; validation may still reject it.
         return _with_managers(obj, managed)
@@ -191,7 +192,7 @@ class FieldTracker:
         if MANAGED_FIELDS_KEY in metadata:
             return None
         ownable = {key: value for key, value in metadata.items() if key not in UNOWNED_METADATA}
-        manager = self._manager(request)
+        manager = self._manager_name(request)
         try:
             structure = _structure_of({**obj, "metadata": ownable})
             resource_key = (resource.name, resource.kind.schema, ignored_paths(resource, request.subresource))
@@ -202,7 +203,7 @@ class FieldTracker:
         cached_entry = cache.get(key)
         if cached_entry is None:
             try:
-                managed = self._updated(resource, request, obj, None, ManagedFields({}, {}))
+                managed = self._updated(resource, request, obj, old=None, managed=ManagedFields({}, {}))
             except (ApiError, ValueError):
                 return None
             if len(managed.claims) != 1:
@@ -235,14 +236,18 @@ class FieldTracker:
         candidate = {**obj, "metadata": {**obj["metadata"], MANAGED_FIELDS_KEY: old_entries}}
         return candidate if meta.equal_except_version(candidate, old) else obj
 
-    def _manager(self, request: Request) -> str:
+    def _manager_name(self, request: Request) -> str:
         """The field manager of a request."""
         name = request.options.get("fieldManager") or request.options.get("defaultManager")
         return name or self.managers.get(request.user, request.user) or "unknown"
 
     def _updated(self, resource: Resource, request: Request, new: Object, old: Object | None, managed: ManagedFields) -> ManagedFields:
-        """Return ``managed`` after the request's manager has taken ownership of the fields that differ between the objects."""
-        name = self._manager(request)
+        """Return ``managed`` after the request's manager has taken ownership of the fields that differ between ``old`` and ``new``.
+
+        ``old`` is None for a create. A manager's key in ``managed`` is its ``entries.identity``, which is built from its name, the
+        operation, the API version and the subresource.
+        """
+        name = self._manager_name(request)
         manager = entries.identity(name, UPDATE, version_of(resource, request), request.subresource)
         before = _normalized(old if old is not None else {}, resource)
         return self._record_update(resource, request, new, before, managed, manager)

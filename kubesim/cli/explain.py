@@ -53,7 +53,7 @@ def explain(
     if top < 0:
         raise BadInput(f"--top is {top}; expected 0 or more")
     with bad_input():  # reports errors in the input as usage errors
-        cluster, _ = simulation.start(simulation.read(manifests), record=False)
+        cluster, _ = simulation.start(simulation.read(manifests), record=False)  # no history for ``Cluster.results()`` is needed
         simulation.run(cluster)
         # "node/NAME" names a node, unless the cluster has a namespace of that name.
         if pod.startswith(("node/", "nodes/")) and cluster.apiserver.peek("namespaces", "", pod.partition("/")[0]) is None:
@@ -103,7 +103,7 @@ def _find_pod(cluster: Any, text: str) -> tuple[str, str]:
     if matches:
         return matches[0]
     known = ", ".join("/".join(key) for key in keys[:5]) + (", ..." if len(keys) > 5 else "")
-    # If a workload of that name exists, say why it has no Pods.
+    # If a workload of that name exists, say why it has no Pods. ``waits()`` lists the objects that do not run, each with its cause.
     causes = "".join(f"\n{wait}" for wait in cluster.waits() if wait.object.endswith(f"/{name}"))
     raise BadInput(f'there is no Pod "{text}"; ' + (f"expected one of {known}" if known else "the cluster has no Pods") + causes)
 

@@ -25,7 +25,10 @@ AUTOSCALER_SIGNS = {
 
 
 def start_autoscaler(config: ClusterConfig, plane: ControlPlane, objects: ObjectsOf, warnings: list[Problem]) -> "Autoscaler | None":
-    """Start the autoscaler that ``config`` specifies, if any. Raises ValueError for a node pool without a machine size."""
+    """Start the autoscaler that ``config`` specifies, if any. Raises ValueError for a node pool without a machine size.
+
+    ``objects(resource)`` lists the cluster's objects. The autoscaler appends its warnings to ``warnings``.
+    """
     settings = config.autoscaler
     if settings is None:
         return None
@@ -45,7 +48,7 @@ def _install_karpenter_crds(plane: ControlPlane) -> None:
     for definition in karpenter.DEFINITIONS:
         if plane.apiserver.peek(DEFINITIONS, "", name_of(definition)) is None:
             plane.apiserver.call(create(DEFINITIONS, "", definition))
-            await_served(plane.apiserver, name_of(definition), None)
+            await_served(plane.apiserver, name_of(definition), before=None)  # no resource of this name was served before
 
 
 def suggestions(objects: ObjectsOf) -> list[str]:

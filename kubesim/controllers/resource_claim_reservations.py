@@ -48,9 +48,9 @@ class ResourceClaimReservations(ControllerBase):
     """Reconciles ResourceClaims by ``namespace/name``."""
 
     name = "resourceclaim-reservations"
-    component = "resource_claim"
+    component = "resource_claim"  # the source of its Events
     resource = CLAIMS
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller starts only once a ResourceClaim exists
     watches: Mapping[str, Mapper] = {CLAIMS: enqueue_own_key, "pods": ended_pod_to_claims}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"reserved": reserved_for, "pod": pod_of_claim}}
 
@@ -78,7 +78,7 @@ class ResourceClaimReservations(ControllerBase):
             pod = view.get("pods", owners[0])
             if pod is not None and is_pod_done(pod):
                 request = delete(CLAIMS, metadata["namespace"], metadata["name"], preconditions={"uid": metadata["uid"]})
-                return Result([RequestBatch([request], expected=("NotFound",))])
+                return Result([RequestBatch([request], expected=("NotFound",))])  # an expected error does not count as a failure
         return DONE
 
     def _is_stale_reservation(self, view: View, namespace: str, reservation: Object) -> bool:

@@ -6,6 +6,9 @@ status that these Pods have in common: the container statuses before anything ha
 A condition's ``lastTransitionTime`` changes only with its status. Conditions of other components, such as readiness gates, are kept and
 listed before the kubelet's.
 
+``state.sandbox`` is whether the Pod's sandbox exists, and ``state.done`` whether the Pod has terminated for good. A container's ``history``
+holds its last termination and its reason for waiting; it is created on first use, and is None until then.
+
 A container's ``attempt`` counts its starts. Container kinds are ordered INIT < SIDECAR < APP (regular) < EPHEMERAL, so ``kind < APP``
 selects init containers and sidecars. ``PHASE_RUNNING`` is the Pod phase "Running", whereas ``RUNNING`` is the state of a container.
 
@@ -14,6 +17,7 @@ Upstream: pkg/kubelet/status/generate.go, kubelet_pods.go (generateAPIPodStatus,
 
 from collections.abc import Sequence
 from functools import lru_cache
+from typing import Final
 
 from kubesim.api.memo import evict_if_full
 from kubesim.kernel.time import format_time
@@ -33,6 +37,11 @@ KUBELET_CONDITIONS = frozenset((
 # The two common stages of a Pod, for which parts of the status are cached: no container has started yet, and all containers are ready.
 NOT_STARTED, ALL_READY = "new", "up"
 CACHE_SIZE_MAX = 512
+# The indexes into an entry of the cache of ``_cached_conditions``.
+_BEFORE: Final = 0
+_STORED: Final = 1
+_KUBELET_RESULT: Final = 2
+_MERGED_RESULT: Final = 3
 
 
 class HostAddresses:
@@ -147,12 +156,12 @@ def _cached_conditions(state: PodState, stored: Sequence[Object], stage: str, no
     key = (stage, state.generation, now, id(before), id(stored))
     # An entry is (before, stored, the kubelet's new conditions, all new conditions). It keeps alive the objects whose ids are in the key.
     entry = cache.get(key)
-    if entry is None or entry[0] is not before or entry[1] is not stored:
+    if entry is None or entry[_BEFORE] is not before or entry[_STORED] is not stored:
         evict_if_full(cache, CACHE_SIZE_MAX)
         state.conditions = _kubelet_conditions(state, {}, now)
         entry = cache[key] = (before, stored, state.conditions, _merge_conditions(state, stored, now))
-    state.conditions = entry[2]
-    conditions: list[Object] = entry[3]
+    state.conditions = entry[_KUBELET_RESULT]
+    conditions: list[Object] = entry[_MERGED_RESULT]
     return conditions
 
 
@@ -190,10 +199,10 @@ def _kubelet_conditions(state: PodState, pod: Object, now: str) -> list[Object]:
 def _all_restarting_condition(state: PodState, old: Object | None, now: str) -> Object:
     if state.restarting and not state.done:
         reason, message = "RestartAllContainersStarted", "container exited with restart policy rule"
-        condition = _condition(old, ALL_RESTARTING, "True", reason, message, 0, now)
+        condition = _condition(old, ALL_RESTARTING, "True", reason, message, generation=0, now=now)
     else:
         reason = {"Succeeded": "PodCompleted", "Failed": "PodFailed"}.get(state.phase, "")
-        condition = _condition(old, ALL_RESTARTING, "False", reason, "", 0, now)
+        condition = _condition(old, ALL_RESTARTING, "False", reason, "", generation=0, now=now)
     del condition["observedGeneration"]  # upstream's has none
     return condition
 

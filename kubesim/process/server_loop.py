@@ -26,11 +26,12 @@ class ServerLoop(SteppedLoop):
     def __init__(self, kernel: Kernel, wake_clients: Callable[[], object]) -> None:
         self._kernel = kernel
         self._wake_clients = wake_clients
-        self._wakeup = Wakeup(kernel, self._on_wakeup, 0, PRIORITY_LATE)
+        # Any number of ``_wakeup.set()`` calls schedule one call of ``_on_wakeup``, after the normal events of the current instant.
+        self._wakeup = Wakeup(kernel, self._on_wakeup, delay_ns=0, priority=PRIORITY_LATE)
         self._timer = 0  # the handle of the kernel timer for the loop's next timer, or 0
         self._timer_ns: int | None = None
         self._servers: list[asyncio.Server] = []
-        super().__init__(lambda: (kernel.now_ns - kernel.start_ns) / SECOND, self._wakeup.set)
+        super().__init__(clock=lambda: (kernel.now_ns - kernel.start_ns) / SECOND, on_work=self._wakeup.set)
 
     def listen(self, factory: Callable[[], asyncio.BaseProtocol]) -> asyncio.Server:
         """Serve a protocol on a free loopback port."""
@@ -52,7 +53,10 @@ class ServerLoop(SteppedLoop):
         self._wake_clients()
 
     def run_until_idle(self, *arguments: Any, **options: Any) -> None:
-        """Run until the loop is idle, and then set a kernel timer for the loop's next timer. Idle detection ignores that kernel timer."""
+        """Run until the loop is idle, and then set a kernel timer for the loop's next timer.
+
+        The kernel timer has background priority, so the simulation can count as idle while that timer is pending.
+        """
         with outside_process():  # use real locks and sockets, even if the caller is a simulated process
             super().run_until_idle(*arguments, **options)
         when = min(self.timers(), default=None)

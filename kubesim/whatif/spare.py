@@ -87,7 +87,7 @@ class SpareCapacity:
         return lacking, confined
 
     def losses(self, forecast: Forecast) -> dict[str, list[str]]:
-        """Return the nodes of each failure to survive, by node or zone name."""
+        """Return each loss that the cluster must survive: the name of the failed node or zone -> the nodes lost with it."""
         if not self.survive:
             return {}
         groups = defaultdict(list)
@@ -120,7 +120,10 @@ class SpareCapacity:
 
 
 def parse_spare_capacity(cluster: Cluster, headroom: float | str, survive: str | None, has_zones: bool) -> SpareCapacity:
-    """Validate and parse the ``headroom`` and ``survive`` options of a plan. Raises ValueError."""
+    """Validate and parse the ``headroom`` and ``survive`` options of a plan. Raises ValueError.
+
+    ``has_zones`` is whether any of the plan's node pools specifies zones.
+    """
     text = str(headroom).strip()
     try:
         number = float(text.removesuffix("%"))
@@ -137,6 +140,8 @@ def parse_spare_capacity(cluster: Cluster, headroom: float | str, survive: str |
 
 
 def _requested_on(forecast: Forecast, nodes: list[str]) -> Counter[str]:
+    """Return the total CPU and memory requests of the Pods on ``nodes``."""
+    # ``facts`` is a Pod's parsed spec. Its ``real`` requests lack the non-zero defaults that the scheduler uses for scoring.
     requests = [info.facts.requests.real for name in nodes for info in forecast.pods(name)]
     return Counter({resource: sum(each.get(resource, 0) for each in requests) for resource in HEADROOM_UNITS})
 
@@ -157,9 +162,9 @@ def _is_confined_to(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
 
 def _pending_without(cluster: Cluster, nodes: list[str]) -> int:
     """Delete nodes, as a cloud provider would, and count the Pods left pending. Deletion frees volumes and Pod names."""
-    observer = ImpactTracker(cluster)
+    tracker = ImpactTracker(cluster)
     for name in nodes:
         cluster.remove_node(name)
     cluster.run_for("2m")  # until the Pod garbage collector has deleted the nodes' Pods
     run_until_idle(cluster, STALL_TIMEOUT_NS)
-    return sum(observer.impact().pending.values())
+    return sum(tracker.impact().pending.values())

@@ -19,7 +19,10 @@ from functools import partial
 @cython.final
 @cython.freelist(64)
 cdef class Change:
-    """One entry of the log. ``undo`` is the function that reverts it, or None while it is deferred. The rest are arguments of ``defer``."""
+    """One entry of the log. ``undo`` is the function that reverts it, or None while it is deferred.
+
+    A deferred change also keeps the arguments of its ``UndoLog.defer`` call, in attributes of the same names.
+    """
 
 
 @cython.final
@@ -98,9 +101,10 @@ cdef class UndoLog:
         self.complete_count = 0
 
     def arrived(self, Py_ssize_t row):
-        """Return the Pods that ``defer`` has added to a row."""
+        """Return the Pods that have arrived on a row during the open trials: its entry in ``added_pods_by_row``."""
         return self.added_pods_by_row.get(row, ())
 
 
 cdef inline int restore_amounts(Rows rows, Change change) except -1:
+    """Revert the update that ``defer`` made to the used resources of the change's row."""
     return 0 if change.demand is None else rows.add_usage(change.row, change.demand, -change.sign)

@@ -15,6 +15,6 @@ cdef class StorageDescriptor:
     cdef readonly str prefix        # of the resource's etcd keys
     cdef readonly bint namespaced
     cdef readonly bint affects_admission    # admission depends on the objects of this resource
-    cdef readonly bint traces_whole_object    # written objects are hashed in full into the digest of the simulation
+    cdef readonly bint traces_whole_object  # written objects are added in full to the trace, a hash that shows whether two runs are equal
 
     cpdef bytes key(self, namespace, name)

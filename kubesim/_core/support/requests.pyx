@@ -72,8 +72,8 @@ cdef class RequestSender:
 cdef class StorageDescriptor:
     """Describes how the objects of one resource are stored. ``prefix`` begins their etcd keys.
 
-    ``affects_admission`` means that admission depends on these objects. ``traces_whole_object`` means that each written object is hashed in
-    full into the digest of the simulation.
+    ``affects_admission`` means that admission depends on these objects. ``traces_whole_object`` means that each written object is added in
+    full to the simulation's *trace*, a running hash that shows whether two runs did exactly the same.
     """
 
     def __init__(self, str name not None, str prefix not None, bint namespaced, bint affects_admission, bint traces_whole_object):

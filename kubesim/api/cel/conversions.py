@@ -43,7 +43,7 @@ def _int(value: Any) -> int:
     require_types(is_number(value))
     if isinstance(value, float) and not INT_MIN <= value < INT_MAX:
         raise CelError("integer overflow")
-    return int(check_overflow(int(value), 0))  # the type of the second argument selects the range: here that of a signed int
+    return int(check_overflow(int(value), like=0))  # checks the range of the type of ``like``, here a signed int
 
 
 @function("uint")
@@ -90,6 +90,7 @@ def text_of(value: Any) -> str:
 
 
 def _float_text(value: float) -> str:
+    """Format a float. A whole number below 1e21 is written in full, without a fraction or an exponent."""
     return str(int(value)) if value.is_integer() and abs(value) < 1e21 else repr(value)
 
 

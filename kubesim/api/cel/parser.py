@@ -135,17 +135,17 @@ class _Parser:
         self._depth += 1
         if self._depth > DEPTH_MAX:
             raise CompileError(self._source, self._next.position, f"expression recursion limit exceeded: {DEPTH_MAX}")
-        condition = self._binary(0)
+        condition = self._binary(lowest=0)
         if self._next_is("?"):
             position = self._take().position
-            if_true = self._binary(0)
+            if_true = self._binary(lowest=0)
             self._expect(":")
             condition = Node("call", ("_?_:_", None, (condition, if_true, self._expression())), position)
         self._depth -= 1
         return condition
 
     def _binary(self, lowest: int) -> Node:
-        """Parse operators of this precedence or higher. Precedence climbing keeps the stack shallow."""
+        """Parse the operators of ``LEVELS[lowest]`` and of all higher levels. Precedence climbing keeps the stack shallow."""
         left = self._unary()
         while True:
             token = self._next
@@ -256,7 +256,7 @@ class _Parser:
 
     def _primary(self) -> Node:
         token = self._take()
-        if token.kind in (INT, STRING):
+        if token.kind in (INT, STRING):  # INT covers all numbers, including floats, and STRING also covers bytes
             return Node("literal", (token.value,), token.position)
         if token.kind == NAME:
             if token.value in ("true", "false", "null"):
@@ -275,7 +275,7 @@ class _Parser:
                 return self._map(token)
         self._index -= 1
         self._fail("{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}")
-        raise AssertionError
+        raise AssertionError  # unreachable, because ``_fail`` always raises
 
     def _list(self, token: Token) -> Node:
         items = []

@@ -13,7 +13,8 @@ ANNOTATION = "scheduler.alpha.kubernetes.io/node-selector"
 def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Merge the namespace's selector into the Pod's. Deny the Pod if the two give a label different values."""
     pod: Object = attributes.obj
-    text = value_at(cluster.peek("namespaces", "", attributes.namespace), f"metadata.annotations[{ANNOTATION}]")
+    namespace = cluster.peek("namespaces", "", attributes.namespace)  # reads (resource, namespace, name); "" means cluster-scoped
+    text = value_at(namespace, f"metadata.annotations[{ANNOTATION}]")
     if not text:
         return pod
     selector = dict(pod["spec"].get("nodeSelector") or {})
@@ -26,4 +27,5 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     return {**pod, "spec": {**pod["spec"], "nodeSelector": selector}}
 
 
+# With ``cache_by_spec``, the plugin runs only once for all Pods of a namespace that share one spec, such as those of a ReplicaSet.
 PLUGIN = Plugin("PodNodeSelector", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

@@ -3,7 +3,8 @@
 ``disruptionsAllowed`` is decremented by compare-and-put before the Pod is deleted, so two evictions cannot use the same disruption. An
 unready Pod may be evicted without using one; it is then deleted only if it has not changed meanwhile.
 
-The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response. An object
+that is about to be written has an empty ``resourceVersion``, which ``storage.put`` fills in.
 
 Upstream: pkg/registry/core/pod/storage/eviction.go.
 """
@@ -36,10 +37,10 @@ VIOLATION_MESSAGE = "Cannot evict pod as it would violate the pod's disruption b
 def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Evict a Pod, and return a Status. Raises ApiError 400, 404, 409, 429 or 500."""
     eviction = request.obj
-    operation = None
+    operation = None  # the request as dynamic admission sees it; set only until it has been validated
     check_namespace(request.namespace, (eviction.get("metadata") or {}).get("namespace"))
     if api.dynamic.is_on:  # dynamic admission: webhooks and admission policies
-        operation = Operation(CREATE, resource, request, eviction, None)
+        operation = Operation(CREATE, resource, request, obj=eviction, old=None)
         eviction = yield from api.dynamic.mutate(operation)
     if (eviction.get("metadata") or {}).get("name") not in ("", None, request.name):
         raise bad_request("name in URL does not match name in Eviction object")
@@ -50,7 +51,7 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
             raise not_found(resource.name, request.name)
         if operation is not None:
             yield from api.dynamic.validate(operation)
-            operation = None
+            operation = None  # do not validate again on a retry
         pod = stored_object(record)
         if _ignores_budget(pod):
             return (yield from _delete_pod(api, resource, request, options))

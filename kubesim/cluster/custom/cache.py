@@ -17,12 +17,16 @@ RECONNECT_NS = SECOND  # a reflector's back-off after its watch has ended
 class Cache:
     """Feeds ``informer`` from the watch on one resource.
 
+    ``faults`` maps an object's metadata to the fault that hits its event, or to None. DROP_EVENT loses the event. COALESCE stalls the watch
+    and then delivers all events at once, so the reconcile function sees only the latest state. DELAY_EVENT stalls the watch and then
+    delivers one event per millisecond.
+
     While a fault delays delivery, events wait in a backlog in their original order. ``on_release`` is called with the time at which the
     backlog is delivered.
     """
 
     def __init__(self, kernel: Kernel, resource: str, faults: WatchFaults, on_release: Callable[[int], object]) -> None:
-        self.informer = Informer(None, resource)
+        self.informer = Informer(link=None, resource=resource)  # without an API client (link), because this class feeds it
         self._kernel = kernel
         self._faults = faults
         self._on_release = on_release
@@ -33,7 +37,7 @@ class Cache:
         """Receive the result of a list request."""
         self._backlog.append((items, revision))
         if self._timer is None:
-            self._release(0)
+            self._release(interval_ns=0)
 
     def on_events(self, events: Sequence[WatchEvent]) -> None:
         """Receive watch events, and deliver, delay or drop each according to the active faults."""

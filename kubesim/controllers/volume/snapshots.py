@@ -104,4 +104,5 @@ DEFINITIONS = (
 
 def snapshot_of(view: View, key: str) -> Object | None:
     """Return the VolumeSnapshot with this key, or None if it does not exist or its CRD is not installed."""
-    return view.get(SNAPSHOTS, key) if SNAPSHOTS in view.derived(Discovery).custom else None
+    custom_resources = view.derived(Discovery).custom  # those of the established CRDs, according to the controller's caches (``view``)
+    return view.get(SNAPSHOTS, key) if SNAPSHOTS in custom_resources else None

@@ -61,7 +61,9 @@ class Stages:
             "NodeName": lambda: self._rendered_object["metadata"]["name"],
             "NodeIP": lambda: self._node_ip(self._rendered_object["metadata"]["name"]),
             "NodeIPWith": self._node_ip,
-            "PodIP": lambda: self._pod_ip(self._rendered_object["spec"]["nodeName"], False, self._rendered_object["metadata"]["uid"]),
+            "PodIP": lambda: self._pod_ip(
+                self._rendered_object["spec"]["nodeName"], host_network=False, uid=self._rendered_object["metadata"]["uid"]
+            ),
             "PodIPWith": self._pod_ip,
             "NodeIPsWith": lambda name: [self._node_ip(name)],
             "PodIPsWith": lambda *arguments: [self._pod_ip(*arguments)],
@@ -156,8 +158,8 @@ class Stages:
         if resource != "pods":
             return True
         node_name = obj["spec"].get("nodeName")
-        agent = self._kubelets.nodes.get(node_name or "")
-        return bool(node_name) and (agent is None or obj["metadata"]["uid"] not in agent.workers)
+        kubelet = self._kubelets.nodes.get(node_name or "")
+        return bool(node_name) and (kubelet is None or obj["metadata"]["uid"] not in kubelet.workers)  # one worker per Pod that it runs
 
     def _schedule_stage(self, resource: str, obj: Object) -> None:
         """Schedule the next Stage for an object, replacing one that was chosen for an older version."""
@@ -248,19 +250,19 @@ class Stages:
         self._leases[name] = self._link.start_lazy_lease(request, config.lease_renew_ns)
 
     def _node_ip(self, name: str) -> str:
-        agent = self._kubelets.nodes.get(name)
-        if agent is not None:
-            return agent.host.ip
+        kubelet = self._kubelets.nodes.get(name)
+        if kubelet is not None:
+            return kubelet.host.ip
         node = self._kubelets.factory.informer("nodes").objects.get(name)
         if node is not None and (node.get("status") or {}).get("addresses"):
             return address_of(node)
-        return node_address(self._kubelets.next_index())
+        return node_address(self._kubelets.next_index())  # reserves a new node number, from which the address is derived
 
     def _ip_allocator(self, name: str) -> CniPlugin:
         """Return the Pod IP allocator of the node ``name``. For a node without a kubelet, it is created on first use."""
-        agent = self._kubelets.nodes.get(name)
-        if agent is not None:
-            return agent.network
+        kubelet = self._kubelets.nodes.get(name)
+        if kubelet is not None:
+            return kubelet.network
         network = self._ip_allocators.get(name)
         if network is None:
             node = self._kubelets.factory.informer("nodes").objects.get(name) or {}

@@ -37,9 +37,12 @@ class Placer:
     """Chooses nodes for the Pods of one scheduler profile. It is up to the caller to assume (record) a Pod on the chosen node.
 
     Args:
+        framework: The profile's plugins and the node table.
         availability: The resources that are available on each node, by Pod priority.
         states: The numpy plugins' state after PreFilter, cached for equivalent Pods.
+        nominations: The Pods that are nominated to nodes after a preemption, for which space must be kept.
         stream: The random numbers that break ties between nodes.
+        sampler: Selects the nodes to score if ``percentage`` is not ``ALL``.
         percentage: The profile's ``percentageOfNodesToScore``.
 
     Attributes:
@@ -70,7 +73,8 @@ class Placer:
         self._percentage = percentage
         self._new_scan()
         source = CycleSource(framework, stream, self._fixed_plan)
-        self.compiled = CompiledCycle(source, availability, framework.objects, framework.gpu_devices is not None)
+        filters_gpus = framework.gpu_devices is not None
+        self.compiled = CompiledCycle(source, availability, framework.objects, filters_gpus)
 
     def _new_scan(self) -> None:
         self._layout = self._table.array_epoch  # the version of the table's array layout for which the scan is built
@@ -86,7 +90,7 @@ class Placer:
             row = self._framework.pinned_row(pod)
             if row >= 0:
                 if self._percentage != ALL:
-                    self._sampler.restart()
+                    self._sampler.restart()  # as upstream, begin the next search at the first node after a search with one candidate
                 return row
         plan = self._filter(pod)
         if has_nominations:

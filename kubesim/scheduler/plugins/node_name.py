@@ -21,10 +21,11 @@ class NodeName(Plugin):
     """Filters by ``spec.nodeName``. The state that PreFilter passes to Filter is that name."""
 
     name = "NodeName"
-    extends = frozenset({"preFilter", "filter"})
+    extends = frozenset({"preFilter", "filter"})  # the extension points that the plugin implements
     feature = NODE_NAME  # the plugin is called only for Pods that have this feature
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Return the part of the Pod that this plugin reads. Pods with equal signatures share filter results."""
         return pod.node_name
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
@@ -40,6 +41,7 @@ class NodeName(Plugin):
         return REJECTION
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
+        """Retry a rejected Pod when its node is added. The queueing hint gets the Pod, and the old and the new Node."""
         return {NODE_ADD: lambda pod, old, new: not pod.node_name or new["metadata"]["name"] == pod.node_name}
 
 

@@ -25,7 +25,7 @@ from kubesim.selftest.etcd.schedules import Step
 if TYPE_CHECKING:
     from kubesim._core.kernel.random import Stream
 
-NO_WAIT, MS_1, MS_20, MS_150, MS_400, MS_1000, MS_2500 = range(7)  # indexes into schedules.PACES_NS; MS_1000 is an election timeout
+NO_WAIT, MS_1, MS_20, MS_150, MS_400, MS_1000, MS_2500 = range(7)  # indexes into schedules.STEP_WAITS_NS; MS_1000 is an election timeout
 TARGET_COUNT = 6  # a random ``target`` is less than this
 KEY_COUNT = 8  # a random ``key`` is less than this
 

@@ -40,8 +40,8 @@ class Undecided(Exception):
 class ClusterSettings(NamedTuple):
     """Settings of the members and the network, which are varied so that rare events become frequent."""
 
-    snapshot_count: int = 10_000
-    catch_up_count: int = 5_000
+    snapshot_count: int = 10_000  # applied entries between two snapshots
+    catch_up_count: int = 5_000  # entries kept before a snapshot, for slow followers
     message_bytes_max: int = 1 << 20
     loss_percent: int = 0
     duplication_percent: int = 0
@@ -64,7 +64,7 @@ class Step(NamedTuple):
 
 
 class Schedule(NamedTuple):
-    """Everything that decides a run."""
+    """Everything that decides a run. ``knobs`` holds the settings of the members and the network."""
 
     seed: int
     member_count: int
@@ -79,6 +79,10 @@ class Outcome(NamedTuple):
     step_count: int
     operation_count: int
     event_count: int
+
+
+def _ignore_response(response: Any) -> None:
+    pass
 
 
 class Run:
@@ -239,7 +243,7 @@ class Run:
         """Return the n-th client. Client 0 is the one that knows all members."""
         return self.clients[target % len(self.clients)]
 
-    def send(self, target: int, *request: Any, serializable: bool = False, then: Callable[[Any], object] = bool) -> None:
+    def send(self, target: int, *request: Any, serializable: bool = False, then: Callable[[Any], object] = _ignore_response) -> None:
         """Send and record a request of the n-th client, and call ``then`` with a successful response."""
 
         def done(response: Any, error: Exception | None) -> None:
@@ -259,7 +263,8 @@ class Run:
 
     def lease(self, step: Step) -> int:
         """Return the ID of the granted lease that ``step.key`` selects, or 0 if none was granted."""
-        return self.leases[step.key // 2 % len(self.leases)] if self.leases else 0
+        lease_number = step.key // 2  # the lowest bit selects one of two etcd keys, and the other bits select the lease
+        return self.leases[lease_number % len(self.leases)] if self.leases else 0
 
 
 def run_schedule(schedule: Schedule) -> Outcome:

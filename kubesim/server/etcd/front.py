@@ -36,7 +36,7 @@ class ClientListener:
     def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: TimerDriver) -> None:
         self.loop = loop
         self.context = context
-        self.monitor = LeaderMonitor(context)
+        self.monitor = LeaderMonitor(context)  # ends the streams that require a leader when the member has had none for too long
         self.wake = clock.wake
         self.connections: dict[ClientConnection, None] = {}
         self._soon = clock.soon
@@ -65,7 +65,10 @@ class ClientListener:
 
 
 class ClientConnection(asyncio.Protocol):
-    """One connection. Its output is buffered, and sent once per iteration of the event loop."""
+    """One connection. Its output is buffered, and sent once per iteration of the event loop.
+
+    ``front`` is the member's front end: the ``ClientListener`` that accepted this connection.
+    """
 
     def __init__(self, front: ClientListener) -> None:
         self.front = front

@@ -88,7 +88,9 @@ class Decision:
     def gpu_share(self) -> int:
         """The thousandths of one GPU that the Pod requests; 0 if it requests whole GPUs or none."""
         trace = self._player.trace
-        return share_of(trace.templates[trace.template_J[trace.job_P[self.index]]].labels)
+        job = trace.job_P[self.index]
+        pod_template = trace.templates[trace.template_J[job]]
+        return share_of(pod_template.labels)
 
     @property
     def pod_rows(self) -> Ints:
@@ -126,6 +128,7 @@ class JobDecision:
         jobs_Q, feasible_Q = dispatcher.choices()
         self.jobs = QueuedJobs(columns, _read_only(jobs_Q), player.now_ns)
         self.feasible = _read_only(feasible_Q)
+        # ``ending_count`` counts the running jobs that will end; some jobs run forever.
         self.can_wait = player.arrived_count < player.trace.job_count or columns.states.ending_count > 0
 
     def __repr__(self) -> str:
@@ -171,7 +174,7 @@ class DecisionLoop:
             elif self._dispatcher is not None and self._dispatcher.is_paused:
                 assert self._job_columns is not None
                 self.current = JobDecision(player, self._job_columns, self._dispatcher)
-            elif not player.run_to_stop(self._until_ns):
+            elif not player.run_to_stop(self._until_ns):  # simulates until the next pause; False means that nothing is left to run
                 break
         return self.current
 
@@ -200,7 +203,7 @@ class DecisionLoop:
             raise ValueError(f'{choice!r} is no feasible job for {current}; expected an index at which feasible is true, "wait" or None')
 
     def run_policy(self, policy: Policy, progress: Callable[[], object] | None = None) -> None:
-        """Call ``policy`` to choose the node of every Pod. Raises PluginError if it returns an invalid choice."""
+        """Call ``policy`` to choose the node of every Pod, and ``progress`` after each choice. Raises PluginError for an invalid choice."""
         while isinstance(decision := self.advance(), Decision):
             row = policy(decision)
             try:

@@ -23,7 +23,8 @@ class StallDetector:
     """Marks stalled Pods as never-ending, so that the replay does not wait for them, and reports them as warnings.
 
     A Pod is stalled if it must run at least as long as its node's lifetime. It is also stalled if it is evicted or preempted after
-    ``ROUNDS_MAX`` different node expiries, while no job arrives and no Pod finishes.
+    ``ROUNDS_MAX`` different node expiries, while no job arrives and no Pod finishes. ``ROUNDS_MAX`` is the autoscaler's own limit on
+    rounds of node launches without progress.
     """
 
     def __init__(self, player: "Player", autoscaler: "Autoscaler") -> None:
@@ -38,7 +39,7 @@ class StallDetector:
             self._player.on_end.append(self._on_pod_end)
         self._expiry_count += 1
         for pod in self._player.pods_of_node(node_name):
-            if self._run_ns(pod) >= max(lifetime_ns, 1):
+            if self._run_ns(pod) >= max(lifetime_ns, 1):  # at least 1, to exclude the Pods that are not meant to end
                 self._mark_stalled(pod)
 
     def _on_pod_end(self, pod: int, state: int) -> None:
@@ -76,5 +77,6 @@ class StallDetector:
         pending = self._autoscaler.view.pending
         if pending and not self._autoscaler.history.diagnosis:  # a diagnosis means that the autoscaler is paused for flapping
             oldest = next(iter(pending.values()))
-            if (reason := self._autoscaler.why_no_node(oldest)).startswith("no "):
+            reason = self._autoscaler.why_no_node(oldest)
+            if reason.startswith("no "):  # a refusal, such as "no pool can give it a node", and not a node that is still starting
                 yield f"Pod {oldest.info.key} is pending at the end ({format_count(len(pending), 'such Pod')}), and {reason}"

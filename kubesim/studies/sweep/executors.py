@@ -81,8 +81,8 @@ def open_executor(spec: ExecutorSpec) -> Iterator[Executor]:
         yield SerialExecutor()
     elif isinstance(spec, str):
         with _dask_client(spec) as client:
-            yield client.get_executor(pure=False)
-    elif hasattr(spec, "get_executor"):
+            yield client.get_executor(pure=False)  # Dask would run "pure" tasks with equal arguments only once
+    elif hasattr(spec, "get_executor"):  # a Dask client
         yield spec.get_executor(pure=False)
     elif isinstance(spec, Executor):
         yield spec
@@ -95,7 +95,8 @@ def _dask_client(address: str) -> Iterator[Any]:
     if not re.fullmatch(r"(\w+://)?[^/\s]+:\d{1,5}", address):
         raise ValueError(f"the Dask scheduler's address is {address!r}; expected one such as tcp://127.0.0.1:8786")
     try:
-        client = require("distributed", "dask").Client(address, timeout=CONNECT_SECONDS, set_as_default=False)
+        distributed = require("distributed", extra="dask")  # imports an optional dependency
+        client = distributed.Client(address, timeout=CONNECT_SECONDS, set_as_default=False)
     except OSError as error:
         raise ValueError(f"cannot connect to a Dask scheduler at {address}: {error}") from error
     with client:

@@ -2,7 +2,8 @@
 
 With a *warm start*, the selection also has the jobs that were running or waiting when the window began, with their remaining duration.
 
-An array with the suffix ``_J`` has one entry per job, and one with ``_K`` has one per selected job.
+An array with the suffix ``_J`` has one entry per job, and one with ``_K`` has one per selected job. A duration or time limit of
+``NEVER`` is unlimited.
 """
 
 from typing import NamedTuple
@@ -68,7 +69,7 @@ def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_
         left_out.append(work.totals("jobs past the limit", jobs[~is_within]))
         jobs = jobs[is_within]
     selected_times = Times(*(each[jobs] for each in times))
-    left_out = [each for each in left_out if each.rows]
+    left_out = [each for each in left_out if each.rows]  # ``rows`` counts rows of the trace file, here the jobs left out
     if selection.warm_start:
         selected_times, done_ns_K = _remaining_at(selected_times, from_ns)
         if done_ns_K.any():

@@ -23,7 +23,7 @@ def _send_progress_early(original: Any) -> Any:
     def send(self: Streams, stream: Stream) -> None:
         watcher = stream.watcher
         if watcher is not None and not watcher.is_over and watcher.is_behind:
-            self._reply(stream, "watched", [], self.member.state.store.revision)
+            self._reply(stream, kind="watched", payload=[], revision_or_error=self.member.state.store.revision)
         original(self, stream)
 
     return send
@@ -86,11 +86,11 @@ def _repeat_in_txn(original: Any) -> Any:
 def _split_revision(original: Any) -> Any:
     """Send the events of one revision in two messages."""
 
-    def reply(self: Streams, stream: Stream, kind: str, payload: Any, extra: Any) -> None:
+    def reply(self: Streams, stream: Stream, kind: str, payload: Any, revision_or_error: Any) -> None:
         if kind == "watched" and len(payload) > 1 and payload[-1].revision == payload[-2].revision:
-            original(self, stream, kind, payload[:-1], extra)
+            original(self, stream, kind, payload[:-1], revision_or_error)
             payload = payload[-1:]
-        original(self, stream, kind, payload, extra)
+        original(self, stream, kind, payload, revision_or_error)
 
     return reply
 
@@ -100,7 +100,7 @@ def _reopen_from_now(original: Any) -> Any:
 
     def reopen(self: EtcdClient, watch: Watch, stream: int) -> None:
         if self._watches.get(stream) is watch:
-            watch.next_revision = 0
+            watch.next_revision = 0  # as in etcd's API, a start revision of 0 means "from now"
         original(self, watch, stream)
 
     return reopen
@@ -111,7 +111,8 @@ def _hide_compact_revision(original: Any) -> Any:
 
     def end(self: Streams, stream: Stream, error: Exception) -> None:
         if isinstance(error, Compacted):
-            error = Compacted(1, 0)
+            requested_revision, wrong_compact_revision = 1, 0
+            error = Compacted(requested_revision, wrong_compact_revision)
         original(self, stream, error)
 
     return end
