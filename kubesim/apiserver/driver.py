@@ -92,6 +92,8 @@ class Task:
 
     With a remote etcd, a read waits for the replica to catch up. A write starts at once; if it fails with an ApiError before it has written
     anything, it runs once more after the replica has caught up. A lagging replica therefore costs time but never gives a wrong response.
+
+    ``request`` is None for a handler that ``Driver.call`` has started already. Such a task only resumes the handler, and never retries.
     """
 
     __slots__ = ("done", "driver", "epoch", "hops", "may_retry", "quorum", "request")
@@ -117,7 +119,7 @@ class Task:
         if self.may_retry and self.request.verb in ("get", "list"):
             self._start_when_caught_up()
         else:
-            self._start(None)
+            self._start(error=None)
 
     def wait(self, handler: Handler, effect: tuple[Any, ...]) -> None:
         """Send what a handler has yielded, and resume it with the response."""
@@ -132,10 +134,11 @@ class Task:
         self.quorum.when_caught_up(self._start)
 
     def _start(self, error: Exception | None) -> None:
+        """Run a new handler for the request, or fail the request with ``error`` if the replica could not catch up."""
         self._resume(self.driver.handle(self.request), None, error)
 
     def _on_etcd_response(self, handler: Handler, reply: Any, error: Exception | None) -> None:
-        if reply:  # once a write has succeeded, the handler must not run again
+        if reply:  # a conditional write that lost a conflict replies 0; once a write has succeeded, the handler must not run again
             self.may_retry = False
         self._resume(handler, reply, error)
 

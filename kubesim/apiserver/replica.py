@@ -30,7 +30,8 @@ class Replica:
     def fill(self, records: Sequence[KeyValue], revision: int) -> None:
         """Load the result of a full range read at ``revision``. Earlier revisions count as compacted. O(n log n)."""
         # ``sub`` is a record's position among the changes of one revision.
-        self.store.load(sorted(records, key=lambda record: (record.mod_revision, record.sub)), revision, revision)
+        in_write_order = sorted(records, key=lambda record: (record.mod_revision, record.sub))
+        self.store.load(in_write_order, revision, compact_revision=revision)
 
     def execute(self, request: Request) -> Any:
         """Serve a read, or compact both the copy and etcd. Raises ValueError for any other write."""

@@ -45,6 +45,8 @@ class Pod(PodBase):
     """An autoscaler's record of a Pod. The constructor assumes an ordinary Pod without a controller; ``of`` reads the Pod object.
 
     Attributes:
+        info: The scheduler's record of the Pod.
+        cost: Karpenter's cost of evicting it, from its priority and its deletion cost annotation.
         node: The node that the Pod is bound or nominated to.
         owner: The (kind, name) of its controller, or two empty strings.
         is_movable: Whether it would need another node if its node were removed.

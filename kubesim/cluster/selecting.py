@@ -45,7 +45,8 @@ def stored_object(apiserver: ApiClient, resource: Resource, namespace: str, name
 
 def stored_objects(apiserver: ApiClient, resource: Resource, namespace: str, label_selector: str) -> list[Object]:
     """The matching objects. Raises ApiError 400 for a bad selector."""
-    found = filter(compile_selection(resource, "", label_selector, ""), apiserver.peek_all(resource.name, namespace))
+    matches = compile_selection(resource, namespace="", label_selector=label_selector, field_selector="")  # None if everything matches
+    found = filter(matches, apiserver.peek_all(resource.name, namespace))
     return [_renewed(obj, apiserver.kernel.now_ns) for obj in found] if resource.name in LAZILY_RENEWED else list(found)
 
 

@@ -30,8 +30,9 @@ class ReplicationControllerController(ReplicaSetController):
     selector_of: SelectorOf = staticmethod(selector_of)
     reports_terminating_replicas = False  # the status has no ``terminatingReplicas``
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicationController", RESOURCE, selector_of)}
+    # The inherited code looks up ReplicaSets by their controller, so it needs this index here too.
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REPLICA_SETS: {"controller": by_controller}}
-    rate_limited_resources = frozenset((RESOURCE,))
+    rate_limited_resources = frozenset((RESOURCE,))  # this controller's updates of these resources go through its rate limiter
 
 
 CONTROLLER = ReplicationControllerController

@@ -62,6 +62,7 @@ class Worker:
         self.link: Link = manager.link  # the API client
         self.user: str = controller.name  # the user name in its API requests
         self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
+        # Whether every write is an expectation, as in Kubernetes 1.36. Otherwise only some controllers' Pod writes are, and they expire.
         self.reads_own_writes: bool = manager.reads_own_writes
         self.keys_with_reserved_token: set[str] = set()  # keys with a rate-limiter token reserved for their next status update
         self.reconcile_count = 0
@@ -91,6 +92,7 @@ class Worker:
         if not resources or not self.manager.informers.can_defer:
             self._connect()
             return
+        # ``derived_views`` are shared indexes over the caches. ``Discovery`` (the served kinds) is built now, the others on activation.
         if Discovery in self.controller.derived_views:
             self.manager.caches.derived(Discovery)
         self.manager.caches.when_needed(resources, self._add_activation_handler)
@@ -209,5 +211,6 @@ class Worker:
             Execution(self, key, result, has_reserved_token).step()
         else:
             self.queue.forget(key)
+            # A background delay does not keep the simulated cluster from counting as idle.
             self.queue.set_after(key, result.requeue_after_ns, result.is_background)
             self.queue.done(key)

@@ -16,6 +16,8 @@ from kubesim.drive.stepped import EVENTS_PER_ITERATION, run_ahead
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 
+_NO_EVENT = -1  # what ``Kernel.next_time`` returns if the kernel has no events
+
 
 class RealTimeDriver:
     """Runs ``kernel`` at ``factor`` virtual seconds per second of ``clock_ns``, at most ``slice_events`` events at a time."""
@@ -38,7 +40,7 @@ class RealTimeDriver:
         self._loop, self._clock_ns, self._slice_events = loop, clock_ns, slice_events
         self._wall_start_ns, self._virtual_start_ns = clock_ns(), kernel.now_ns
         self._timer: Handle | None = None
-        self._timer_ns = -1  # the virtual time for which ``_timer`` is set; -1 if the kernel has no events
+        self._timer_ns = _NO_EVENT  # the virtual time for which ``_timer`` is set
         self._is_scheduled = self._is_stopped = False
 
     def now_ns(self) -> int:
@@ -91,6 +93,7 @@ class RealTimeDriver:
     async def advance(self, duration_ns: int, until: Callable[[], bool] | None = None) -> bool:
         """Skip ahead by ``duration_ns`` at full speed, or until ``until()`` is true. Return whether it became true."""
         is_reached = await run_ahead(self.kernel, self.now_ns() + duration_ns, until, self.is_watched)
+        # Shift the mapping from wall time to virtual time, so that the clock continues from where the kernel is now.
         self._virtual_start_ns += max(self.kernel.now_ns - self.now_ns(), 0)
         self.wake()
         return is_reached
@@ -98,4 +101,4 @@ class RealTimeDriver:
     def stop(self) -> None:
         """Stop running the kernel."""
         self._is_stopped = True
-        self._set_timer(-1)
+        self._set_timer(_NO_EVENT)  # cancels the timer

@@ -39,6 +39,9 @@ class EtcdCluster:
 
     With ``in_turns``, a member batches all input that arrives at the same virtual time into one Raft step, which is cheaper with many
     clients. With ``skip_idle``, the heartbeats of an idle cluster are not sent, and their effect is computed later (see ``idle.py``).
+
+    ``settings`` has the members' timing and limits, ``disk`` describes their disks, and ``link`` the network links between them.
+    ``observer`` has hooks for checks and metrics, which each member calls.
     """
 
     def __init__(
@@ -69,6 +72,7 @@ class EtcdCluster:
         self.in_turns = in_turns
         self.machines: dict[str, Machine] = {}
         self._clients: list[str] = []
+        # As in etcd, member IDs are derived from TOKEN, the --initial-cluster-token.
         infos = [MemberInfo(member_id_of(host, TOKEN), host) for host in member_hosts]
         for info in infos:
             self._add_machine(info, infos).member.bootstrap(infos)
@@ -176,7 +180,7 @@ class EtcdCluster:
 
     def slow_disk(self, host: str, fsync_ns: int) -> None:
         """Set the latency of a member's fsyncs."""
-        self.network.announce_fault()
+        self.network.announce_fault()  # lets an idle cluster account for its skipped heartbeats before the change
         disk = self.machines[host].member.disk
         disk.profile = replace(disk.profile, fsync_ns=fsync_ns)
 
@@ -203,7 +207,7 @@ class EtcdCluster:
         for host, machine in self.machines.items():
             machine.member.disk.mend()
             machine.member.disk.profile = self.disk_profile
-            machine.member.clock.skew()
+            machine.member.clock.skew(rate_ppm=0, offset_ns=0)
             self.resume(host)
             self.restart(host)
 

@@ -28,12 +28,13 @@ class ActiveEffects:
     def __contains__(self, key: Hashable) -> bool:
         return key in self._effects
 
-    def hold(self, key: Hashable, begin: Undo, undo: Undo) -> Undo:
+    def hold(self, key: Hashable, begin: Callable[[], object], undo: Undo) -> Undo:
         """Take a reference to an effect, and call ``begin`` if it is the first. Return a function that drops the reference.
 
         When the last reference is dropped, the ``undo`` that was given with the first reference is called.
         """
-        return self.hold_level(key, True, lambda level: begin(), undo)
+        # All references have the same dummy level, so only the first one calls ``apply``.
+        return self.hold_level(key, level=True, apply=lambda level: begin(), undo=undo)
 
     def hold_level(self, key: Hashable, level: Any, apply: Callable[[Any], object], undo: Undo) -> Undo:
         """Like ``hold``, for an effect with a level, such as a latency. ``apply(level)`` is called when the highest level changes."""

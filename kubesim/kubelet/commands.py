@@ -40,7 +40,7 @@ def predict_exit(words: Sequence[str]) -> CommandExit | None:
         if re.fullmatch("(-[ceux]+)+", options) and "c" in options:
             return _script_exit(words[-1], "e" in options) if len(words[-1]) <= SCRIPT_SIZE_MAX else None
     if name in ("true", "false") and len(words) == 1:
-        return CommandExit(0, int(name == "false"))
+        return CommandExit(after_ns=0, code=1 if name == "false" else 0)
     return _sleep_exit(words[1]) if name == "sleep" and len(words) == 2 else None
 
 
@@ -48,9 +48,9 @@ def _sleep_exit(text: str) -> CommandExit | None:
     if text not in ("inf", "infinity") and not _SECONDS.fullmatch(text):
         return None
     try:
-        return CommandExit(parse_duration(f"{text}s" if text[-1].isdigit() else text), 0)
+        return CommandExit(parse_duration(f"{text}s" if text[-1].isdigit() else text), code=0)
     except ValueError:  # infinite, or beyond 292 years
-        return CommandExit(FOR_EVER_NS, 0)
+        return CommandExit(FOR_EVER_NS, code=0)
 
 
 def _script_exit(text: str, stops_on_error: bool) -> CommandExit | None:
@@ -68,7 +68,7 @@ def _script_exit(text: str, stops_on_error: bool) -> CommandExit | None:
                 status = "".join(words[1:]) or str(code)
                 return CommandExit(total_ns, int(status) & 255) if status.isdecimal() else None
             command = words[1:] if program == "exec" else words
-            result = CommandExit(0, 0) if program == "echo" else predict_exit(command)
+            result = CommandExit(after_ns=0, code=0) if program == "echo" else predict_exit(command)
             if result is None:
                 return None
             total_ns += result.after_ns

@@ -123,6 +123,7 @@ class Kubelets(SharedState):
             agent.alive = name not in down
             agent.adopt(self._pods_without_kubelet.pop(name, {}).values(), frozen_pod_uids)
             if node["status"].get("conditions"):
+                # The Node has reported a status before. Keep it instead of registering again, and only go on renewing the Lease.
                 agent.node = {**node, "status": {**node["status"], "nodeInfo": agent.node["status"]["nodeInfo"]}}
                 agent.resume_lease()
             elif agent.alive:
@@ -240,6 +241,7 @@ class Kubelets(SharedState):
             stages.start()
 
     def _refresh_behaviours(self, selects: Callable[[Object], bool]) -> None:
+        """After a Behavior has changed, look up the behaviour of each Pod again for which ``selects(metadata)`` is true."""
         for agent in self.nodes.values():
             for worker in list(agent.workers.values()):
                 if selects(worker.pod["metadata"]):
@@ -292,7 +294,8 @@ class Kubelets(SharedState):
     def evict(self, namespace: str, name: str, reason: str = "Evicted", message: str = "") -> None:
         """Have the kubelet terminate a Pod within its grace period. It becomes Failed with this reason."""
         worker = self.worker(namespace, name)
-        worker.handle((KILL, reason, message, worker.state.parsed.grace_ns, ""))
+        disruption_message = ""  # the Pod gets no DisruptionTarget condition
+        worker.handle((KILL, reason, message, worker.state.parsed.grace_ns, disruption_message))
 
     def reprobe(self, namespace: str, name: str) -> None:
         """Run a Pod's probes again at their next period. Call this after a change that would give the probes other results."""

@@ -48,7 +48,7 @@ def advance_restart_all(state: PodState, calls: list[Call]) -> bool:
     running = [each for each in containers if each.status == RUNNING]
     for container in running:
         if not container.ensure_history().stopping:
-            termination.stop_container(container, 0, "killing", calls)
+            termination.stop_container(container, grace_ns=0, message="killing", calls=calls)
     if running:
         return False
     for container in containers:
@@ -62,7 +62,8 @@ def advance_restart_all(state: PodState, calls: list[Call]) -> bool:
 def _reset(container: Container) -> None:
     """Put a container back into the waiting state, so that it starts again without a back-off."""
     history = container.ensure_history()
-    history.due_ns = history.show_backoff_ns = 0
+    history.due_ns = 0  # the earliest time of the next start
+    history.show_backoff_ns = 0  # when the waiting reason would change to CrashLoopBackOff; 0 clears it
     history.force_restart = True  # this is no failure, so the back-off does not grow
     if container.status != WAITING:
         container.status = WAITING

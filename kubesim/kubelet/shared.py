@@ -34,27 +34,26 @@ class SharedState:
         self.model: Model = self.config.model or DefaultModel(kernel.seed)
         self.thresholds = parse_thresholds(config.eviction_hard, config.eviction_soft, config.eviction_soft_grace, config.eviction_reclaim)
         self.factory = factory
-        self.rejections = Rejections(kernel)
+        self.rejections = Rejections(kernel)  # detects a controller that creates Pods as fast as a kubelet rejects them
         self.spec_cache = ParsedSpecCache()
         self.image_refs: dict[str, str] = {}  # image name -> the imageID that its containers report
         self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop
         self.isolated: set[str] = set()  # nodes that run, but that a partition cuts off from clients
-        self.reachability_listeners: list[
-            Callable[[str], object]
-        ] = []  # called with a node that has stopped, booted, been cut off or joined
-        self.behaviour_listeners: list[
-            Callable[[Object], object]
-        ] = []  # called with a Pod whose simulated behaviour (such as usage) has changed
+        # These are called with the name of a node that has stopped, booted, been cut off or joined.
+        self.reachability_listeners: list[Callable[[str], object]] = []
+        # These are called with a Pod whose simulated behaviour (such as usage) has changed.
+        self.behaviour_listeners: list[Callable[[Object], object]] = []
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, namespace/name) -> what to call on a change
         self._watched: set[str] = set()  # the resources whose informer has been started
         self._pending_writes: list[Callable[[], None]] = []
         self._flush = Wakeup(kernel, self._write_all, priority=PRIORITY_LATE)
-        self.behaviors: Behaviors | None = None  # the custom resources that script containers; None until their CRD is established
+        # The custom resources of the kind Behavior (spelled so in the API), which set Pods' behaviour. None until their CRD is established.
+        self.behaviors: Behaviors | None = None
         self.stages_run_pods: Callable[[], bool] = lambda: False  # whether kwok's Stage objects, not the kubelets, drive new Pods
 
     def reachability_changed(self, node: str) -> None:
-        """Call the ``reachability_listeners`` listeners for a node."""
+        """Call the ``reachability_listeners`` with a node's name."""
         for listener in self.reachability_listeners:
             listener(node)
 

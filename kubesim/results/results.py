@@ -127,13 +127,13 @@ class Results:
             sections.causes(self.pods, self.series.array("time")[-1]),
             *last,
             *sections.accounting(self.accounting),
-            Section("All metrics", ("metric", "value"), sections.figures(self.metrics, self.metrics), collapsed=True),
+            Section("All metrics", ("metric", "value"), sections.figures(self.metrics, names=self.metrics.keys()), collapsed=True),
         ]
 
     def report(self, title: str = "kubesim run") -> Report:
         """Return the report; ``results.report().write("report.html")`` saves it."""
         verdict = "bad" if sections.unready_count(self.pods) or self.metrics["pods_unscheduled"] or self.metrics["pods_failed"] else "good"
-        figures = sections.headline(self.metrics, self.series, bool(self.lead()))
+        figures = sections.headline(self.metrics, self.series, shows_availability=bool(self.lead()))
         return Report(title, self.answer(), verdict, figures, self.sections(), self.warnings)
 
     def __repr__(self) -> str:

@@ -16,7 +16,8 @@ from kubesim.report.units import duration, format_count, number
 from kubesim.results.metrics import SERVICE_METRICS, describe
 from kubesim.results.table import Table
 
-CHARTED_MAX, ROWS_MAX = 4, 200
+CHARTED_MAX = 4  # how many Services and workloads get charts
+ROWS_MAX = 200  # how many of them the table shows
 Row = Mapping[str, Any]
 
 
@@ -108,7 +109,7 @@ def charts(services: Table, replicas: Table, demand: Table, spans: list[Span]) -
     for row in most_noteworthy_first(services)[:CHARTED_MAX]:
         for metric in dict.fromkeys(demand["metric"]) if row["unserved_demand"] is not None else ():
             if curves := lines(demand, row, "demand", "capacity", metric=metric):
-                found.append(time_chart(f"{name_of(row)}: demand for {metric}", curves, "", spans))
+                found.append(time_chart(f"{name_of(row)}: demand for {metric}", curves, spans=spans))
         what = "endpoints" if row["kind"] == "Service" else "replicas"
-        found.append(time_chart(f"{name_of(row)}: {what}", lines(replicas, row, "desired", "ready"), "", spans))
+        found.append(time_chart(f"{name_of(row)}: {what}", lines(replicas, row, "desired", "ready"), spans=spans))
     return found

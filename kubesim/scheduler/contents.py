@@ -99,7 +99,7 @@ class EngineState:
         """Remove a bound Pod and free its resources."""
         info = self.parse(pod)
         if self.open_trials:
-            self.recorder.release(info.uid)
+            self.recorder.release(info.uid)  # runs Unreserve if the Pod was reserved in an open trial
             self.recorder.save_pod(info)
         self.waiting.remove(info.uid)
         self.cache.remove(info.uid)
@@ -161,7 +161,7 @@ class EngineState:
 
     def _fill_from(self, source: "EngineState") -> None:
         """Fill this empty engine. API objects are shared, since neither engine modifies them."""
-        source.table.undo_log.complete()
+        source.table.undo_log.complete()  # first apply the changes to the table that a trial has deferred
         self._intern = source._intern
         self._sampler.order = source._sampler.order.copy()
         for resource in RESOURCES:

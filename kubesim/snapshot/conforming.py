@@ -22,7 +22,8 @@ STRICT_TYPE_SUFFIXES = (
     "Selector", "SelectorRequirement", "Term", "TopologySpreadConstraint", ".Container", ".Volume", ".Taint", "ContainerPort",
     "CSIPersistentVolumeSource", "ResourceSlice", "ResourcePool", ".Device", "CSINodeDriver",
 )  # fmt: skip
-# The Python type of each scalar ``Field.code``. Other codes are "@" (named type), "a" (array), "m" (map) and "q" (quantity).
+# The Python type of each scalar ``Field.code``: string, base64 bytes, time, time with microseconds, int32, int64 and boolean.
+# Other codes are "@" (named type), "a" (array), "m" (map) and "q" (quantity).
 _SCALARS = {"s": str, "y": str, "t": str, "u": str, "i": int, "l": int, "b": bool}
 
 
@@ -59,7 +60,8 @@ class Conformer:
         conformed: Object = self.struct(obj, kind.schema)
         errors = kind.validate(kind.default(conformed)) if self._missing_required else ()
         for error in errors:
-            if not self._missing_required.isdisjoint(tokens(error.field)):
+            path_elements = tokens(error.field)
+            if not self._missing_required.isdisjoint(path_elements):
                 raise ValueError(f"{error.field}: {error.message}")
         return conformed
 
@@ -110,9 +112,11 @@ class Conformer:
             raise WrongType
         if isinstance(value, list):
             conformed: Any = [self._conform_cached(item, field.item) for item in value]
-            if field.item.ref.endswith("Condition") and "status" in _struct_schema(field.item.ref)[0]:
-                # Drop conditions without a type, and default a missing status.
-                conformed = [each if "status" in each else {**each, "status": "Unknown"} for each in conformed if "type" in each]
+            if field.item.ref.endswith("Condition"):
+                condition_fields, _, _ = _struct_schema(field.item.ref)
+                if "status" in condition_fields:
+                    # Drop conditions without a type, and default a missing status.
+                    conformed = [each if "status" in each else {**each, "status": "Unknown"} for each in conformed if "type" in each]
         else:
             conformed = {key: self._conform_cached(item, field.item) for key, item in value.items() if item is not None}
         return value if conformed == value else conformed

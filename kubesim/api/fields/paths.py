@@ -19,6 +19,7 @@ Paths = frozenset[Path]
 CONVERSION_CACHE_SIZE = 1024  # size of the conversion caches
 NOTHING: Paths = frozenset()
 _RANKS = {"f": 0, "k": 1, "v": 2, "i": 3}  # the sort order of the kinds of path element
+_UNKNOWN_RANK = len(_RANKS)  # any other element sorts last
 
 
 @lru_cache(CONVERSION_CACHE_SIZE)
@@ -34,13 +35,13 @@ def to_fields(paths: Paths) -> Object:
 
 
 def _sort_key(path: Path) -> tuple[tuple[int, str], ...]:
-    return tuple((_RANKS.get(element[:1], 4), element) for element in path)
+    return tuple((_RANKS.get(element[:1], _UNKNOWN_RANK), element) for element in path)
 
 
 def set_order(path: Path) -> tuple[tuple[int, int, str], ...]:
-    """A sort key for upstream's iteration order: at each level, paths that end there come before paths that go deeper."""
+    """The sort key for the order in which upstream iterates a set of paths: at each level, paths that end there come first."""
     last = len(path) - 1
-    return tuple((int(depth != last), _RANKS.get(element[:1], 4), element) for depth, element in enumerate(path))
+    return tuple((int(depth != last), _RANKS.get(element[:1], _UNKNOWN_RANK), element) for depth, element in enumerate(path))
 
 
 def _without_lone_dots(node: Object) -> Object:

@@ -2,6 +2,7 @@
 
 An ``Operation`` is the API request that is being admitted. An ``Invocation`` is one evaluation of a policy, with one of its
 ValidatingAdmissionPolicyBindings and one parameter object. A ``Budget`` is the CEL cost that its expressions may still spend.
+An *activation* is CEL's term for the variables that an expression can read; ``with_variables`` adds the policy's own ``variables`` to them.
 
 Upstream: apiserver/pkg/admission/plugin/policy/validating (dispatcher.go, validator.go).
 """
@@ -68,8 +69,8 @@ def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind
     annotation_values: dict[str, list[str]] = {}
     for invocation in invocations:
         policy = invocation.policy
-        if invocation.problem:
-            if policy.fails_closed:
+        if invocation.problem:  # the policy or its binding is misconfigured
+            if policy.fails_closed:  # its ``failurePolicy`` is Fail
                 denied.append((invocation, Denial(position=0, message=invocation.problem)))
             continue
         cel_variables = bind(invocation)

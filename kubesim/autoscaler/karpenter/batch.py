@@ -103,6 +103,7 @@ class Batch:
                     self.failed.append(pod)
                 elif should_abort is not None and should_abort(self.claims):
                     return
+            # A Pod has a ``rule_mask`` if only its selector, node affinity and tolerations restrict its nodes, and not other Pods.
             if len(self.failed) == len(waiting) or (has_no_extra_rules and all(map(self._filters.rule_mask, self.failed))):
                 return  # no progress was made, or the placement of other Pods cannot help the failed ones
             waiting = self.failed
@@ -136,8 +137,9 @@ class Batch:
         if mask is None or untolerated_rows or attempt.constraints:
             open_N = self._allowed_N(attempt).copy()
             open_N[untolerated_rows] = False
-            for group, incoming in attempt.constraints:
-                allowed_N = group.open_N(incoming)
+            # A topology group tracks the domains of one spread or affinity rule. ``incoming_pod`` is what it needs to know of this Pod.
+            for topology_group, incoming_pod in attempt.constraints:
+                allowed_N = topology_group.open_N(incoming_pod)
                 open_N = open_N[: len(allowed_N)] & allowed_N
             mask = Mask(open_N)
         checks_amounts = attempt.mask is not None  # otherwise the filters have checked the free resources already

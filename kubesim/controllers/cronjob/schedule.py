@@ -20,7 +20,10 @@ MISSED_RUNS_WARNING_THRESHOLD = 100  # more missed runs than this cause a TooMan
 
 
 class Due(NamedTuple):
-    """The most recent scheduled time (or None), the start of the searched interval, and the number of missed runs."""
+    """The most recent scheduled time (or None), the start of the searched interval, and the number of missed runs.
+
+    ``missed`` is 0 unless at least two runs are due. It then estimates their number from the interval between the first two.
+    """
 
     time: int | None
     earliest: int
@@ -42,10 +45,10 @@ def next_time(schedule: Schedule, after: int, time_zone: Zone) -> int | None:
         if now.year > year_max:
             return None
         if now.month not in schedule.months:
-            time, is_aligned = instant(now.year, now.month + 1, 1, 0, time_zone), True
+            time, is_aligned = instant(now.year, now.month + 1, day=1, hour=0, where=time_zone), True
             continue
         if not _matches_day(schedule, now.day, now.isoweekday() % 7):
-            time, is_aligned = _next_midnight(instant(now.year, now.month, now.day, 0, time_zone), time_zone), True
+            time, is_aligned = _next_midnight(instant(now.year, now.month, now.day, hour=0, where=time_zone), time_zone), True
             continue
         if now.hour not in schedule.hours:
             if not is_aligned:
@@ -95,10 +98,10 @@ def most_recent(schedule: Schedule, earliest: int, now: int, time_zone: Zone) ->
     """Find the schedule's last time in (earliest, now]. Raises ValueError if two scheduled times are less than a second apart."""
     first = next_time(schedule, earliest, time_zone)
     if first is None or now < first:
-        return Due(None, earliest, 0)
+        return Due(None, earliest, missed=0)
     second = next_time(schedule, first, time_zone)
     if second is None or now < second:
-        return Due(first, earliest, 0)
+        return Due(first, earliest, missed=0)
     interval = second - first
     if interval < 1:
         raise ValueError("time difference between two schedules is less than 1 second")

@@ -2,13 +2,14 @@
 
 from kubesim.etcd.errors import FAILED_PRECONDITION, EtcdError
 
+# gRPC status codes. An ``EtcdError`` has the code InvalidArgument unless it sets another.
 UNKNOWN = 2
 PERMISSION_DENIED = 7
 UNAUTHENTICATED = 16
 
 
 class AuthError(EtcdError):
-    """The base of the errors about users and roles."""
+    """The base of those errors about users and roles that have the gRPC code FailedPrecondition."""
 
     code = FAILED_PRECONDITION
 

@@ -48,9 +48,11 @@ class Store(CompiledStoreMethods, Keyspace):
         return self
 
     def _execute(self, request: Request) -> Any:
+        """Execute one etcd request. The methods of ``Keyspace`` are built on this and on ``_feed``."""
         return self._etcd.execute(request)
 
     def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
+        """Start watching a key or a range, and return the source of its events."""
         return _StoreFeed(self._kernel, self._etcd.watches.watch(key, range_end, revision))
 
 
@@ -69,7 +71,7 @@ class _StoreFeed:
         deadline_ns = _deadline_ns(kernel, timeout_ns or 0)
         events = self._take_until(kernel.now_ns)
         while not events and kernel.now_ns < deadline_ns and not self._watcher.is_over:
-            next_ns = kernel.next_time()
+            next_ns = kernel.next_time()  # the time of the next timer, such as a lease's expiry; -1 if there is none
             events = self._take_until(next_ns if 0 <= next_ns < deadline_ns else deadline_ns)
         return events
 

@@ -26,14 +26,15 @@ UNATTACHED_SOURCES = ("cephfs", "fc", "glusterfs", "iscsi", "nfs", "rbd", "azure
 class CsiPlugin:
     """The ``VolumePlugin`` that all kubelets of a cluster share. Pass its ``plugins`` as ``KubeletConfig.volume_plugins``.
 
-    ``kernel`` is the simulation's event loop, and ``agents`` looks up a node's simulated kubelet by name.
+    ``kernel`` is the simulation's event loop, and ``agents`` looks up a node's simulated kubelet by name. ``factory`` provides the
+    informers. In all methods, ``done`` is the callback that makes the kubelet try the mount again; it does not mean success.
     """
 
     def __init__(self, kernel: Kernel, factory: InformerFactory, agents: KubeletLookup) -> None:
         self._kernel = kernel
         self._factory = factory
         self._expander = VolumeExpander(kernel, factory, agents)
-        self._in_use = VolumesInUse(factory, agents)
+        self._in_use = VolumesInUse(factory, agents)  # which Pods use each volume, for the Nodes' ``status.volumesInUse``
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, object key) -> what to call on a change
         self._staged: dict[tuple[str, str], int] = {}  # (node, volume handle) -> when staging is complete
         self._published: dict[tuple[str, str], int] = {}  # (Pod uid, volume name) -> when publishing is complete
@@ -61,7 +62,7 @@ class CsiPlugin:
         resolved = self._resolve_volume(pod, volume, lambda: None)
         uid = pod["metadata"]["uid"]
         if isinstance(resolved, CsiVolume):
-            self._in_use.add_user(node_name, unique_name(resolved), uid, is_reported=True)
+            self._in_use.add_user(node_name, unique_name(resolved), uid, is_reported=True)  # the Node's status lists the volume already
             self._staged[node_name, resolved.handle] = self._published[uid, volume["name"]] = self._kernel.now_ns
             self._expander.add_mount(pod, volume, node_name)
 
@@ -134,8 +135,11 @@ class CsiPlugin:
         self._factory.informer("pods").add_handler(self._on_pod)
 
     def _handler(self, resource: str) -> Callable[[str, Object | None, Object | None], None]:
+        """Return an informer handler that calls the retry callbacks which wait for a changed object of ``resource``."""
+
         def on_change(key: str, old: Object | None, new: Object | None) -> None:
             if resource == ATTACHMENTS and new is None and old is not None:
+                # The volume was detached from the node, so the next mount there must stage it again.
                 source = (old["spec"]["source"].get("inlineVolumeSpec") or {}).get("csi") or {}
                 name = old["spec"]["source"].get("persistentVolumeName", "")
                 self._staged.pop((old["spec"]["nodeName"], source.get("volumeHandle", name)), None)

@@ -66,9 +66,9 @@ class PodContext:
 
     Attributes:
         pod: The newest version of the Pod, from the informer or from the response to the worker's own write.
+        state: The Pod's state machine, which also has its status. ``state.dirty`` is true while the status has unreported changes.
         sync_id: Identifies the current attempt to start containers. Incrementing it cancels the pending steps of that attempt.
         is_static: Whether this is a static Pod, which the kubelet runs without an API object and represents by a mirror Pod.
-
         allocated: The parsed spec whose requests the node has allocated; None before admission and after termination.
 
         empty_dirs: The simulated files in the Pod's emptyDir volumes; None until one is used.
@@ -114,7 +114,7 @@ class PodContext:
         self.mount_wait_messages: tuple[str, ...] = ()  # one for each thing that the Pod's volumes wait for
         self.empty_dirs: EmptyDirs | None = None
         self.stdout: dict[str, File] | None = None
-        # By container index, the functions that stop the container's periodic writes to files.
+        # By container index, the functions that stop the container's periodic writes to files. Each takes the time of the stop.
         self.file_closers: dict[int, list[Callable[[int], None]]] | None = None
         self.traffic_memory = ("", 0)  # (container name, bytes): extra memory that one container uses because of simulated traffic
 
@@ -124,7 +124,7 @@ class PodContext:
 
     @abstractmethod
     def handle(self, event: Event) -> None:
-        """Feed an event to the Pod's state machine."""
+        """Feed an input to the Pod's state machine. ``event`` is a tuple such as ``(KILL, ...)``, not a Kubernetes Event."""
 
     @abstractmethod
     def kill_for_memory(self, index: int) -> None:
@@ -145,7 +145,7 @@ class PodContext:
             self.node.kubelets.queue(self.write)
 
     def record(self, type_: str, reason: str, message: str, index: int | None = None) -> None:
-        """Record an Event about the Pod or one of its containers. It is dropped while the apiserver is unreachable."""
+        """Record a Kubernetes Event about the Pod, or about its container ``index``. It is dropped while the apiserver is unreachable."""
         if self.node.connected:
             field_path = "" if index is None else self.state.parsed.containers[index].field_path
             self.node.recorder.event(self.pod, type_, reason, message, field_path)

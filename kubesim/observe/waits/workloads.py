@@ -83,10 +83,14 @@ class Workloads:
     def _shortfall(self, obj: Object, wanted: int, created: int, available: int) -> str:
         if available >= wanted:
             return ""
-        return f"{wanted - available} more of its {wanted} Pods to be available{self._error_clause(obj, created < wanted)}"
+        cause = self._error_clause(obj, lacks_pods=created < wanted)
+        return f"{wanted - available} more of its {wanted} Pods to be available{cause}"
 
     def _error_clause(self, obj: Object, lacks_pods: bool) -> str:
-        """Return a clause with the apiserver's or a kubelet's error for the workload's Pods, or ""."""
+        """Return a clause with the apiserver's or a kubelet's error for the workload's Pods, or "".
+
+        ``lacks_pods`` says that fewer Pods exist than are wanted. Only then are FailedCreate Events searched for the error.
+        """
         refusal = _condition_message(obj, "ReplicaFailure")
         if lacks_pods and obj["kind"] in ("StatefulSet", "DaemonSet", "Job"):  # these have no ReplicaFailure condition
             refusal = self._failed_creates.get(obj["metadata"].get("uid"), "")

@@ -46,8 +46,9 @@ class GangTrial:
                 self._try_member(queued, trial)
         if len(self.placements) < missing:
             self.placements.clear()
-        is_nominated = bool(self.placements) or any(queued.info.uid in engine.nominator for queued in members)
-        self.copies = missing if not is_nominated and all(self._is_like_first_member(queued.info) for queued in members) else 0
+        fits_or_is_nominated = bool(self.placements) or any(queued.info.uid in engine.nominator for queued in members)
+        waits_as_copies = not fits_or_is_nominated and all(self._is_like_first_member(queued.info) for queued in members)
+        self.copies = missing if waits_as_copies else 0
 
     @property
     def fits_now(self) -> bool:
@@ -82,7 +83,7 @@ class GangTrial:
     def _try_member(self, queued: QueuedPod, trial: Trial) -> None:
         """Tentatively place one member, with preemption if necessary, and record its placement or its rejection."""
         table, pod = self._engine.table, queued.info
-        decision = self._engine.decide(pod, brief=True)
+        decision = self._engine.decide(pod, brief=True)  # with ``brief``, a rejection may lack the reason for each node
         if decision.node_name:
             placement = Candidate(table.find(decision.node_name), decision.node_name, victims=(), violation_count=0)
         else:

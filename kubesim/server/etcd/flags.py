@@ -67,16 +67,16 @@ class Flags:
     initial_cluster: str = ""
     initial_cluster_state: str = "new"
     initial_cluster_token: str = "etcd-cluster"
-    quota_backend_bytes: int = 0
+    quota_backend_bytes: int = 0  # 0 selects the default, and a negative number disables the quota
     max_txn_ops: int = OPERATIONS_MAX
     max_request_bytes: int = 3 << 19  # 1.5 MiB
     auto_compaction_mode: str = PERIODIC
     auto_compaction_retention: str = "0"
     unsafe_no_fsync: bool = False
-    auth_token_ttl: int = 300
+    auth_token_ttl: int = 300  # seconds
     bcrypt_cost: int = COST
-    heartbeat_interval: int = 100
-    election_timeout: int = 1000
+    heartbeat_interval: int = 100  # milliseconds
+    election_timeout: int = 1000  # milliseconds
     snapshot_count: int = 10_000
     watch_progress_notify_interval: str = "10m"
     client_tls: Tls = field(default_factory=Tls)
@@ -105,6 +105,7 @@ class Flags:
         self._check_numbers()
         self.client_tls.check("")
         self.peer_tls.check("peer-")
+        # The next three calls parse flags only to raise BadFlags; their results are not needed.
         self.compaction()
         _parse_duration_flag(self.watch_progress_notify_interval, "watch-progress-notify-interval")
         self.members()
@@ -165,7 +166,7 @@ class Flags:
         return ApiSettings(
             operations_max=self.max_txn_ops,
             request_bytes_max=self.max_request_bytes,
-            quota_bytes=max(self.quota_backend_bytes or QUOTA_BYTES, 0),
+            quota_bytes=max(self.quota_backend_bytes or QUOTA_BYTES, 0),  # here, 0 means no quota
             progress_ns=max(_parse_duration_flag(self.watch_progress_notify_interval, "watch-progress-notify-interval"), 100 * MILLISECOND),
             password_cost=self.bcrypt_cost,
             token_ttl_ns=self.auth_token_ttl * SECOND,

@@ -72,7 +72,7 @@ class SteppedReplay(Branching):
         self._config = self._workload.configure(settings)
         self._decision_kind, self._seed = decisions, seed
         queue = self._config.queue if isinstance(self._config, ReplayConfig) else None
-        if decisions != NODE and (queue is None or queue.suspend):
+        if decisions != NODE and (queue is None or queue.suspend):  # such a queue suspends running jobs in favour of higher-ranked ones
             raise ValueError(f'decisions="{decisions}" needs a batch queue without suspend; expected a queue such as "fifo"')
         self._start(None)
 
@@ -88,11 +88,13 @@ class SteppedReplay(Branching):
         self._wait_tracker = WaitTracker(self._player, counts_gangs_once=self._decision_kind == JOB)
         offers_nodes = self._decision_kind != JOB
         offers_jobs = self._decision_kind != NODE
+        # Job decisions need the batch queue's arrays of jobs, and its dispatcher, which starts them.
         queue = (queues.columns, queues.dispatcher) if offers_jobs and queues and queues.dispatcher else None
         self._decisions = DecisionLoop(self._player, self._run.until_ns, offers_nodes=offers_nodes, queue=queue)
         self._is_truncated = False
 
     def _branch_kernel(self) -> Kernel:
+        """Return the simulation's event loop to the base class ``Branching``, which provides the methods ``branch`` and ``branches``."""
         return self._player.kernel
 
     @property

@@ -1,6 +1,8 @@
 """Decode the body of an HTTP request (``Call``) as JSON, YAML or protobuf, according to its Content-Type.
 
-``kubesim.apiserver.decoding`` does the parsing and checks the result against the schema; this module selects the decoder.
+``kubesim.apiserver.decoding`` does the parsing and checks the result against the schema; this module selects the decoder. Its functions
+``decoded`` and ``decoded_part`` check an already parsed value (a stored kind, or a type that is never stored), and ``report`` warns of or
+rejects unknown and duplicate fields. If decoding drops anything, ``call.set_decoded`` saves the body as it was sent in ``call.decoded``.
 """
 
 import re
@@ -53,6 +55,7 @@ def decode_object(call: Call, kind: Kind) -> Object:
     if media == PROTOBUF:
         return decoding.decoded(kind, protobuf.decode(call.body, kind.api_version, kind.kind))
     validation = call.query.get("fieldValidation", "")
+    # These cases bypass the cache. ``verbatim_fields`` are fields that upstream stores as raw JSON bytes.
     if media != JSON or kind.is_custom or kind.verbatim_fields or validation == decoding.IGNORE:
         syntax = decoding.JSON if media == JSON else decoding.YAML
         return decoding.decode_object(kind, call.body, syntax, validation, call.warn, call.set_decoded)

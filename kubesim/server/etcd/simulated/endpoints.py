@@ -23,6 +23,7 @@ class Endpoints:
     """Listens on the ports of all members, including those that are added later.
 
     ``environment`` is the simulated etcd cluster with its network and clock. The ports stay open until it is closed.
+    ``processes`` manages the functions that were spawned in the simulation, and provides the event loop that serves the ports.
     """
 
     def __init__(self, environment: Environment, processes: Processes) -> None:
@@ -81,5 +82,6 @@ class Endpoints:
         """Run the simulation in a background thread at the speed of the wall clock, until the environment is closed."""
         environment = self._environment
         driver = environment.driver = RealTimeDriver(environment.kernel, self._loop)
+        # ``closing`` runs its callbacks in reverse order: it stops the thread, and then restores the ordinary virtual-time driver.
         environment.closing.callback(setattr, environment, "driver", Driver(environment.kernel))
         environment.closing.callback(driver.stop)

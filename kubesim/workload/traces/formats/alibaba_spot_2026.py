@@ -2,6 +2,9 @@
 
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
 have kubesim's standard field names, such as "arrival" and "cpu".
+
+``Content`` is the file, and ``content.grid(headers)`` parses it as a table whose header line has the most of these names. ``ReadContext``
+has the user's options: ``mapping`` assigns headers to fields, and ``machine`` is the size of a machine.
 """
 
 import numpy as np
@@ -22,8 +25,12 @@ COLUMNS = {
     **headers_for("instances", "worker_num"),
     **headers_for("job_type"),
 }
+# The layouts of the jobs and of the nodes extend the generic ones, PODS and NODES. A fallback is a header that is used only if no other
+# supplies its field. ``required`` has groups of fields, of which one each must be present. The user's mapping does not apply to nodes.
 LAYOUT = Layout({**PODS.columns, **COLUMNS}, PODS.required, PODS.fallbacks)
-MACHINES = Layout({**NODES.columns, **headers_for("gpu", "gpu_capacity_num")}, (("cpu",),), NODES.fallbacks, can_map=False)
+MACHINES = Layout(
+    {**NODES.columns, **headers_for("gpu", "gpu_capacity_num")}, required=(("cpu",),), fallbacks=NODES.fallbacks, can_map=False
+)
 
 
 def matches(content: Content) -> bool:
