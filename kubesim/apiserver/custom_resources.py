@@ -166,7 +166,8 @@ class CustomResources:
         remaining = server.storage.peek_all(resource) if definition["metadata"]["name"] in self.served else []
         if remaining and resource not in self._terminating:
             if not self._terminating:
-                server.audit.append(self._on_write)  # the hook costs time on every write, so it is removed afterwards
+                # ``server.audit`` lists the callbacks that run after every write. This one costs time, so it is removed afterwards.
+                server.audit.append(self._on_write)
             self._terminating[resource] = definition["metadata"]["name"]
             message = "CustomResource deletion is in progress"
             self._set_terminating_condition(definition, status, "True", "InstanceDeletionInProgress", message)
@@ -180,7 +181,7 @@ class CustomResources:
         if self._terminating.pop(resource, None) is not None and not self._terminating:
             server.audit.remove(self._on_write)
         metadata = {**definition["metadata"], "finalizers": [each for each in definition["metadata"]["finalizers"] if each != FINALIZER]}
-        self._write(definition, {**definition, "metadata": metadata}, "")
+        self._write(definition, {**definition, "metadata": metadata}, subresource="")
 
     def _set_terminating_condition(self, definition: Object, status: Object, value: str, reason: str, message: str) -> None:
         condition = {"type": "Terminating", "status": value, "reason": reason, "message": message}

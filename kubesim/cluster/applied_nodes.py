@@ -1,7 +1,8 @@
 """The steps of ``Cluster.apply`` that concern Nodes: fill in a default capacity, start a simulated kubelet, and update the capacity.
 
 A ``Decoded`` is one object of a manifest, and its ``key`` is (resource, namespace, name). ``peek`` and ``peek_all`` read stored objects
-without making an API request.
+without making an API request. ``decoded.item`` is the object's place in the manifest, which warnings cite. ``TEMPLATES`` maps each workload
+resource to the path of its Pod template.
 """
 
 from collections.abc import Iterator, Sequence
@@ -31,7 +32,8 @@ def with_default_capacity(apiserver: ApiClient, decoded: Decoded, warnings: list
     if apiserver.peek(*decoded.key) is not None:
         return decoded
     warnings += nodes.not_ready_warnings([decoded.object])
-    node = nodes.from_template(decoded.object, decoded.key[2])
+    _, _, name = decoded.key
+    node = nodes.from_template(decoded.object, name)
     return decoded._replace(object={**node, "metadata": decoded.object["metadata"]})
 
 
@@ -55,7 +57,10 @@ def start(kubelets: Kubelets, node: Object) -> None:
 
 
 def resize(apiserver: ApiClient, wanted: Object, live: Object) -> Object:
-    """Write the applied capacity through the status subresource, since a patch of the Node itself ignores it. Return the Node."""
+    """Write the applied capacity through the status subresource, since a patch of the Node itself ignores it. Return the Node.
+
+    ``wanted`` is the Node in the manifest, and ``live`` is the stored one.
+    """
     given, status = wanted.get("status") or {}, live.get("status") or {}
     changes = {}
     for key in CAPACITY_FIELDS:

@@ -44,8 +44,8 @@ class ClusterConfig:
     """The validated, immutable configuration of a cluster. ``Cluster`` builds it from its options, and documents them.
 
     The fields differ from the options in these ways: ``nodes`` are complete Node objects, times are nanoseconds, ``scheduler`` is the
-    parsed ``scheduler_config``, ``scheduler_door`` holds ``extender_transport``, and ``autoscaler`` includes its pools and options.
-    An invalid value raises ValueError.
+    parsed ``scheduler_config``, ``scheduler_door`` is the field's name for the option ``extender_transport``, and ``autoscaler`` includes
+    its pools and options. An invalid value raises ValueError.
     """
 
     nodes: tuple[Object, ...] = ()
@@ -94,6 +94,7 @@ class ClusterConfig:
             names.add(name)
 
     def __repr__(self) -> str:
+        # Skip the first field, ``nodes``, which is shown as a count.
         changed = [each.name for each in fields(self)[1:] if each.compare and getattr(self, each.name) != each.default]
         values = []
         for name in changed:
@@ -206,7 +207,7 @@ def _nodes_and_autoscaler(
     if name is not None:
         settings = configure_autoscaler(name, options, pools)
         # Build the cloud provider once now, so that a pool without a node size is rejected early.
-        settings.cloud(lambda resource: [*node_objects, *dump_nodes] if resource == "nodes" else (), [])
+        settings.cloud(lambda resource: [*node_objects, *dump_nodes] if resource == "nodes" else (), warnings=[])
         return node_objects, settings
     unused = {"pools": pools and not groups, "autoscaler_options": options}
     warnings += (Problem(option, "has no effect without an autoscaler") for option, is_unused in unused.items() if is_unused)

@@ -1,5 +1,9 @@
 """The EndpointSlice mirroring controller: mirrors user-managed Endpoints of selectorless Services to EndpointSlices.
 
+``reconcile`` reads the informer caches through a ``View``, and returns a ``Result`` with the API requests to send, or ``DONE`` for none.
+``watches`` maps each watched resource to a function that returns the keys to reconcile after a change. A function with ``@reads_fields``
+is skipped for updates to other fields.
+
 Upstream: pkg/controller/endpointslicemirroring (endpointslicemirroring_controller.go, reconciler.go, utils.go).
 """
 
@@ -44,7 +48,7 @@ class MirroringController(ControllerBase):
     resource = RESOURCE
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "services": enqueue_own_key, SLICES: slice_to_endpoints}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {SLICES: {"mirrored": mirrored_endpoints_key}}
-    rate_limited_resources = frozenset((SLICES,))
+    rate_limited_resources = frozenset((SLICES,))  # this controller's updates of these resources are rate-limited
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create, update and delete the slices that mirror one Endpoints object."""

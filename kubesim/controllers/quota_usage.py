@@ -27,7 +27,8 @@ class ResourceUsage:
         self.dirty_keys = dict.fromkeys(keys)  # the keys of the objects whose usage must be recomputed
         self.expiries: list[tuple[int, str]] = []  # a heap of (when a terminating Pod stops counting, its key)
         self._by_object: dict[str, Usage] = {}  # object key -> its usage
-        # (quota name, quantity format) -> total in nano-units. Formats are kept apart because a sum prints in its first term's format.
+        # (a key of ``spec.hard`` such as "requests.cpu", quantity format such as BinarySI) -> total in nano-units.
+        # Formats are kept apart because a sum prints in its first term's format.
         self._amounts: Counter[tuple[str, str]] = Counter()
 
     def take_changed(self, now_ns: int) -> Iterable[str]:
@@ -93,6 +94,7 @@ class QuotaUsage:
     def _watch(self, resource: str) -> None:
         by_namespace = self._usages[resource] = {}
 
+        # The last entry selects only the updates in which the phase enters or leaves Succeeded and Failed.
         @reads_fields("spec", "metadata.annotations", "metadata.deletionTimestamp", "status.phase=Succeeded|Failed")
         def on_change(key: str, old: Object | None, new: Object | None) -> None:
             for resource_usage in by_namespace.get(key.partition("/")[0], {}).values():

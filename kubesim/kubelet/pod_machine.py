@@ -9,7 +9,10 @@ due. It returns a call ``(SYNC_POD, needs_sandbox, container indexes)``, and mak
 results. The call ``(TIMER, time_ns, is_background)`` requests a WAKE event; a background timer does not keep the cluster from being idle.
 
 A container's ``parsed`` attribute is its parsed spec, ``attempt`` counts its starts, and ``history`` has its last exit and its back-offs.
-The kind ``APP`` is a regular container.
+The kind ``APP`` is a regular container. A container's ``started`` is the flag in its status, whereas the Pod's ``state.started`` is the
+text of its ``startTime``. ``state.restarting`` is true while the containers are being stopped for a RestartAllContainers rule.
+
+The call ``(RECORD, type, reason, message, container index)`` records a Kubernetes Event; an index of None refers to the whole Pod.
 
 Upstream: pkg/kubelet/pod_workers.go, kubelet.go (SyncPod), kuberuntime/kuberuntime_manager.go (computePodActions).
 """
@@ -44,6 +47,8 @@ from kubesim.types import Object
 RELIST_NS = SECOND  # how often a kubelet polls its containers (PLEG relist); a back-off appears in the status this long after a failure
 SANDBOX_RETRY_NS = 10 * SECOND
 FOREGROUND_SANDBOX_TRIES = 30  # after this many failures, the retry is a background timer, so the cluster can count as idle
+BACKGROUND = True  # the ``is_background`` field of a TIMER call
+NEEDS_SANDBOX = True  # the ``needs_sandbox`` field of a SYNC_POD call
 PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff")
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
 
@@ -62,7 +67,7 @@ def _on_start(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> 
     parsed = state.parsed
     if parsed.active_deadline_ns is not None:
         state.deadline_ns = now_ns + parsed.active_deadline_ns
-        calls.append((TIMER, state.deadline_ns, True))
+        calls.append((TIMER, state.deadline_ns, BACKGROUND))
     if parsed.volume_refs or parsed.plugin_volumes:
         calls.append((MOUNT,))
         return
@@ -71,7 +76,7 @@ def _on_start(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> 
         _sync(state, now_ns, calls)
     else:  # a shortcut for what _sync would do
         state.syncing = True
-        calls.append((SYNC_POD, True, parsed.all_indexes))
+        calls.append((SYNC_POD, NEEDS_SANDBOX, parsed.all_indexes))
 
 
 def _on_reject(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
@@ -104,7 +109,7 @@ def _apply_new_spec(state: PodState, parsed: ParsedPodSpec, now_ns: int, calls: 
     state.parsed = parsed
     if parsed.active_deadline_ns is not None and not state.done:
         state.deadline_ns = state.started_ns + parsed.active_deadline_ns
-        calls.append((TIMER, max(state.deadline_ns, now_ns), True))
+        calls.append((TIMER, max(state.deadline_ns, now_ns), BACKGROUND))
     needs_sync = len(parsed.containers) > len(state.containers)  # ephemeral containers can be added, but never removed
     for container, new in zip(state.containers, parsed.containers):
         old, container.parsed = container.parsed, new
@@ -310,6 +315,7 @@ def try_fast_start(state: PodState, ip: str | None, results: Sequence[StartResul
     """Apply a new Pod's last SYNC event directly, if all its containers have started and are ready. Return whether that was the case.
 
     This is a fast path. If it returns False, nothing has changed and the caller must pass the event to ``step``.
+    A ``StartResult`` is (container index, time_ns, container_id, image_id, ready_delay_ns, error reason, error message, retry_ns).
     """
     containers = state.containers
     if not state.parsed.allows_fast_start or ip is None or len(results) != len(containers):
@@ -465,7 +471,7 @@ def _on_reboot(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
     if had_sandbox:
         calls.append((RECORD, "Normal", "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.", None))
     if state.deadline_ns < NEVER_NS:
-        calls.append((TIMER, max(state.deadline_ns, now_ns), True))
+        calls.append((TIMER, max(state.deadline_ns, now_ns), BACKGROUND))
     if not state.mounted:
         calls.append((MOUNT,))
         return
@@ -522,7 +528,7 @@ def _on_resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) ->
             calls.append((BECOME_READY, container.parsed.index, container.attempt, max(container.started_ns + delay_ns, now_ns)))
     if state.parsed.active_deadline_ns is not None:
         state.deadline_ns = state.started_ns + state.parsed.active_deadline_ns
-        calls.append((TIMER, max(state.deadline_ns, now_ns), True))
+        calls.append((TIMER, max(state.deadline_ns, now_ns), BACKGROUND))
     if state.mounted:
         _sync(state, now_ns, calls)
     else:

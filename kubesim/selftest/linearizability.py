@@ -61,13 +61,13 @@ class _Node:
 
 def _build_event_list(operations: Sequence[Operation]) -> _Node:
     """Build the list of events in order; at equal positions calls come before returns. Return its head."""
-    last = max((max(op.call, op.return_ or 0) for op in operations), default=0) + 1
-    events: list[tuple[int, int, int, _Node]] = []
+    after_all = max((max(op.call, op.return_ or 0) for op in operations), default=0) + 1
+    events: list[tuple[int, int, int, _Node]] = []  # (position, 0 for a call or 1 for a return, index of the operation, node)
     for index, op in enumerate(operations):
         call, return_ = _Node(index), _Node(index)
         call.match = return_
         events.append((op.call, 0, index, call))
-        events.append((last if op.return_ is None else op.return_, 1, index, return_))
+        events.append((after_all if op.return_ is None else op.return_, 1, index, return_))
     events.sort(key=lambda event: event[:3])
     head = tail = _Node(-1)
     for *_, node in events:
@@ -98,7 +98,7 @@ def _unlift(call: _Node) -> None:
     call.next.previous = call
 
 
-CONFIGURATIONS_PER_SLICE = 10_000  # the search switches to the next partition after each slice
+CONFIGURATIONS_PER_SLICE = 10_000  # a slice is the work done on one partition before the search switches to the next
 
 
 def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, None, Verdict]:

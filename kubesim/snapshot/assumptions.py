@@ -2,6 +2,9 @@
 
 This sets the clock, fills in missing objects and removes webhooks. It also marks objects as "held": controllers and kubelets leave a held
 object in its dumped state until a change in the simulation affects it. Each assumption is recorded as a warning.
+
+A what-if analysis of the dump (such as "what if this node is drained?") shows a warning with its answer if it involves the objects that
+the warning names. It always shows a ``general`` warning, and never a ``minor`` one.
 """
 
 from collections.abc import Iterator

@@ -58,6 +58,7 @@ class DumpedWorkload:
     """A workload of the dump with its active Pods, oldest first.
 
     ``newest`` is the newest Pod of the current template, which best reflects the cluster's current admission configuration.
+    ``revisions`` has the dump's ControllerRevisions, which store older templates, by ``namespace/name``.
     """
 
     def __init__(self, obj: Object, pods: Sequence[Object], revisions: Mapping[str, Object]) -> None:
@@ -94,6 +95,7 @@ class DumpedWorkload:
             template = self._template_of(sample)
             label_source = replaced if has_other_labels and self._is_current(replaced) else sample
             metadata = {"labels": labels_of(label_source), "annotations": annotations_of(sample)}
+            # Drop the per-Pod keys, and lay the rest over the template's labels and annotations.
             metadata = {
                 field: template["metadata"].get(field, {}) | _reset_keys(values, {}, PER_POD_KEYS) for field, values in metadata.items()
             }
@@ -107,9 +109,9 @@ class DumpedWorkload:
         """
         template = self.object["spec"]["template"]
         if not self._is_current(pod):
-            hash_ = labels_of(pod).get(REVISION_HASH_LABEL, "")
+            hash_ = labels_of(pod).get(REVISION_HASH_LABEL, "")  # "HASH" in a DaemonSet, "NAME-HASH" in a StatefulSet
             revision = self._revisions.get(f"{namespace_of(pod)}/{name_of(self.object)}-{hash_.rpartition('-')[2]}")
-            # The annotation STAND_IN marks a placeholder that kubesim has made up for a missing revision.
+            # PLACEHOLDER_ANNOTATION marks an object that kubesim has made up for a missing revision.
             if revision is None or PLACEHOLDER_ANNOTATION in annotations_of(revision) or not value_at(revision, "data.spec.template.spec"):
                 return NO_TEMPLATE
             template = template_of(revision)

@@ -30,7 +30,19 @@ import numpy as np
 
 @cython.final
 cdef class InOrderStrategy(Strategy):
-    """Starts jobs in queue order. ``timeline`` is None without backfilling. ``preempts_J`` marks the jobs that may preempt others."""
+    """Starts jobs in queue order.
+
+    Args:
+        resources: The free resources of the nodes, and the requests of the jobs.
+        order: Yields the waiting jobs in queue order. Its ``job_filter`` skips those that certainly cannot start.
+        trials: Runs the trials.
+        needs_trial_J: When each job needs a trial: TRIAL_NEVER, TRIAL_ALWAYS, or TRIAL_IF_TIGHT for a gang of unequal Pods, which needs one
+            only if it would not fit with every Pod as large as its largest.
+        blocking: Whether a decision ends at the first blocked unit. It is ignored with backfilling.
+        timeline: The reservations, and each node's expected free resources over time. None without backfilling.
+        reserves_for_all: Whether backfilling is conservative rather than EASY.
+        preempts_J: Whether each job may preempt others.
+    """
 
     def __init__(
         self, NodeResources resources, Order order, trials, needs_trial_J, bint blocking, Timeline timeline, bint reserves_for_all,
@@ -52,7 +64,10 @@ cdef class InOrderStrategy(Strategy):
         return self.start_over(-1)
 
     cdef int start_over(self, Py_ssize_t chosen) except -1:
-        """Return to the front of the queue; nothing may have started yet. Unless ``chosen`` is -1, that job is tried first."""
+        """Return to the front of the queue. Call this only before any unit has started in the current decision.
+
+        ``chosen`` is a job that the user's policy wants tried first, or -1. If it starts, the decision ends with it (``is_chosen_only``).
+        """
         self.order.rewind()
         self.resources.pass_number += 1  # this invalidates ``blocked_J`` and the cache of requests that did not fit
         self.job_filter.reset(not self.blocking, False)  # the arguments are ``checks_quota`` and ``may_borrow``

@@ -2,6 +2,8 @@
 
 They accept only the common forms, which the function names call *plain*. False does not mean invalid: the caller then runs the full
 validation in ``kubesim/api``, which is also the reference implementation.
+
+``PyUnicode_KIND(text) == 1`` means that CPython stores the string with one byte per character, so it can be read as a C array of bytes.
 """
 
 from cpython.dict cimport PyDict_Next
@@ -176,7 +178,7 @@ cdef bint is_name_prefix(object text) except -1:
     """Whether a generateName is a valid prefix of a DNS subdomain. It may end in a dash."""
     cdef Py_ssize_t size = PyUnicode_GET_LENGTH(text) if is_one_byte_str(text) else 0
     if size > 1 and PyUnicode_1BYTE_DATA(text)[size - 1] == c"-":
-        return is_subdomain(PyUnicode_1BYTE_DATA(text), size - 1, True)
+        return is_subdomain(PyUnicode_1BYTE_DATA(text), size - 1, True)  # True is ``is_prefix``
     return is_subdomain(PyUnicode_1BYTE_DATA(text), size)
 
 

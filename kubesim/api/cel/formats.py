@@ -1,6 +1,9 @@
 """The named string formats of Kubernetes' CEL library, as in ``format.dns1123Label().validate(name)``.
 
-Importing this module registers the CEL functions. Upstream: apiserver/pkg/cel/library/format.go.
+Importing this module registers the CEL functions. ``Optional`` is CEL's optional value, which wraps a tuple of at most one item, and
+``NONE`` is the empty one.
+
+Upstream: apiserver/pkg/cel/library/format.go.
 """
 
 import re
@@ -27,6 +30,7 @@ class Format(NamedTuple):
 
 def _prefix_check(check: names.Check) -> Callable[[str], list[str]]:
     """Adapt a name check to a ``generateName`` prefix, which may end with a dash."""
+    # As in upstream's maskTrailingDash, one "a" replaces both the dash and the character before it.
     return lambda text: check(text[:-2] + "a" if len(text) > 1 and text.endswith("-") else text)
 
 

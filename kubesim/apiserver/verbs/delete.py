@@ -40,12 +40,12 @@ def delete(api: Pipeline, resource: Resource, request: Request, just_written: Wr
 
     A caller that has just written the object passes it as ``just_written``, because this apiserver's cache may lack that write.
     """
-    if "warnings" in request.options:
+    if "warnings" in request.options:  # the caller collects warnings
         warn_of_delete(resource, request)
     options = deletion.parse_grace(request.options)
     deletion.check_options(options)
     key = resource.key(request.namespace, request.name)
-    api.admission.validate(Attributes(DELETE, resource, request, request.name, None, None))
+    api.admission.validate(Attributes(DELETE, resource, request, request.name, obj=None, old=None))
     for _ in range(TRIES_MAX):
         record = just_written or (yield ("get", key))
         just_written = None
@@ -53,6 +53,7 @@ def delete(api: Pipeline, resource: Resource, request: Request, just_written: Wr
             raise not_found(resource.name, request.name)
         deletion.check_preconditions(resource, stored_object(record), options)
         if api.dynamic.is_on:
+            # A deletion has no new object, hence the None.
             yield from api.dynamic.admit(Operation(DELETE, resource, request, None, stored_object(record)))
         response = yield from _try_delete(api, resource, request, options, key, record)
         if response is not None:
@@ -69,6 +70,7 @@ def _try_delete(
         obj = _as_terminating(api, old)
         remove_now = False
     elif resource.kind.prepare_delete is not None and "deletionTimestamp" not in old["metadata"]:
+        # The kind has its own way to begin a deletion. A CRD, for example, gets a finalizer.
         obj = resource.kind.prepare_delete(old, api.storage.now_text())
         remove_now = False
     else:
@@ -106,7 +108,7 @@ def _apply_propagation_policy(
     new_finalizers = deletion.finalizers_for(resource, obj, options)
     has_finalizers = bool(obj["metadata"].get("finalizers") if new_finalizers is None else new_finalizers)
     if has_finalizers and "deletionTimestamp" not in obj["metadata"]:
-        obj = deletion.marked_for_deletion(obj, api.storage.kernel.now_ns, 0)
+        obj = deletion.marked_for_deletion(obj, api.storage.kernel.now_ns, grace_seconds=0)
     if new_finalizers is not None:
         obj = _with_finalizers(obj, new_finalizers)
     is_postponed = has_finalizers or (grace.graceful and bool(obj["metadata"]["deletionGracePeriodSeconds"]))
@@ -116,7 +118,7 @@ def _apply_propagation_policy(
 
 
 def _with_finalizers(obj: Object, finalizers: list[str]) -> Object:
-    metadata = {**obj["metadata"], "resourceVersion": ""}
+    metadata = {**obj["metadata"], "resourceVersion": ""}  # the write assigns the new resourceVersion
     if finalizers:
         metadata["finalizers"] = finalizers
     else:

@@ -47,7 +47,7 @@ def choose(
     Args:
         options: The possible scale-ups.
         expanders: The names of the expanders, in the order in which they run.
-        node_count: The size of the cluster.
+        node_count: The number of nodes in the cluster now, unlike ``Option.node_count``, which counts new nodes.
         priorities: For the priority expander, the regular expressions for the names of the node groups that have each priority.
         stream: The source of random numbers for breaking a tie.
     """
@@ -91,10 +91,12 @@ def _waste(option: Option) -> float:
 def _price(option: Option, cluster_size: int) -> float:
     """Return the score of the price expander: unfitness * (price of the nodes + s) / (price of the Pods + s).
 
-    s is the price of a small Pod. The unfitness grows with the distance between the node's size and the preferred size.
+    s is the price of a small Pod. The unfitness grows with the distance between the node's size and the preferred size. As
+    upstream, this penalty fades as more nodes are added at once: about a quarter of it is left at 16 nodes.
     """
     capacity = capacity_of(option.group.offering.template.node)
     preferred = 1000 * next((cpus for size_max, cpus in PREFERRED_CPUS if cluster_size <= size_max), 32)
+    # ``preferred`` and the capacity are in millicores. The ratio is the larger one divided by the smaller one.
     ratio = max(preferred, capacity["cpu"]) / max(min(preferred, capacity["cpu"]), 1)
     unfitness = GPU_UNFITNESS if capacity.get(GPU) else 1 + (ratio - 1) * (1 - math.tanh((option.node_count - 1) / 15))
     small_pod_price = 0.5 * CPU_PRICE + 500 / 1024 * GIB_PRICE

@@ -5,7 +5,8 @@
 3. ``launch`` starts each claim as its cheapest *offering*, which is an instance type in one zone with one capacity type.
 
 ``view`` is the autoscaler's copy of the cluster, in which a node's *row* number indexes ``view.at`` and the ``_N`` arrays. ``fleet``
-launches and removes nodes. A ``Trial`` places Pods tentatively and undoes that on exit.
+launches and removes nodes. A ``Trial`` places Pods tentatively and undoes that on exit. ``state.planned`` has the node that the last batch
+chose for each pending Pod. ``pod.node`` is None for a pending Pod, and is set for one that must move off a node that is being removed.
 
 Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
 """
@@ -47,6 +48,7 @@ class Karpenter(Autoscaler):
     def __init__(self, view: View, cloud: Cloud, environment: Environment, warnings: list[Problem], options: KarpenterOptions) -> None:
         super().__init__(view, cloud, environment, warnings)
         self.options = options
+        # ``decision_stream`` returns the random numbers for one decision. ``self.stream`` is the autoscaler's general random generator.
         self.state = State(self.fleet, options, self.warn, self.decision_stream)
         self.disruption = Disruption(self, self.state)
         self._alarm = Alarm(self.kernel, self._close_batch)
@@ -70,9 +72,9 @@ class Karpenter(Autoscaler):
         self.state.set_node_pool(name_of(new or old or {}), pool)
         for node in self.view.nodes.values():
             self._remove_startup_taints(node)
-        self.history.restart()
-        self.occupancy_changed(self.kernel.now_ns)
-        self.changed()
+        self.history.restart()  # reset the detection of nodes that are launched and removed over and over
+        self.occupancy_changed(self.kernel.now_ns)  # count this like a change in which Pods are on which nodes
+        self.changed()  # decisions may differ now
 
     def node_changed(self, obj: Object) -> None:
         """Handle an added or updated Node."""
@@ -130,7 +132,7 @@ class Karpenter(Autoscaler):
         state, now_ns = self.state, self.kernel.now_ns
         self._last_batch_ns = now_ns
         self._window = None
-        self.is_run_scheduled = False
+        self.is_run_scheduled = False  # the timer has fired, so the next change must call ``wake`` again
         if not (self.adds_nodes and self.may_act()):
             return
         if not (self.view.pending or state.planned or state.displaced_pods()):
@@ -154,6 +156,7 @@ class Karpenter(Autoscaler):
         self.check_limits(batch.claims)
         self._nominate(chosen)
         # With topology constraints or NodePool limits, a Pod that failed might succeed once another node is removed.
+        # ``batch.topology`` tracks the Pods' spread constraints and affinities, and is None if there are none to track.
         failures_are_final = batch.topology is None and not batch.supply.limits
         self.state.unplaceable_uids = {pod.uid for pod in batch.failed} if failures_are_final else set()
         self._has_displaced_pods = any(pod.node is not None for pod in (*chosen, *batch.failed))

@@ -21,10 +21,10 @@ class Field:
         self.kind = kind
         self.in_oneof = in_oneof  # a member of a oneof is sent even at its default value
         self.is_repeated = is_repeated
-        self.enum: tuple[str, ...] = ()
-        self.enum_numbers: dict[str, int] = {}
-        self.message: Message | None = None
-        self.tag = b""
+        self.enum: tuple[str, ...] = ()  # for an enum: the names of its values, indexed by number
+        self.enum_numbers: dict[str, int] = {}  # for an enum: name -> number
+        self.message: Message | None = None  # for a nested message: its type
+        self.tag = b""  # the encoded field number and wire type, which precede the value on the wire
 
 
 class Message:

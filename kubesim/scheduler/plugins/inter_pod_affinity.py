@@ -106,12 +106,21 @@ class ScoreState(NamedTuple):
 
 
 class InterPodAffinity(Plugin):
-    """Filters by required terms and scores by preferred ones."""
+    """Filters by required terms and scores by preferred ones.
+
+    ``self.table`` is the node table, and ``self.objects`` is the scheduler's cache of other objects, such as Namespaces. Cached results are
+    validated with these version counters:
+
+    - ``objects.signature_version`` grows when a Namespace, a Service or a Pod controller changes.
+    - ``table.label_epoch`` grows when a node is added, removed or relabelled.
+    - ``index_of_pods.term_epoch`` grows when the set of existing terms changes.
+    - ``index_of_pods.generation`` grows when the index drops counters, which must then be looked up again.
+    """
 
     name = "InterPodAffinity"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
-    feature = POD_TERMS
-    filter_scope = Scope.CLUSTER
+    feature = POD_TERMS  # the bit that marks the Pods that this plugin concerns
+    filter_scope = Scope.CLUSTER  # a node's result may depend on the Pods of any other node
     score_scope = Scope.CLUSTER
     normalization = Normalization.CUSTOM
 

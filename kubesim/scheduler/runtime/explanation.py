@@ -1,7 +1,7 @@
 """Explain a scheduling decision: for each node, the plugin that rejects it, or each plugin's score.
 
 An explanation runs one cycle and changes nothing. A bound Pod is first taken off its node, so that it is treated like a new Pod.
-A row is a node's index in the node table.
+A row is a node's index in the node table, and an array with the suffix ``_N`` has one item per row.
 """
 
 from collections.abc import Iterator
@@ -21,7 +21,8 @@ TOP_DEFAULT = 5
 class Explanation:
     """The filter results and scores of one Pod on all nodes.
 
-    ``state`` holds the plugins' results for the Pod. ``bound_to`` is its node, or empty for a pending Pod.
+    ``state`` is the Pod's scheduling cycle after PreFilter, which provides the plugins' results. ``bound_to`` is the Pod's node, or empty
+    for a pending Pod. ``message`` is the text of the FailedScheduling Event, or empty if some node can take the Pod.
     """
 
     def __init__(self, pod: PodInfo, state: SignatureState, bound_to: str) -> None:
@@ -36,7 +37,7 @@ class Explanation:
         self._totals = np.zeros(len(self._feasible_rows), np.int64)
         for points in self._scores_by_plugin.values():
             self._totals = self._totals + points
-        self.message = "" if len(self._feasible_rows) else self._diagnosis.message("")
+        self.message = "" if len(self._feasible_rows) else self._diagnosis.message(post_filter_message="")
 
     # ---- all nodes -----------------------------------------------------------------------------------------------------------
 

@@ -29,7 +29,8 @@ class CountedConstraints(NamedTuple):
 
     constraints: tuple[Constraint, ...] = ()
     counters: tuple[Counts, ...] = ()  # for each constraint: how many Pods it selects on each node
-    keys: tuple[str, ...] = ()  # the topology labels that a node must have to be counted
+    # The topology labels that a node must have to be counted. It is empty for the system default constraints, which count all nodes.
+    keys: tuple[str, ...] = ()
 
 
 def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Bools:
@@ -47,6 +48,7 @@ def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], 
         mask_N &= pod.facts.node_rules.required.match_rows(table, None)
     if constraint.honors_taints:
         tolerations = pod.facts.spec.get("tolerations") or ()
+        # ``taint_sets`` lists the distinct sets of taints, and ``taint_set_N`` has each node's index into that list.
         tolerated_sets = [first_untolerated(taints, tolerations, (NO_SCHEDULE, NO_EXECUTE)) is None for taints in table.taint_sets]
         mask_N &= np.array(tolerated_sets, bool)[table.taint_set_N[: table.row_count]]
     return mask_N
@@ -62,7 +64,7 @@ def filter_steps(hard: CountedConstraints, pod: PodInfo, domains: DomainCache) -
 
 def score_step(soft: CountedConstraints, pod: PodInfo, domains: DomainCache, weight: int) -> Step:
     """Return one scoring step for all soft constraints."""
-    terms = []  # (Pod counts, topology, maxSkew - 1) for each constraint
+    terms = []  # (Pod counts, topology, maxSkew - 1) for each constraint; upstream's formula adds maxSkew - 1 to a node's score
     for each, counter in zip(soft.constraints, soft.counters):
         if each.key == HOSTNAME:
             topology = domains.cached(_hostname_topology, _hostname_topology, domains)  # the function is also its own cache key

@@ -84,7 +84,7 @@ class App:
         self.authorizer = authorizer
         self.pages: NonResourceHandler  # handles non-resource URLs, such as /version and discovery
         self.reviews: Reviews  # handles access reviews and tokens
-        containers = Containers(server, None)
+        containers = Containers(server, kubelets=None)
         self.streaming = StreamingSubresources(containers, wake, lambda: self.is_stopping)  # handles logs, exec and attach
         self.encoder = Encoder(server.registry.by_type)
         server.audit.append(self.encoder.invalidate)  # ``server.audit`` is the list of callbacks that run after each write
@@ -95,9 +95,7 @@ class App:
         self.disconnect_tasks: set[asyncio.Task[None]] = set()
         self.journal: Journal | None = None  # the write-ahead log, if there is a data directory
         self.remote: ExternalEtcd | None = None  # set when using an external etcd
-        self.faults: Faults | None = (
-            None  # the injected API faults; ``faults.has_faults_or_observers`` is false while there is nothing to check
-        )
+        self.faults: Faults | None = None  # the injected API faults
         # Called with the outcome of each resource request that was handled, but only while ``faults.has_faults_or_observers``.
         self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda request_info, error: None
         self.control: Control | None = None  # handles the test endpoints under /kubesim/
@@ -280,7 +278,7 @@ class App:
         assert self.faults is not None
         self.admit(call)
         request_info = request_info_of(call)
-        fault_effects = self.faults.hit(request_info)
+        fault_effects = self.faults.hit(request_info)  # what the matching faults do to this request
         if fault_effects.delay_ns:
             await self._sleep_on_cluster_clock(fault_effects.delay_ns)
         if fault_effects.loses_request:  # the connection drops before the request is handled
@@ -323,9 +321,11 @@ class App:
             return response
         if not self.routes.has_group(target.group):
             return self._not_found(call)
+        # A group with custom resources that lacks this version, resource or scope gives a text response instead of a Status.
         if "." in target.group and self.routes.is_plain_404(target):
             return text_response("404 page not found\n", 404)
         call.route = self.routes.resolve(target, call.method)
+        # Upstream's HTTP router (go-restful) rejects an Accept header without a supported media type before any handler runs.
         if not media.passes_router_check(call.headers.get("accept", "")) and target.subresource != "log":
             raise media.not_acceptable_to_router()
         object_media_types = media.WITHOUT_PROTOBUF if call.route.is_custom else ()
@@ -335,6 +335,7 @@ class App:
         call.response_format = fmt
         while self.startup_warnings:
             call.warn(self.startup_warnings.pop(0))
+        # ``route.row`` is the resource's entry in the discovery data.
         deprecation = call.route.row.get("deprecation") or DEPRECATION_WARNINGS.get((target.group, target.version, target.resource))
         if deprecation is not None:
             call.warn(deprecation)
@@ -386,7 +387,7 @@ class App:
         target = call.target
         attributes = self._attributes(call)  # the error names the request itself, not the missing permission
         verb = f"impersonate-on:user-info:{attributes.verb}"
-        raise self._forbidden(call, attributes._replace(verb=verb, name=target.name), "")
+        raise self._forbidden(call, attributes._replace(verb=verb, name=target.name), reason="")
 
     def _attributes(self, call: Call) -> Attributes:
         target = call.target
@@ -496,6 +497,7 @@ class App:
                     return
             else:
                 # Upstream's apiserver terminates v5 WebSockets itself ("translates" them), and passes other protocols to the kubelet.
+                # "kubesim.spdy" marks a SPDY connection that is presented to this application as a WebSocket.
                 is_translated = protocol == PROTOCOLS[0] and "kubesim.spdy" not in scope
                 admit = partial(self._admit_container_connection, is_translated=is_translated or not protocol)
                 options = await self._run_until_complete(admit, call)

@@ -82,7 +82,7 @@ class Process:
         token = flags.initial_cluster_token
         infos = [MemberInfo(member_id_of(",".join(peer_urls), token), ",".join(peer_urls), name) for name, peer_urls in members.items()]
         if stored is not None:
-            return stored["member_id"], stored["cluster_id"], infos, stored["is_first"]
+            return stored["member_id"], stored["cluster_id"], infos, stored["is_first"]  # "is_first" means an initial member
         if flags.initial_cluster_state == "existing":
             return self._join(members)
         member_id = next(info.member_id for info in infos if info.name == flags.name)
@@ -129,7 +129,7 @@ class Process:
         # The IDs of Raft proposals include this number, so that they differ from the IDs that were used before a restart.
         self.member.epoch = int(time.time()) & 0xFFFFFFFF
         self.member.schedule_batch = self.clock.soon
-        self.clock.work.append(self.member.process_batch)
+        self.clock.work.append(self.member.process_batch)  # the ``work`` callbacks run before the kernel's due events
         service = Service(self.member, flags.initial_cluster_token, flags.advertised_client_urls())
         self.context = Context(self.member, service, flags.api_settings(), cluster_id)
         self._disk.on_write_error = self._on_disk_error
@@ -137,6 +137,7 @@ class Process:
         self.peers = Peers(self.loop, cluster_id, advertised_urls, self._receive, self._known_members, client_tls_of(flags.peer_tls))
         self.peers.on_refused = self._on_peer_refused
         self.directory.store_identity(member_id, cluster_id, is_initial_member)
+        # A data directory without segments (files of the write-ahead log) means that the member starts for the first time.
         is_joining = not is_initial_member and not self.directory.segments()
         if is_initial_member and not self.directory.segments():
             self.member.bootstrap(infos)
@@ -164,7 +165,7 @@ class Process:
         client_urls = service.client_urls
         deadline = time.monotonic() + READY_SECONDS_MAX
         self.clock.wake()
-        member.call_in_process(service.publish)
+        member.call_in_process(service.publish)  # calls it now, unless the member is paused or stopped
         while not self.stopped.is_set() and time.monotonic() < deadline:
             info = member.members.by_id.get(member.member_id)
             if info is not None and (info.name, info.client_urls) == (member.name, client_urls) and self._knows_leader():
@@ -174,6 +175,7 @@ class Process:
     def _knows_leader(self) -> bool:
         """Return whether there is a leader. Published attributes do not prove that, since they may predate a restart."""
         member = self.member
+        # ``established_term`` is the last term in which this member was the leader and applied that term's first entry.
         return member.established_term == member.node.raft.term if member.is_leader else member.node.raft.lead != NONE
 
     def _known_members(self) -> list[MemberInfo]:
@@ -234,7 +236,7 @@ class Process:
             except OSError as error:
                 if error.errno != errno.EADDRINUSE or time.monotonic() > deadline:
                     raise CannotStart(f"cannot listen on {url}: {_describe_os_error(error)}") from None
-                await asyncio.sleep(RELEASE_LOOK_SECONDS)
+                await asyncio.sleep(RELEASE_LOOK_SECONDS)  # the interval between two attempts
             else:
                 self._servers.append(server)
                 return

@@ -3,7 +3,9 @@
 The paths come from the routing table, and the schemas from ``kubesim.api.schema`` and the CRDs. Documents are built on first request and
 cached. kubectl uses the ``fieldValidation`` parameter of each PATCH operation and the merge keys; ``kubectl explain`` uses the rest.
 
-The functions that build paths add the name of each definition that they reference to the set ``referenced``.
+A ``Route`` is one resource in one version, and ``route.row`` is its entry in the discovery data. ``routes.backends`` has the group versions
+that aggregated API servers serve. The functions that build paths add the name of each definition that they reference to the set
+``referenced``.
 
 Upstream: kube-openapi (builder3, handler3).
 """
@@ -90,7 +92,7 @@ class OpenApi:
         """Return the response for the path segments after /openapi, or None if they are not served. Raises ApiError 406."""
         accept = call.headers.get("accept", "")
         if parts == ["v2"]:
-            fmt = negotiate(accept, (JSON, VERSION_2_PROTOBUF), ())
+            fmt = negotiate(accept, (JSON, VERSION_2_PROTOBUF), transforms=())
             if fmt is None:
                 raise not_acceptable((JSON,))
             if fmt.media == JSON:
@@ -103,7 +105,7 @@ class OpenApi:
             return Response(200, self._cached_document("index", lambda: orjson.dumps(self._index())), TEXT)
         if path not in self._v3_paths():
             return None
-        fmt = negotiate(accept, (JSON, "application/com.github.proto-openapi.spec.v3@v1.0+protobuf"), ())
+        fmt = negotiate(accept, (JSON, "application/com.github.proto-openapi.spec.v3@v1.0+protobuf"), transforms=())
         if fmt is None or fmt.media == PROTOBUF:
             raise not_acceptable((JSON,))
         headers = (("Cache-Control", "public, immutable"),) if "hash" in call.query else ()

@@ -32,11 +32,11 @@ class RecordedContext(Context):
     def __init__(self, machine: Machine, cluster_id: int, history: History | None) -> None:
         super().__init__(machine.member, machine.service, ApiSettings(password_cost=PASSWORD_COST), cluster_id)
         self.client = ""
-        self.urls_by_client: dict[str, dict[str, str]] = {}
+        self.urls_by_client: dict[str, dict[str, str]] = {}  # client host -> the result of ``caller_urls`` for that host
         self.history = history
         if history is not None:
             self.service = cast(Service, _RecordedService(machine.service, self, history))
-        self._configure_new_state()
+        self._configure_new_state()  # inherited: applies the API settings to the member's store, and sets up its watches
 
     def caller_urls(self) -> dict[str, str]:
         """Map each member's published URL to the URL that the calling host uses for that member.
@@ -72,7 +72,7 @@ class _RecordedService:
 
     def submit(self, request: Request, done: Done) -> None:
         """Submit a request. The history gets a copy of the response, because the API later fills in the original's header."""
-        if request[0] != "api":
+        if request[0] != "api":  # a request is a tuple that starts with its kind; "api" wraps a gRPC message
             self._service.submit(request, done)
             return
         record_response = self._history.record(self._context.client, request, _ignore)
@@ -93,6 +93,7 @@ class MemberApi:
         flush: Callbacks to run after each batch of input.
         wake: Brings the member's time up to date before it gets input.
         soon: Schedules the ``flush`` callbacks.
+        front: The ``ClientListener``.
         on_stop: An ordered set of callbacks that reset the open connections when the member stops.
     """
 
