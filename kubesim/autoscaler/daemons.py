@@ -22,6 +22,7 @@ class Daemons:
     """The DaemonSets of a cluster. ``version`` increases whenever the result of ``on`` may have changed.
 
     A DaemonSet is represented by one of its real Pods once there is one, since admission may have added requests.
+    ``make_pod`` parses a Pod object into the autoscaler's ``Pod`` record.
     """
 
     def __init__(self, make_pod: Callable[[Object], Pod]) -> None:
@@ -45,7 +46,8 @@ class Daemons:
         spec = {**pod_template["spec"], "containers": list(map(_with_requests, pod_template["spec"]["containers"]))}
         if key in self._daemon_sets:
             self._real_pods.pop(key, None)
-        self._daemon_sets[key] = (pod_template, Template(daemon_set, ""), self._make_pod({"metadata": metadata, "spec": spec}))
+        constraints = Template(daemon_set, hash_="")  # the revision hash does not affect on which nodes its Pods run
+        self._daemon_sets[key] = (pod_template, constraints, self._make_pod({"metadata": metadata, "spec": spec}))
         self.version += 1
 
     def remove(self, daemon_set: Object) -> None:
@@ -70,7 +72,7 @@ class Daemons:
         """Return the DaemonSet Pods and static Pods that a new node of this template would run."""
         if isinstance(template, TemplateWithDaemons):
             return list(template.daemons)
-        node = template.named("")
+        node = template.named("")  # a Node object from the template; it has no name yet
         pods = []
         for key, (_, constraints, template_pod) in self._daemon_sets.items():
             should_run, _should_keep_running = constraints.fits(node)

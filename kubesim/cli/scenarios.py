@@ -1,4 +1,7 @@
-"""``kubesim scenarios``: list or run the reproductions of known Kubernetes bugs in ``kubesim.selftest.bugs``."""
+"""``kubesim scenarios``: list or run the reproductions of known Kubernetes bugs in ``kubesim.selftest.bugs``.
+
+A scenario's ``rule`` is the invariant that the bug violates. ``how`` is the bug's cause: older Kubernetes, a planted bug, or the design.
+"""
 
 from typing import Any
 
@@ -35,8 +38,8 @@ def scenarios(names: tuple[str, ...], only_list: bool, as_json: bool) -> int:
     for each in chosen:
         row: Row = {"id": each.id, "rule": each.rule.code, "rule_name": each.rule.name, "how": each.how, "title": each.title}
         if not only_list:
-            row["broken"] = each.run(True)  # the violations with the bug
-            row["mended"] = each.run(False)  # the violations without the bug
+            row["broken"] = each.run(faulty=True)  # the violations with the bug
+            row["mended"] = each.run(faulty=False)  # the violations without the bug
             row["passed"] = bool(row["broken"]) and not row["mended"]
         rows.append(row)
     _print_rows(rows, as_json, only_list)

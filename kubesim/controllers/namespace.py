@@ -54,7 +54,7 @@ class NamespaceController(ControllerBase):
     name = "namespace-controller"
     resource = "namespaces"
     watches: Mapping[str, Mapper] = {"namespaces": enqueue_own_key}
-    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
+    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)  # the served custom kinds, read with ``view.derived(Discovery)``
 
     def __init__(self) -> None:
         self._seen: dict[str, tuple[str, int]] = {}  # name -> the version last seen, and when the next pass is due
@@ -71,7 +71,7 @@ class NamespaceController(ControllerBase):
             due_ns = min(due_ns, now_ns + GRACE_NS)
         self._seen[key] = (version, due_ns)
         if now_ns < due_ns:
-            return Result((), due_ns - now_ns)
+            return Result(requeue_after_ns=due_ns - now_ns)
 
         def schedule_next_pass(delay_ns: int | None) -> Requeue:
             self._seen[key] = (version, now_ns + (delay_ns or 0))
@@ -118,8 +118,8 @@ class _DeletionPass:
             deletions,
             RequestBatch(
                 [list_(kind.resource, self.name) for kind in self.kinds],
-                self.on_resource_listed,
-                self.on_resource_not_found,
+                on_success=self.on_resource_listed,
+                on_failure=self.on_resource_not_found,
                 expected=NOT_FOUND,
             ),
         ]
@@ -133,7 +133,7 @@ class _DeletionPass:
         self.list_responses.append(list_response)
         if len(self.list_responses) < len(self.kinds):
             return ()
-        return self.finish(_count_remaining(list(zip(self.kinds, self.list_responses, strict=True)), self.name, 0))
+        return self.finish(_count_remaining(list(zip(self.kinds, self.list_responses, strict=True)), self.name, estimate=0))
 
     def finish(self, remaining: Remaining) -> Sequence[Action]:
         """Update the conditions, then finalize the namespace or requeue it."""

@@ -31,13 +31,13 @@ def cidr_of(node: Object) -> tuple[str, ...]:
 
 
 class NodeIpamController(ControllerBase):
-    """Reconciles Nodes by name."""
+    """Reconciles Nodes by name. Each gets a subnet of ``cluster_cidr`` with the prefix length ``node_prefix``."""
 
     name = "node-ipam-controller"
     component = "cidrAllocator"
     resource = "nodes"
     watches: Mapping[str, Mapper] = {"nodes": enqueue_without_cidr}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"nodes": {"range": cidr_of}}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"nodes": {"range": cidr_of}}  # the index "range" finds nodes by Pod CIDR
 
     def __init__(self, cluster_cidr: str = CLUSTER_CIDR, node_prefix: int = NODE_PREFIX) -> None:
         cluster = network_of(cluster_cidr)
@@ -64,7 +64,8 @@ class NodeIpamController(ControllerBase):
         self._cidr_by_node[key] = cidr
         self._allocated.add(cidr)
         body = {"spec": {"podCIDR": cidr, "podCIDRs": [cidr]}}
-        return Result([RequestBatch([patch("nodes", "", key, body, "strategic")], expected=("NotFound",))])
+        request = patch("nodes", namespace="", name=key, body=body, patch_type="strategic")
+        return Result([RequestBatch([request], expected=("NotFound",))])  # a node that was deleted meanwhile is not a failure
 
 
 CONTROLLER = NodeIpamController

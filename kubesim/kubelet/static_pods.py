@@ -56,7 +56,17 @@ def mirror_of(pod: Object, node: Object) -> Object:
 
 
 class StaticPodWorker(PodWorker):
-    """The kubelet's Pod worker for a static Pod. ``pod`` is the mirror Pod if that exists, and ``node`` is the kubelet."""
+    """The kubelet's Pod worker for a static Pod. ``self.pod`` is the mirror Pod while that exists.
+
+    ``self.state.dirty`` means that the status has changed, and ``self.state.gone`` that the Pod was removed.
+
+    Args:
+        node: The kubelet. ``node.node`` is its Node object, and ``node.link`` is its connection to the apiserver.
+        pod: The static Pod.
+        parsed: The Pod's parsed spec.
+        behaviour: How the Pod's simulated containers behave, such as when they exit.
+        mirrors: The node's static Pod workers, by the uid of their mirror Pods.
+    """
 
     __slots__ = ("mirrors", "source")
 
@@ -64,7 +74,7 @@ class StaticPodWorker(PodWorker):
         super().__init__(node, pod, parsed, behaviour)
         self.is_static = True
         self.source = pod  # the static Pod from the manifest
-        self.mirrors = mirrors  # the node's static Pod workers, by the uid of their mirror Pods
+        self.mirrors = mirrors
         self.api_uid = ""  # the uid of the mirror Pod; empty while there is none
 
     def write(self) -> None:

@@ -43,6 +43,7 @@ class ProcessLoop(SteppedLoop):
         thread.loop = self
         try:
             deadline_ns = self._time_ns(timers[0].when()) if timers else None
+            # Yield to the simulation until a callback or a socket is ready, or until the deadline. ``select(0)`` polls without waiting.
             thread.block(lambda: callbacks or select(0), deadline_ns)
         finally:
             thread.loop = None
@@ -73,11 +74,12 @@ class ProcessLoop(SteppedLoop):
             host = LOOPBACK
         server = await super().create_server(factory, host, port, **options)
         self.runtime.cleanups.callback(server.close)
+        # Record the protocol factory and the TLS context by port, so that the simulation can connect to this server.
         self.runtime.listeners |= {each.getsockname()[1]: (factory, options.get("ssl")) for each in server.sockets}
         return server
 
     async def sock_connect(self, sock: socket.socket, address: Any) -> None:
-        """Connect a socket, and record its local port in ``runtime.async_ports``."""
+        """Connect a socket, and record its local port, by which the simulated API server recognizes this process's asyncio connections."""
         await super().sock_connect(sock, address)
         if sock.family == socket.AF_INET:
             self.runtime.async_ports.add(sock.getsockname()[1])

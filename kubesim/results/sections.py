@@ -1,8 +1,8 @@
 """Build the summary sentences, charts and tables of a simulation's report. ``Results`` calls these functions with its tables and metrics.
 
 ``pods``, ``nodes`` and ``jobs`` have a row per object, and ``series`` has a row per instant at which the cluster changed. Times are in
-seconds, and NaN if the event has not happened. ``table.coded(name).where(bool)`` is the mask of the rows whose text column ``name`` is not
-empty. Stranded capacity is free capacity that the workload's Pods cannot use.
+seconds, and NaN if the event has not happened. A Pod is "initial" if it already had a node when the run began. Stranded capacity is free
+capacity that the workload's Pods cannot use.
 """
 
 from collections import Counter
@@ -35,8 +35,13 @@ OWNER_METRICS = {
 }
 
 
+def _has_value(table: Table, column: str) -> Any:
+    """Return the mask of the rows in which a text column is not empty."""
+    return table.coded(column).where(bool)
+
+
 def _is_unready(pods: Table) -> Any:
-    return pods.coded("node").where(bool) & pods.coded("reason").where(bool) & np.isnan(pods.array("ended"))
+    return _has_value(pods, "node") & _has_value(pods, "reason") & np.isnan(pods.array("ended"))
 
 
 def unready_count(pods: Table) -> int:
@@ -45,7 +50,7 @@ def unready_count(pods: Table) -> int:
 
 
 def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | None = None) -> str:
-    """Summarize how many Pods were scheduled, what went wrong, and how long it took."""
+    """Return the report's opening sentences: how many Pods were scheduled, what went wrong, and how long it took."""
     sentences = [f"{_scheduled_phrase(pods, metrics)}, on {np.count_nonzero(nodes.array('pods')):,} of {format_count(len(nodes), 'node')}"]
     removed = len(nodes) - nodes["removed"].count(None)
     if removed:
@@ -55,7 +60,7 @@ def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | 
     if any(problems.values()):
         sentences[0] += "; " + ", ".join(f"{count:,} {problem}" for problem, count in problems.items() if count)
     wait = pods.array("wait")
-    had_to_wait = (wait >= 1) | pods.coded("wait_reason").where(bool)
+    had_to_wait = (wait >= 1) | _has_value(pods, "wait_reason")
     queued = int((~np.isnan(wait) & had_to_wait).sum())
     if queued:
         noun = " attempts" if metrics.get("attempts", 0) > metrics["pods"] else ""
@@ -81,7 +86,7 @@ def _jobs_waited_before_pods(metrics: Mapping[str, Any]) -> bool:
 
 def _scheduled_phrase(pods: Table, metrics: Mapping[str, Any]) -> str:
     """Return a phrase such as "8 of 10 Pods scheduled". A Pod that was recreated has one row per attempt, but counts once."""
-    has_node, count = pods.coded("node").where(bool), metrics["pods"]
+    has_node, count = _has_value(pods, "node"), metrics["pods"]
     bound, attempts = int(has_node.sum()), ""
     if "attempt" in pods.names and (pods.array("attempt") > 1).any():
         keys = zip(pods.array("namespace")[has_node], pods.array("name")[has_node])
@@ -177,7 +182,7 @@ def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
     text = " ".join(f"{label[0].upper()}{label[1:]}: {value}." for label, value in notes)
     sections = [Section("Jobs", (format_count(metrics["jobs"], "job"), *STATISTICS.values()), rows, text)]
     if len(owners):
-        names = OWNER_METRICS | {name: describe(name).label for name in work_lost_metrics[-1:]}
+        names = OWNER_METRICS | {name: describe(name).label for name in work_lost_metrics[-1:]}  # one column of lost work at most
         rows = [(owner["owner"] or "none", *_formatted_values(owner, names)) for owner in owners]
         sections.append(Section("Jobs by owner", ("owner", *names.values()), rows))
     return sections
@@ -199,7 +204,8 @@ def _formatted_values(metrics: Mapping[str, Any], names: Iterable[str]) -> list[
 def node_tiles(nodes: Table, series: Table) -> dict[str, Any]:
     """Return the keyword arguments of ``heat_map`` for a map of the nodes' mean and peak utilisation."""
     resources = sorted(by_scarcity(series)[:MAPPED_RESOURCES_MAX], key=lambda name: not all(nodes[name]))  # common resources first
-    kinds = ("mean", "peak") if series.array("time")[-1] else ("peak",)
+    end_seconds = series.array("time")[-1]  # a run in which no time passed has no mean
+    kinds = ("mean", "peak") if end_seconds else ("peak",)
     views = {f"{kind} {name}": nodes[f"{name}_{kind}"] for name in resources for kind in kinds}
     zones, pools = ([name or f"no {column}" for name in nodes[column]] for column in ("zone", "pool"))
     return {"names": nodes["name"], "zones": zones, "pools": pools, "views": views}
@@ -216,8 +222,8 @@ def causes(pods: Table, end: float) -> Section:
     """Return the table that groups by cause the Pods that waited for a node or are not ready. ``end`` is the run's end, in seconds."""
     bound, ended, wait_reason = pods.array("bound"), pods.array("ended"), pods.coded("wait_reason")
     queued_seconds = np.where(np.isnan(bound), np.nan_to_num(ended, nan=end), bound) - pods.array("created")
-    is_queued = np.isnan(ended) & ~pods.coded("node").where(bool)
-    waited = wait_reason.where(bool) | (queued_seconds >= 1) | is_queued
+    is_queued = np.isnan(ended) & ~_has_value(pods, "node")
+    waited = _has_value(pods, "wait_reason") | (queued_seconds >= 1) | is_queued
     unready_seconds = np.where(np.isnan(pods.array("ready")), end - bound, 0)
     rows = [
         (cause or "No decision from a scheduler", *_cause_statistics(pods, members, queued_seconds, is_queued))
@@ -228,12 +234,14 @@ def causes(pods: Table, end: float) -> Section:
         rows.append((f"On a node: {cause}", *_cause_statistics(pods, members, unready_seconds, is_unready)))
     longest = max((mean_wait for _, _, _, mean_wait, _ in rows), default=0)
     rows.sort(key=lambda row: -row[1])  # the cause with the most Pods first
-    shown = [(cause, count, waiting, duration(mean_wait, longest), example) for cause, count, waiting, mean_wait, example in rows]
+    # All waits are formatted in the unit that suits the longest.
+    shown = [(cause, count, waiting, duration(mean_wait, like=longest), example) for cause, count, waiting, mean_wait, example in rows]
     return Section("Why Pods wait", CAUSE_COLUMNS, shown, text="" if rows else "No Pod had to wait.")
 
 
 def _rows_by_value(column: DictEncoded, is_member: Any) -> list[tuple[str, Any]]:
     """Group the rows that ``is_member`` selects by their value. Return (value, rows) pairs in order of first occurrence."""
+    # ``column.codes`` has each row's index into ``column.values``. Those values may repeat, so encode them again to get one code for each.
     distinct, rows = DictEncoded.of(column.values), np.flatnonzero(is_member)
     codes = distinct.codes[column.codes[rows]]
     groups = [(distinct.values[code], rows[codes == code]) for code in np.unique(codes)]

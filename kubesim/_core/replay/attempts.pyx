@@ -139,7 +139,7 @@ cdef class DirectPodStore:
         self.log_FA[POD, number] = pod
         self.log_FA[CREATED_NS, number] = self.kernel.now_ns - self.feed.origin_ns
         self.log_FA[STATE, number] = UNSCHEDULED
-        self.log_FA[WAIT_REASON, number] = 0
+        self.log_FA[WAIT_REASON, number] = 0  # no scheduling failure yet
         attempt.number, attempt.pod, attempt.nominated = number, pod, ""
         self.attempt_by_pod[pod] = attempt
         self.attempts.append(attempt)
@@ -154,7 +154,8 @@ cdef class DirectPodStore:
     cpdef int write_status(self, Attempt attempt, failure, nominated, int state=UNSCHEDULED, Py_ssize_t wait_reason=0) except -1:
         """Update the status of a pending Pod. ``failure`` or ``nominated`` may be None to leave that part unchanged.
 
-        ``failure`` is the PodScheduled condition as (is an error, message). ``state`` and ``wait_reason`` are logged together with it.
+        ``failure`` is the PodScheduled condition as (is an error, message). With a failure, the log also gets ``state`` and
+        ``wait_reason``, a number that identifies the failure's cause.
         """
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return 0
@@ -188,7 +189,7 @@ cdef class DirectPodStore:
         return True
 
     def pods_on(self, int64_t node, uids=None):
-        """Return the Pods on the node with this number, or the pending Pods for -1. ``uids`` limits the attempts to examine."""
+        """Return the Pods on the node with this number, or the pending Pods for NEVER. ``uids`` limits the attempts to examine."""
         cdef Attempt attempt
         cdef list found = []
         candidates = self.attempt_by_pod.values() if uids is None else [self.attempts[number] for number in sorted(map(int, uids))]
@@ -270,7 +271,7 @@ cdef class DirectPodStore:
         if self.duration_ns_P[pod] != NEVER and not (self.endless_pods and attempt.pod in self.endless_pods):
             self.exit_timers.insert(now_ns + self.duration_ns_P[pod], PRIORITY_NORMAL, self.exit_call, (attempt, COMPLETED))
             self.schedule_exit_timer(now_ns + self.duration_ns_P[pod])
-        if self.deadline_ns_P[pod] != NEVER:
+        if self.deadline_ns_P[pod] != NEVER:  # a background event does not keep the simulation from counting as idle
             self.kernel.insert(now_ns + self.deadline_ns_P[pod], PRIORITY_BACKGROUND, self.exit_call, (attempt, TIMED_OUT))
         return 0
 
@@ -283,7 +284,7 @@ cdef class DirectPodStore:
 
     def _run_exits(self):
         if self.kernel.now_ns == self.next_exit_ns:
-            self.exit_timers.dispatch(self.next_exit_ns, event_max=-1, until_idle=False)
+            self.exit_timers.dispatch(self.next_exit_ns, event_max=-1, until_idle=False)  # runs all due timers; -1 means no limit
             self.next_exit_ns = NEVER
             self.schedule_exit_timer(self.exit_timers.next_time())
 

@@ -48,7 +48,15 @@ RETRY, NO_SLOT = RETRY_CLASS, EMPTY  # the names under which Python code imports
 
 @cython.final
 cdef class Backlog:
-    """The unschedulable Pods of one scheduler, as slots. ``backlog.pxd`` describes the arguments and attributes."""
+    """The unschedulable Pods of one scheduler, as slots. ``backlog.pxd`` describes the attributes.
+
+    ``EMPTY`` (-1) stands for no slot, no row or the empty sequence. ``RETRY_CLASS`` is the class whose Pods are retried unconditionally.
+
+    Args:
+        availability: The resources that are available on each node to Pods of each priority.
+        screen: The ``BacklogScreen``, which assigns Pods to classes and computes the masks.
+        gpu_plugin: The name of the filter plugin that checks GPUs.
+    """
 
     def __init__(self, AvailabilityCache availability not None, screen, gpu_plugin):
         table = availability.table
@@ -84,13 +92,13 @@ cdef class Backlog:
         """Create a slot for a Pod that has just failed to schedule, and return it.
 
         ``rejected_by`` names the plugins that rejected the Pod. ``copies`` is how many such Pods must fit, which exceeds 1 for a gang.
-        Return NO_SLOT if the backlog cannot determine when the Pod is worth retrying.
+        Return EMPTY if the backlog cannot determine when the Pod is worth retrying.
 
         This is the fast path for Pods whose class is cached in ``shortcuts``. All other Pods go to ``BacklogScreen.admit``.
         """
         cdef Facts facts = pod.facts  # the parsed spec; ``features`` is nonzero if it uses topology spread, Pod affinity or the like
         if facts.features or pod.uid in self.availability.nominator or pod.nominated_name():
-            return self.screen.admit(pod, rejected_by, copies, None)
+            return self.screen.admit(pod, rejected_by, copies, None)  # no key: this Pod's class must not be cached
         key = (facts.node_rules, facts.scheduler_name, facts.preemption_policy, rejected_by)
         self.refresh()
         class_index = self.shortcuts.get(key)
@@ -102,7 +110,7 @@ cdef class Backlog:
         # The slot is valid only if the requests and the mask explain the failure, so check that the Pod really fits nowhere.
         if is_known_not_to_fit(self, facts, copies, gpu_need):
             return slot
-        self.available = self.availability.for_priority(facts.priority, None)
+        self.available = self.availability.for_priority(facts.priority, uid=None)
         if self.fits_anywhere(slot):
             self.release(slot)
             if self.availability.table.index_of_pods.counts_by_term:  # other Pods have affinity terms, which may explain the failure
@@ -123,7 +131,7 @@ cdef class Backlog:
         return self.availability.gpus.need(pod) if self.availability.gpus is not None and self.gpu_plugin in rejected_by else 0
 
     cpdef int64_t new_slot(self, Demand demand, int64_t copies, int64_t gpu_need=0) except -1:
-        """Return a new slot of the class RETRY, whose Pods the next search retries unconditionally.
+        """Return a new slot of RETRY_CLASS, whose Pods the next search retries unconditionally.
 
         ``demand`` has the requests that must fit. With None, not even the node's limit on the number of Pods is checked.
         """
@@ -141,7 +149,7 @@ cdef class Backlog:
             self.amounts_S2W[slot, REQUESTS, index] = 0
         self.amounts_S2W[slot, REQUESTS, self.width - GPU_FROM_END] = gpu_need
         if demand is not None:
-            add_demand(&self.amounts_S2W[slot, REQUESTS, 0], self.width, demand, 1)
+            add_demand(&self.amounts_S2W[slot, REQUESTS, 0], self.width, demand, sign=1)
         self.update_subtree_min(slot)
         return slot
 
@@ -151,7 +159,7 @@ cdef class Backlog:
         self.update_subtree_min(slot)
 
     cpdef int assign(self, int64_t slot, Py_ssize_t class_index) except -1:
-        """Move a slot to a class, and drop its old class if that is now empty. With RETRY, the next search returns the slot."""
+        """Move a slot to a class, and drop its old class if that is now empty. In RETRY_CLASS, the next search returns it."""
         cdef Py_ssize_t old = self.fields_S5[slot, CLASS]
         self.fields_S5[slot, CLASS] = class_index
         self.counts_C[class_index] += 1
@@ -249,7 +257,7 @@ cdef class Backlog:
         cdef Py_ssize_t column, class_index, count = 0, row = self.changes.newest
         cdef const int64_t *available
         self.resize_to_table()
-        self.available = self.availability.for_priority(priority, None)
+        self.available = self.availability.for_priority(priority, uid=None)
         for column in range(self.width):
             self.max_available_W[column] = -1
         while row >= 0 and self.changes.changed_at[row] > since:  # the rows are linked from the newest change to the oldest

@@ -1,7 +1,8 @@
 """Encode and decode ``metadata.managedFields``, and build upstream's conflict errors.
 
 A manager is identified by its name, operation and subresource, and for Update also by its apiVersion. The identifier is the JSON string
-that upstream sorts by. A ``Claim`` is the set of field paths that one manager owns.
+that upstream sorts by. A ``Claim`` is the set of field paths that one manager owns. ``as_stored`` translates paths from the
+manager's apiVersion to the storage version, and ``as_served`` translates them back.
 
 Upstream: apimachinery/pkg/util/managedfields/internal/{managedfields,conflict,capmanagers}.go.
 """
@@ -22,9 +23,8 @@ from kubesim.types import Object
 APPLY, UPDATE = "Apply", "Update"
 UPDATE_MANAGERS_MAX = 10
 ANCIENT_MANAGER = "ancient-changes"  # upstream's name for the manager into which the oldest updaters are merged
-_parse_paths: IdentityMemo[Paths] = IdentityMemo(
-    from_fields, CONVERSION_CACHE_SIZE
-)  # parses a ``fieldsV1`` value; cached by object identity
+# Parses a ``fieldsV1`` value. Results are cached by the identity of the argument.
+_parse_paths: IdentityMemo[Paths] = IdentityMemo(from_fields, CONVERSION_CACHE_SIZE)
 
 
 class ManagedFields(NamedTuple):
@@ -56,24 +56,24 @@ def decode(entries: Any) -> ManagedFields:
         if entry.get("fieldsType") != "FieldsV1":
             raise ValueError("missing fieldsType in managed fields entry" if not entry.get("fieldsType") else "invalid fieldsType")
         version = entry["apiVersion"]
-        name = identity(entry.get("manager", ""), entry["operation"], version, entry.get("subresource", ""))
-        managed.claims[name] = Claim(as_stored(_parse_paths(entry.get("fieldsV1") or {}), version), version, entry["operation"] == APPLY)
+        manager = identity(entry.get("manager", ""), entry["operation"], version, entry.get("subresource", ""))
+        managed.claims[manager] = Claim(as_stored(_parse_paths(entry.get("fieldsV1") or {}), version), version, entry["operation"] == APPLY)
         if entry.get("time"):
-            managed.times[name] = entry["time"]
+            managed.times[manager] = entry["time"]
     return managed
 
 
 def encode(managed: ManagedFields) -> list[Object]:
     """Return the ``managedFields`` of an object. Apply entries come before Update entries, and each are sorted by time and manager."""
     entries = []
-    for name, claim in managed.claims.items():
-        identifier = orjson.loads(name)
-        entry: Object = {"manager": identifier.get("manager", ""), "operation": identifier["operation"], "apiVersion": claim.version}
-        if name in managed.times:
-            entry["time"] = managed.times[name]
+    for manager, claim in managed.claims.items():
+        parts = orjson.loads(manager)
+        entry: Object = {"manager": parts.get("manager", ""), "operation": parts["operation"], "apiVersion": claim.version}
+        if manager in managed.times:
+            entry["time"] = managed.times[manager]
         entry |= {"fieldsType": "FieldsV1", "fieldsV1": to_fields(as_served(claim.paths, claim.version))}
-        if identifier.get("subresource"):
-            entry["subresource"] = identifier["subresource"]
+        if parts.get("subresource"):
+            entry["subresource"] = parts["subresource"]
         entries.append(entry)
     return sorted(entries, key=_sort_key)
 
@@ -83,28 +83,28 @@ def _sort_key(entry: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def cap_update_managers(managed: ManagedFields) -> ManagedFields:
-    """Limit Update managers to UPDATERS_MAX by merging the oldest into one entry per version."""
-    update_managers = [name for name, claim in managed.claims.items() if not claim.applied]
+    """Limit Update managers to ``UPDATE_MANAGERS_MAX`` by merging the oldest into one entry per version."""
+    update_managers = [manager for manager, claim in managed.claims.items() if not claim.applied]
     if len(update_managers) <= UPDATE_MANAGERS_MAX:
         return managed
     claims, times = dict(managed.claims), dict(managed.times)
     oldest_by_version: dict[str, str] = {}
     count = len(update_managers)
-    for name in sorted(update_managers, key=lambda each: (times.get(each, ""), each)):
+    for manager in sorted(update_managers, key=lambda each: (times.get(each, ""), each)):
         if count <= UPDATE_MANAGERS_MAX:
             break
-        claim = claims[name]
-        oldest = oldest_by_version.setdefault(claim.version, name)
-        if oldest == name:
+        claim = claims[manager]
+        oldest = oldest_by_version.setdefault(claim.version, manager)
+        if oldest == manager:
             continue
         merged_manager = identity(ANCIENT_MANAGER, UPDATE, claim.version)
         if merged_manager not in claims:
             claims[merged_manager] = claims.pop(oldest)
         claims[merged_manager] = claims[merged_manager]._replace(paths=claims[merged_manager].paths | claim.paths)
-        del claims[name]
+        del claims[manager]
         count -= 1
-        if name in times:
-            times[merged_manager] = times[name]
+        if manager in times:
+            times[merged_manager] = times[manager]
     return ManagedFields(claims, times)
 
 
@@ -119,16 +119,16 @@ def conflict_error(conflicts: Sequence[tuple[str, Path]]) -> ApiError:
         message = f"Apply failed with 1 conflict: conflict with {_describe_manager(manager)}: {shown(path)}"
     else:
         lines: list[str] = []
-        for manager in sorted({name for name, _ in conflicts}):
+        for manager in sorted({owner for owner, _ in conflicts}):
             lines.append(f"conflicts with {_describe_manager(manager)}:")
-            lines += [f"- {shown(path)}" for name, path in conflicts if name == manager]
+            lines += [f"- {shown(path)}" for owner, path in conflicts if owner == manager]
         message = f"Apply failed with {len(conflicts)} conflicts: " + "\n".join(lines)
     return ApiError(409, "Conflict", message, {"causes": causes})
 
 
 def _describe_manager(manager: str) -> str:
-    identifier = orjson.loads(manager)
-    text = quote(identifier.get("manager", ""))
-    if identifier.get("subresource"):
-        text += f" with subresource {quote(identifier['subresource'])}"
-    return f"{text} using {identifier['apiVersion']}" if identifier["operation"] == UPDATE else text
+    parts = orjson.loads(manager)
+    text = quote(parts.get("manager", ""))
+    if parts.get("subresource"):
+        text += f" with subresource {quote(parts['subresource'])}"
+    return f"{text} using {parts['apiVersion']}" if parts["operation"] == UPDATE else text

@@ -16,7 +16,7 @@ from kubesim.api.problems import ManifestError, Problem
 from kubesim.api.resources import amounts_of
 from kubesim.api.zones import zone
 from kubesim.autoscaler.drain import NEVER_NS
-from kubesim.autoscaler.karpenter.requirements import current_key
+from kubesim.autoscaler.karpenter.requirements import current_key  # translates a deprecated label key to its current name
 from kubesim.controllers.cronjob.schedule import next_time
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 from kubesim.scheduler.state import Requirement, Taint, as_int64
@@ -80,7 +80,8 @@ class NodePool:
 
     def allowed_disruptions(self, reason: str, node_count: int, now_ns: int) -> int:
         """Return how many of ``node_count`` nodes the strictest active budget allows to be disrupted for ``reason``."""
-        active = (each for each in self.budgets if (not each.reasons or reason in each.reasons) and each.state(now_ns)[0])
+        applicable = (each for each in self.budgets if not each.reasons or reason in each.reasons)
+        active = (each for each in applicable if each.state(now_ns)[0])  # the state is (is active, time of the next change)
         return min((budget.count(node_count) for budget in active), default=node_count)
 
     def setting(self, path: str) -> str:
@@ -120,6 +121,8 @@ def _budget_nodes(value: Any) -> str:
     return str(value)
 
 
+# Shapes for ``Checker``. ``Record`` takes a mapping's fields and the names of the required ones, a tuple lists the allowed values, and
+# ``whole(low, high)`` is an integer in that range.
 TAINTS = list_of(
     Record({"key": str, "value": str, "effect": ("NoSchedule", "PreferNoSchedule", "NoExecute"), "timeAdded": str}, ("key", "effect"))
 )
@@ -160,13 +163,13 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
     checker, spec = Checker(f"NodePool {name_of(obj)}"), obj.get("spec") or {}
     given = {path: value for path in FIELD_READERS if (value := value_at(spec, path)) is not None}
     parsed = {path: checker.value(f"spec.{path}", value, FIELD_READERS[path]) for path, value in given.items()}
-    checker.finish()
+    checker.finish()  # raises if a field is invalid; the checks below need valid fields
     given_requirements = parsed.get("template.spec.requirements", ())
     requirements = [_requirement(each, checker) for each in given_requirements]
     budgets = [Budget(**{"nodes": "10%", **each}) for each in parsed.get("disruption.budgets", [{}])]
     if any((budget.schedule is None) != (not budget.duration) for budget in budgets):
         checker.complain("spec.disruption.budgets", "a budget needs both a schedule and a duration, or neither")
-    checker.finish()
+    checker.finish()  # raises if a requirement or a budget is invalid
     for path in _unmodelled_paths(spec, ""):
         problem = checker.problem(f"spec.{path}", "not modelled" + (f"; {NOT_MODELLED[path]}" if path in NOT_MODELLED else ""))
         if problem not in warnings:

@@ -73,7 +73,10 @@ def tolerates_all(tolerations: Tolerations, taints: Sequence[Taint]) -> bool:
 class Relaxations:
     """Computes and caches the variants of Pods.
 
-    If a NodePool has PreferNoSchedule taints (``has_soft_taints``), each Pod gets a final variant that tolerates them.
+    Args:
+        view: The autoscaler's view of the cluster, which parses Pod objects.
+        respects_preferences: Whether Karpenter's preference policy is "Respect". If not, all preferences are dropped from the start.
+        has_soft_taints: Whether a NodePool has PreferNoSchedule taints. If so, each Pod gets a final variant that tolerates them.
     """
 
     def __init__(self, view: View, respects_preferences: bool, has_soft_taints: bool) -> None:
@@ -128,7 +131,7 @@ def _relaxed_variants(spec: Object, rules: NodeRules, respects_preferences: bool
         pod_terms = {kind: {REQUIRED: _required_and_preferred_terms(affinity[kind], preferred[kind])} for kind in POD_AFFINITY_FIELDS}
         yield replace(
             variant,
-            node_term=sum(map(compile_term, preferences), variant.node_term),
+            node_term=sum(map(compile_term, preferences), variant.node_term),  # appends the preference's requirements to the tuple
             topology={"affinity": pod_terms, SPREADS: hard_spreads + soft_spreads},
             spec={**spec_without_spread, "affinity": _node_affinity([*required_terms[:1], *preferences])},
         )
@@ -139,8 +142,8 @@ def _relaxed_variants(spec: Object, rules: NodeRules, respects_preferences: bool
         del drop_from[0]
 
 
-def _required_and_preferred_terms(rules: Object, preferred: list[Object]) -> list[Object]:
-    return [*(rules.get(REQUIRED) or ()), *(each["podAffinityTerm"] for each in preferred)]
+def _required_and_preferred_terms(pod_affinity: Object, preferred: list[Object]) -> list[Object]:
+    return [*(pod_affinity.get(REQUIRED) or ()), *(each["podAffinityTerm"] for each in preferred)]
 
 
 def _node_affinity(parts: list[Object]) -> Object:

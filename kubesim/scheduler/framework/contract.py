@@ -103,7 +103,7 @@ class Skip:
         return "SKIP"
 
     def __reduce__(self) -> str:
-        return "SKIP"  # a plugin that is pickled by value must find the same object in the worker
+        return "SKIP"  # pickle by name, so that a plugin that is sent to another process finds the same singleton there
 
 
 class _Unsignable:
@@ -131,7 +131,7 @@ class Wait(NamedTuple):
 class Until(NamedTuple):
     """A condition that PreBind waits for. ``holds()`` returns whether it is met. It is called at once, and after each watch event.
 
-    ``about`` limits those calls to changes of the listed objects, each given as (resource, key).
+    ``about`` limits those calls to changes of the listed objects, each given as (plural resource name, "namespace/name" or "name").
     """
 
     holds: Callable[[], bool]
@@ -292,6 +292,8 @@ class Plugin:
     def group_filters(self, pod: "PodInfo", domains: "DomainCache") -> Sequence[Step] | None:
         """Return PreFilter and Filter as compiled steps, or None to use the numpy methods for this Pod.
 
+        A ``Step`` is a filter or score in Cython, which the scheduler runs in its pass over the nodes.
+
         ``domains`` caches the nodes' topology domains, such as zones. The method is called only if the plugin's own class defines it,
         because a subclass may have changed the numpy methods.
         """
@@ -376,4 +378,4 @@ class PostFilterResult(NamedTuple):
     preemption: Any = None
 
 
-NO_ROWS: Sequence[int] = ()
+NO_ROWS: Sequence[int] = ()  # an empty selection of nodes

@@ -37,7 +37,7 @@ class NominatedUsage(NamedTuple):
 
 
 class Nominations:
-    """Keeps the requests of a nominator's Pods in arrays aligned with the node table."""
+    """Keeps the requests of nominated Pods in arrays aligned with the node table. ``nominator`` records who is nominated to which node."""
 
     def __init__(self, table: NodeTable, nominator: Nominator) -> None:
         self.nominator = nominator
@@ -66,7 +66,8 @@ class Nominations:
             if state.reads_only_resource_totals:
                 return by_resources
             rows = self._needing_node_check(state, pod, np.flatnonzero(usage.count_N))
-            return by_resources.changed(self._run_node_checks(state, pod, rows[by_resources.filter_N[rows] != EXCLUDED]))
+            eligible_rows = rows[by_resources.filter_N[rows] != EXCLUDED]  # without the nodes that PreFilter excluded
+            return by_resources.changed(self._run_node_checks(state, pod, eligible_rows))
 
     def _needing_node_check(self, state: SignatureState, pod: PodInfo, rows: Ints) -> Ints:
         """Return those of ``rows`` that need a ``NodeCheck``, because more than the nominated Pods' requests matters."""
@@ -88,7 +89,7 @@ class Nominations:
         """Run all filters on each row with its nominated Pods. Return row -> (filter index, code) for the rows that reject the Pod."""
         verdicts = {}
         for row in rows.tolist():
-            with self._table.trial(row):
+            with self._table.trial(row):  # restores the row's Pods at the end of the block
                 found = NodeCheck(state, row, self.nominator, pod).rejection()
             if found is not None:
                 verdicts[row] = found

@@ -120,6 +120,8 @@ class SignatureState:
         versions = [
             plugin.skip_version(pod) if isinstance(state, Skip) else plugin.version(state) for plugin, state in self._cluster_scoped
         ]
+        # ``group_key`` is the Pod's namespace, labels and terminating state. ``array_epoch`` changes when the table reallocates its
+        # arrays, and ``generation`` when it drops Pod counters to which the plugins' states may refer.
         cluster_version = (table.node_log.end, table.pod_log.end, pod.group_key()) if self._reads_cluster else False
         return table.array_epoch, table.index_of_pods.generation, versions, cluster_version
 
@@ -142,7 +144,7 @@ class SignatureState:
     def _run_node_filters(self) -> None:
         """Cache which rows pass PreFilter and all filters that read only the Node object."""
         passed_pre_filter = self.pre_filter is None
-        passes_N = self.table.named_N(self.node_names) & passed_pre_filter
+        passes_N = self.table.named_N(self.node_names) & passed_pre_filter  # ``named_N`` marks the named nodes, or all for None
         for plugin, state in self.filters:
             if plugin.filter_scope is Scope.NODE:
                 codes_N = self.framework.row_results.codes(plugin, self.pod, state).values_N
@@ -181,7 +183,7 @@ class SignatureState:
         for index, (plugin, state) in enumerate(filters):
             kernel = plugin.filter_kernel(state)
             if kernel is not None:
-                precomputed_codes[index] = kernel.codes(table.index(None), nominated)
+                precomputed_codes[index] = kernel.codes(table.index(rows=None), nominated)
             elif not self.bypasses_caches and plugin.filter_scope is not Scope.CLUSTER and plugin.signature(self.pod) is not UNSIGNABLE:
                 # The filter reads one node at a time and the Pod has a signature, so the codes can come from the per-row cache.
                 cached = self.framework.row_results.codes(plugin, self.pod, state)

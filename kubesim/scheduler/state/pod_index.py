@@ -57,7 +57,10 @@ class PodQuery(NamedTuple):
 
 
 class AffinityTerm(NamedTuple):
-    """One PodAffinityTerm of an existing Pod. ``kind`` is required affinity, required anti-affinity or preferred; ``weight`` is signed."""
+    """One PodAffinityTerm of an existing Pod.
+
+    ``kind`` is required affinity, required anti-affinity or preferred. The ``weight`` of a preferred term is negative for anti-affinity.
+    """
 
     kind: str
     topology_key: str
@@ -132,7 +135,8 @@ class PodIndex:
         if by_value is None:
             by_value = self._groups_by_label[label] = {}
             for key, group in self.groups.items():
-                if (group_value := dict(key[1]).get(label)) is not None:
+                _, labels, _ = key
+                if (group_value := dict(labels).get(label)) is not None:
                     by_value.setdefault(group_value, {})[key] = group
         return by_value.get(value, {})
 
@@ -141,6 +145,7 @@ class PodIndex:
         counts = self.counts_by_term.get(term)
         if counts is None:
             counts = self.counts_by_term[term] = TermCounts(term)
+            # A term with a namespace selector may apply anywhere, so it is indexed under all namespaces (None).
             namespaces = term.namespaces if term.namespace_requirements is None else None
             self._term_counts_by_selector.set(counts, selector_of(term.requirements), namespaces)
             self.term_epoch += 1
@@ -164,6 +169,7 @@ class PodIndex:
             namespaces, requirements = query.selectors[0]
             selector = selector_of(requirements)
             self._counters_by_selector.set(counter, selector, namespaces)
+            # ``selector.pairs`` has the (label, value) pairs that every selected Pod must have.
             candidates = min([self.groups, *[self._groups_with(*pair) for pair in selector.pairs]], key=len)
             for key, group in candidates.items():
                 if query.matches(key):

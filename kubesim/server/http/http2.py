@@ -37,8 +37,11 @@ STREAMS_MAX = 100_000
 QUEUE_BYTES_MAX = 1 << 20  # queued bytes at which a stream reports ``is_full``
 
 _FRAME_HEADER = Struct(">HBBBI")  # 9 bytes: the length (high 16 bits, low 8 bits), type, flags and stream id
+_FRAME_HEADER_BYTES = _FRAME_HEADER.size
 _U32 = Struct(">I")
-_SETTING = Struct(">HI")
+_SETTING = Struct(">HI")  # id and value
+NO_FLAGS = 0
+CONNECTION_STREAM = 0  # the stream id of the frames that apply to the whole connection
 
 
 class ConnectionError_(Exception):
@@ -84,6 +87,10 @@ class _ClosedHandler:
 
 
 CLOSED_HANDLER = _ClosedHandler()
+
+
+def _never_full() -> bool:
+    return False
 
 
 class Stream:
@@ -133,9 +140,9 @@ class Stream:
         if not self._queue and size <= FRAME_BYTES_MAX and size <= self.window and size <= connection.window:
             self.window -= size
             connection.window -= size
-            connection.write(frame(DATA, 0, self.number, data))
+            connection.write(frame(DATA, NO_FLAGS, self.number, data))
             return
-        self._queue.append((memoryview(data), False))  # a view avoids copying the remainder for each frame
+        self._queue.append((memoryview(data), False))  # not trailers; a view avoids copying the remainder for each frame
         self.queued_bytes += size
         self.flush()
 
@@ -149,7 +156,7 @@ class Stream:
         if self.is_closed:
             return
         if self._queue:
-            self._queue.append((block, True))
+            self._queue.append((block, True))  # marked as trailers, to be sent after the queued data
             return
         self._finish(block)
 
@@ -157,7 +164,7 @@ class Stream:
         connection = self._connection
         connection.write(frame(HEADERS, END_HEADERS | END_STREAM, self.number, block))
         if not self.is_remote_closed:
-            connection.write(frame(RST_STREAM, 0, self.number, _U32.pack(NO_ERROR)))
+            connection.write(frame(RST_STREAM, NO_FLAGS, self.number, _U32.pack(NO_ERROR)))
         self.close()
 
     def send_response(self, headers: bytes, data: bytes, trailers: bytes) -> None:
@@ -173,12 +180,12 @@ class Stream:
             self.end(trailers)
             return
         connection.window -= size
-        # Three frames: HEADERS, DATA and the trailers. The last two frame headers are built inline.
+        # Three frames: HEADERS, DATA and the trailers. The last two frame headers are built inline, as a 3-byte length, type and flags.
         stream = _U32.pack(number)
         connection.write(
             _FRAME_HEADER.pack(0, len(headers), HEADERS, END_HEADERS, number)
             + headers
-            + bytes((0, size >> 8, size & 0xFF, DATA, 0))
+            + bytes((0, size >> 8, size & 0xFF, DATA, NO_FLAGS))
             + stream
             + data
             + bytes((0, 0, len(trailers), HEADERS, END_HEADERS | END_STREAM))
@@ -190,7 +197,7 @@ class Stream:
     def reset(self, code: int) -> None:
         """Abort the stream with RST_STREAM."""
         if not self.is_closed:
-            self._connection.write(frame(RST_STREAM, 0, self.number, _U32.pack(code)))
+            self._connection.write(frame(RST_STREAM, NO_FLAGS, self.number, _U32.pack(code)))
             self.close()
 
     def close(self) -> None:
@@ -220,7 +227,7 @@ class Stream:
             if size <= 0 and data:
                 connection.waiting[self] = None
                 return
-            connection.write(frame(DATA, 0, self.number, data[:size]))
+            connection.write(frame(DATA, NO_FLAGS, self.number, data[:size]))
             self.window -= size
             connection.window -= size
             self.queued_bytes -= size
@@ -251,7 +258,7 @@ class Connection:
         self,
         open_stream: Callable[[Stream], StreamHandler | None],
         write: Callable[[bytes], object],
-        is_full: Callable[[], bool] = bool,
+        is_full: Callable[[], bool] = _never_full,
     ) -> None:
         self._open_stream = open_stream
         self.write = write
@@ -272,7 +279,8 @@ class Connection:
         """Send the server's SETTINGS. Call once, after receiving the client preface."""
         settings = ((INITIAL_WINDOW_SIZE, STREAM_WINDOW), (MAX_CONCURRENT_STREAMS, STREAMS_MAX), (MAX_HEADER_LIST_SIZE, HEADER_BYTES_MAX))
         payload = b"".join(_SETTING.pack(*setting) for setting in settings)
-        self.write(frame(SETTINGS, 0, 0, payload) + frame(WINDOW_UPDATE, 0, 0, _U32.pack(CONNECTION_WINDOW - WINDOW_DEFAULT)))
+        increment = _U32.pack(CONNECTION_WINDOW - WINDOW_DEFAULT)
+        self.write(frame(SETTINGS, NO_FLAGS, CONNECTION_STREAM, payload) + frame(WINDOW_UPDATE, NO_FLAGS, CONNECTION_STREAM, increment))
 
     def receive(self, data: bytes) -> None:
         """Parse bytes from the peer, and handle each complete frame."""
@@ -281,14 +289,14 @@ class Connection:
         buffer = self._buffer + data if self._buffer else data
         offset, size = 0, len(buffer)
         try:
-            while size - offset >= 9:
+            while size - offset >= _FRAME_HEADER_BYTES:
                 high, low, kind, flags, number = _FRAME_HEADER.unpack_from(buffer, offset)
                 length = high << 8 | low
                 if length > FRAME_BYTES_MAX:
                     raise ConnectionError_(FRAME_SIZE_ERROR, f"a frame of {length} bytes")
-                if size - offset - 9 < length:
+                if size - offset - _FRAME_HEADER_BYTES < length:
                     break
-                offset += 9
+                offset += _FRAME_HEADER_BYTES
                 self._on_frame(kind, flags, number & WINDOW_MAX, buffer[offset : offset + length])  # the mask clears the id's reserved bit
                 offset += length
         except ConnectionError_ as error:
@@ -299,7 +307,7 @@ class Connection:
     def go_away(self, code: int = NO_ERROR, reason: str = "") -> None:
         """Send GOAWAY and close all streams."""
         if not self.is_over:
-            self.write(frame(GOAWAY, 0, 0, _U32.pack(self._last_number) + _U32.pack(code) + reason.encode()[:200]))
+            self.write(frame(GOAWAY, NO_FLAGS, CONNECTION_STREAM, _U32.pack(self._last_number) + _U32.pack(code) + reason.encode()[:200]))
             self.lost()
 
     def lost(self) -> None:
@@ -332,7 +340,7 @@ class Connection:
             self._on_settings(flags, payload)
         elif kind == PING:
             if not flags & ACK:
-                self.write(frame(PING, ACK, 0, payload))
+                self.write(frame(PING, ACK, CONNECTION_STREAM, payload))
         elif kind == CONTINUATION:
             if self._partial_block is None:
                 raise ConnectionError_(PROTOCOL_ERROR, "a continuation of nothing")
@@ -349,16 +357,16 @@ class Connection:
         size = len(payload)
         self._unacknowledged_bytes += size
         if self._unacknowledged_bytes > CONNECTION_WINDOW // 2:
-            self.write(frame(WINDOW_UPDATE, 0, 0, _U32.pack(self._unacknowledged_bytes)))
+            self.write(frame(WINDOW_UPDATE, NO_FLAGS, CONNECTION_STREAM, _U32.pack(self._unacknowledged_bytes)))
             self._unacknowledged_bytes = 0
         stream = self.streams.get(number)
         if stream is None:
-            if number > self._last_number or number == 0:
+            if number > self._last_number or number == CONNECTION_STREAM:
                 raise ConnectionError_(PROTOCOL_ERROR, f"data on stream {number}, which is not open")
             return  # it was closed on our side
         stream.unacknowledged_bytes += size
         if stream.unacknowledged_bytes > STREAM_WINDOW // 2 and not flags & END_STREAM:
-            self.write(frame(WINDOW_UPDATE, 0, number, _U32.pack(stream.unacknowledged_bytes)))
+            self.write(frame(WINDOW_UPDATE, NO_FLAGS, number, _U32.pack(stream.unacknowledged_bytes)))
             stream.unacknowledged_bytes = 0
         if flags & PADDED:
             payload = _without_padding(payload)
@@ -421,7 +429,7 @@ class Connection:
     def _on_settings(self, flags: int, payload: bytes) -> None:
         if flags & ACK:
             return
-        if len(payload) % 6:
+        if len(payload) % _SETTING.size:
             raise ConnectionError_(FRAME_SIZE_ERROR, "settings of a bad size")
         if self.peer_streams_max is None:
             self.peer_streams_max = STREAMS_MAX
@@ -436,13 +444,13 @@ class Connection:
                 for stream in list(self.streams.values()):
                     stream.window += difference
                     stream.flush()
-        self.write(frame(SETTINGS, ACK, 0))
+        self.write(frame(SETTINGS, ACK, CONNECTION_STREAM))
 
     def _on_window_update(self, number: int, payload: bytes) -> None:
         if len(payload) != 4:
             raise ConnectionError_(FRAME_SIZE_ERROR, "a window update of a bad size")
         increment = _U32.unpack(payload)[0] & WINDOW_MAX
-        if number == 0:
+        if number == CONNECTION_STREAM:
             self.window += increment
             if self.window > WINDOW_MAX or not increment:
                 raise ConnectionError_(FLOW_CONTROL_ERROR, "a window that is too large")

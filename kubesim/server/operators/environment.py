@@ -22,15 +22,21 @@ from kubesim.server.operators.program import Program
 
 
 class Environment(Login):
-    """The interpreter state of one run of a kopf operator."""
+    """The interpreter state of one run of a kopf operator.
+
+    Args:
+        program: The operator's scripts or modules, and its environment variables.
+        endpoint: The address and credentials of the simulated API server.
+        seed: Seeds the random numbers that the operator draws.
+    """
 
     def __init__(self, program: Program, endpoint: Endpoint, seed: int) -> None:
         super().__init__(endpoint, program.env)
         self.program = program
-        self.packages = set(program.packages)
+        self.packages = set(program.packages)  # the top-level packages of the operator's own code
         self.seed = seed
         self._runtime: Runtime | None = None
-        self._directories = program.directories[::-1]
+        self._directories = program.directories[::-1]  # for the front of ``sys.path``; the last script's directory comes first
         self._imported: dict[str, None] = {}  # an ordered set of the module names that the operator has imported
         self._modules: dict[str, Any] = {}  # the operator's private modules, saved here while it is swapped out
 

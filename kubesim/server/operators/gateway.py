@@ -43,18 +43,22 @@ def application(supervisor: Supervisor) -> App:
     if not isinstance(server, ApiServer):
         raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
     routes, issuer = Routes(), Issuer(server, "https://kubernetes.default.svc")
+    # These two objects attach themselves, and then keep ``routes`` up to date with the custom resources and the API groups.
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
     app = App(server, wake=_do_nothing, routes=routes, authenticator=Authenticator({}, anonymous=False), authorizer=AlwaysAllow())
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
     app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), wake=_do_nothing, is_stopping=lambda: False)
-    app.pages = NonResourceHandler(routes, app.encoder, "", app.failing_checks, app.metrics, OpenApi(routes), issuer)
+    no_server_address = ""
+    app.pages = NonResourceHandler(routes, app.encoder, no_server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
     app.reviews = Reviews(server, app.encoder, app.authenticator, app.authorizer, issuer)
     return app
 
 
 class Gateway:
     """Serves ``app`` at an endpoint whenever ``loop`` is run.
+
+    ``endpoint`` has the listening socket, the TLS context and the operator's token. That token authenticates as ``user``, an admin.
 
     Attributes:
         ordered_ports: Client ports whose requests wait for ``release``, so that their order does not depend on thread scheduling.
@@ -75,10 +79,11 @@ class Gateway:
         self.waiting: list[tuple[tuple[Any, ...], asyncio.Event]] = []
         app.authenticator.tokens[endpoint.token] = authenticated(User(user, ("system:masters",)))
         config = configuration(self, log_config=None, timeout_keep_alive=KEEP_ALIVE_SECONDS)
-        loop.ports.add(endpoint.port)
+        loop.ports.add(endpoint.port)  # the ports that this loop serves
         loop.has_open_requests = lambda: self.is_open and self.open_count > 0
         self._state = ServerState()
-        protocol = partial(_Connection, config, self._state, {}, loop)
+        lifespan_state: dict[str, Any] = {}  # uvicorn's protocol requires it; unused here
+        protocol = partial(_Connection, config, self._state, lifespan_state, loop)
         self._server = loop.create_task(loop.create_server(protocol, sock=endpoint.socket.dup(), ssl=endpoint.tls))
         loop.run_until_idle()
 

@@ -33,7 +33,8 @@ class PendingTimers:
         self.last_activity_ns = self.next_ns = self._now_ns = now_ns
         self._stop_count = 0  # since the last activity
         self._renewal_ns = NEVER_NS
-        self._first_seen_ns = {now_ns: now_ns}  # when a timer is due, rounded up to a millisecond -> when it was first reported
+        # When a timer is due, rounded up to a millisecond -> when it was first reported. Until the first report, assume one is due now.
+        self._first_seen_ns = {now_ns: now_ns}
 
     def note_activity(self, now_ns: int) -> None:
         """Reset the idle time to zero."""
@@ -41,8 +42,12 @@ class PendingTimers:
         self._stop_count = 0
 
     def update(self, now_ns: int, renewal_ns: int, timers_ns: Sequence[int]) -> None:
-        """Replace the timers with those that the program reports at ``now_ns``."""
-        self._stop_count += now_ns > self._now_ns
+        """Replace the timers with those that the program reports at ``now_ns``.
+
+        ``renewal_ns`` is when the program next renews a leader election Lease, and ``timers_ns`` is when its other timers are due.
+        """
+        if now_ns > self._now_ns:  # several reports at one instant are one stop
+            self._stop_count += 1
         self._now_ns = now_ns
         self._renewal_ns = renewal_ns
         self._first_seen_ns = {due_ns: self._first_seen_ns.get(due_ns, now_ns) for due_ns in map(_round_up, timers_ns)}

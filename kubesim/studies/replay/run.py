@@ -18,7 +18,7 @@ from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.options import Pairs
 from kubesim.workload.traces.reading import Trace
 
-if TYPE_CHECKING:  # slow to import, and not needed in direct mode
+if TYPE_CHECKING:  # slow to import, and not needed with mode="direct"
     from kubesim.cluster.cluster import Cluster
 else:
     Cluster = Any  # so that typing.get_type_hints resolves the arguments
@@ -67,8 +67,9 @@ def replay(
         until: Stop after this virtual time instead of when nothing more happens. Give it a unit, as in ``"30s"``.
         mode: ``"direct"`` runs only the scheduler, its queue and a clock, and ``"cluster"`` a whole cluster, with equal results.
             ``"auto"`` is direct unless something needs a cluster. ``Results.mode`` and ``mode_reason`` say which ran, and why.
-        queue: ``"kubernetes"`` gives each job to the scheduler on arrival. ``"fifo"``, ``"sjf"``, ``"backfill"``, ``"conservative"``,
-            ``"srtf"`` and ``"las"`` hold jobs in a batch queue; so does a function from a ``Job`` to its sort key, or a ``BatchQueue``.
+        queue: ``"kubernetes"`` gives each job to the scheduler on arrival. All other values hold jobs in a batch queue: ``"fifo"``,
+            ``"sjf"`` (shortest job first), ``"backfill"``, ``"conservative"`` (backfilling), ``"srtf"`` (shortest remaining time first),
+            ``"las"`` (least attained service), a function from a ``Job`` to its sort key, or a ``BatchQueue``.
         quotas: A file or dict from owner to nominal quota: ``{"team-a": {"cpu": 64, "gpu": 8}}``. ``"*"`` applies to each unlisted owner.
         borrowing: Let an owner exceed its quota by what the others leave idle.
         policy: A function that chooses the node of each Pod. It gets a ``Decision``, and returns an index at which ``Decision.feasible`` is
@@ -88,7 +89,7 @@ def replay(
     trace_options: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
     trace_options["warm_start"] = warm_start
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **trace_options)
-    variant_options = {"nodes": nodes, "queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy, "overcommit": overcommit}
-    config = workload.configure({**variant_options, **options})
+    replay_options = {"nodes": nodes, "queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy, "overcommit": overcommit}
+    config = workload.configure({**replay_options, **options})
     run = workload.start(config, seed, need="progress=" if progress else "")  # ``need`` names an argument that requires cluster mode
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

@@ -36,6 +36,8 @@ SPLIT_UNITS = {"cpu": 1000, "memory": 2**20}  # a job's total is split over its 
 def build(frame: Frame, context: ReadContext, selection: Selection, with_share_resource: bool = True) -> Trace:
     """Return the trace of a table, without nodes. Raises ValueError with the file, line, column and value of a bad cell.
 
+    ``context`` provides the size of a machine, for amounts that are fractions of one, and a function that reports warnings.
+
     A *share* is a fraction of one GPU, in thousandths; ``WHOLE`` is a whole GPU. If any job has a share and ``with_share_resource`` is
     set, every GPU request is also made in thousandths, as the extended resource ``SHARE_RESOURCE``.
     """
@@ -54,14 +56,13 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         "gang_J": gang_J,
         "template_J": template_J,
         "owner_J": owner_J,
-        "line_J": frame.lines,  # its line in the file
-        "row_J": np.arange(len(frame))
-        if frame.original_rows is None
-        else frame.original_rows,  # its row in ``frame.extra_columns``, the extra columns
+        "line_J": frame.lines,  # the job's line in the file
+        # The job's row in ``frame.extra_columns``, which has the file's columns that are not standard fields.
+        "row_J": np.arange(len(frame)) if frame.original_rows is None else frame.original_rows,
         "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
     }
     wait_J = _recorded_waits(frame, raw_arrival_J, selection.warm_start)
-    times = Times(arrival_J, wait_J, duration_J, _time_limits(frame), np.zeros(len(frame), np.int64))
+    times = Times(arrival_J, wait_J, duration_J, _time_limits(frame), done_ns_J=np.zeros(len(frame), np.int64))  # no job has run yet
     gpu_milli_J = amounts.get(GPU, 0) * WHOLE + share_J
     work = _work(frame, amounts["cpu"], gpu_milli_J, size_J, duration_J)
 
@@ -86,7 +87,7 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         resources=tuple(amounts),
         requests_PR=np.stack(requests_RP, axis=1),
         others=frame.extra_columns,
-        read=add_totals("", [work.totals(""), *skipped]),
+        read=add_totals(reason="", parts=[work.totals(reason=""), *skipped]),  # only rows that are left out have a reason
         left_out=(*skipped, *selected.left_out),
     )
 
@@ -174,7 +175,7 @@ def _sizes(frame: Frame) -> tuple[Any, Any]:
         titles = " and ".join(repr(_title_of(frame, field)) for field in ("instances", "nodes"))
         raise ValueError(f"{frame.source}: columns {titles} both give the number of Pods; expected one")
     size_J = values.integers(frame, "nodes" if "nodes" in frame else "instances", 1, PODS_MAX, default=1)
-    is_gang = frame.convert(["gang"], lambda row: trace_cells.flag(row, "gang", "nodes" in frame), bool)
+    is_gang = frame.convert(["gang"], lambda row: trace_cells.flag(row, "gang", default="nodes" in frame), bool)
     return size_J, is_gang & (size_J > 1)
 
 

@@ -50,7 +50,7 @@ def check_review(body: Object, has_user: bool, namespace: str = "") -> None:
     if namespace and non_resource is not None:
         errors.append(field.invalid("spec.nonResourceAttributes", _with_go_field_names(non_resource), "disallowed on this kind of request"))
     if errors:
-        raise invalid("", "", errors, GROUP)
+        raise invalid(kind="", name="", errors=errors, group=GROUP)
 
 
 def _with_go_field_names(attributes: Object) -> Object:

@@ -23,6 +23,7 @@ CHANNELS = {"stdin": STDIN, "stdout": STDOUT, "stderr": STDERR, "error": ERROR, 
 OPEN_STREAMS_TIMEOUT_SECONDS = 30.0
 CLOSE_SECONDS_MAX = 10.0  # how long the client may take to read the remaining output
 QUEUED_MESSAGES_MAX = 64
+ABNORMAL_CLOSURE = 1006  # the WebSocket close code for a connection that ended without a close frame
 Message = MutableMapping[str, Any]
 
 
@@ -87,7 +88,7 @@ class SpdySession(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Report the disconnect to the application, and wake everything that waits for the client."""
         self._connections.discard(self)
-        self._received.put_nowait({"type": "websocket.disconnect", "code": 1006})
+        self._received.put_nowait({"type": "websocket.disconnect", "code": ABNORMAL_CLOSURE})
         self._streams_opened.set()
         self._is_writable.set()
 
@@ -126,7 +127,7 @@ class SpdySession(asyncio.Protocol):
                 self.transport.write(data_frame(stream, message["bytes"][1:]))
             await self._is_writable.wait()
         elif kind == "websocket.close":
-            self.transport.write(b"".join(data_frame(stream, b"", True) for stream in self._streams.values()))
+            self.transport.write(b"".join(data_frame(stream, b"", is_last=True) for stream in self._streams.values()))
             asyncio.get_running_loop().call_later(CLOSE_SECONDS_MAX, self.transport.close)
         elif kind == "websocket.http.response.start":
             self._rejection_start = message

@@ -14,10 +14,14 @@ from kubesim.quorum.environment import Driver, Result
 
 POLL_SECONDS = 0.002  # between two checks of a predicate
 SLEEP_MILLISECONDS_MAX = 1_000
+NO_TIMER = 0  # a timer handle that ``Kernel.cancel`` ignores
 
 
 class RealTimeDriver(Driver):
     """Shares the simulation kernel between a background thread, which handles socket input and timers, and the user's threads.
+
+    ``kernel`` is the simulation's event queue and clock, and ``loop`` is the asyncio loop that serves the clients' sockets. The base class,
+    ``Driver``, advances virtual time as fast as possible instead.
 
     A thread may use the kernel only while it holds the lock, and first brings the kernel's time up to date. If the machine stalls, the
     overdue events run in order afterwards, so the stall does not cause an election.
@@ -43,7 +47,7 @@ class RealTimeDriver(Driver):
         while not self._is_stopped:
             with self._locked():
                 self._run_due_work()
-                next_ns = self.kernel.next_time()
+                next_ns = self.kernel.next_time()  # negative if no event is pending
             wait_ms = SLEEP_MILLISECONDS_MAX if next_ns < 0 else (next_ns - self._now_ns()) / MILLISECOND
             poll.poll(min(max(wait_ms, 0), SLEEP_MILLISECONDS_MAX))
 
@@ -115,7 +119,7 @@ class RealTimeDriver(Driver):
         with self.exclusive():
             start(done)
             self._waiters.add(waiter)
-            timer = 0 if timeout_ns is None else self.kernel.after(timeout_ns, waiter.set, priority=PRIORITY_BACKGROUND)
+            timer = NO_TIMER if timeout_ns is None else self.kernel.after(timeout_ns, waiter.set, priority=PRIORITY_BACKGROUND)
         try:
             waiter.wait()
         finally:
