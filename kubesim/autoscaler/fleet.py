@@ -2,7 +2,7 @@
 
 Cluster Autoscaler and Karpenter both act through ``Fleet``. A *pool* is a configured type of machine, and an *offering* is a pool in one
 zone with one capacity type (on-demand or spot). ``view`` is the autoscaler's copy of the cluster; the arrays in ``view.columns`` have one
-row per node (suffix ``_N``). ``environment`` applies changes to the simulated cluster.
+row per node (suffix ``_N``). ``environment`` applies changes to the simulated cluster. Launch times are rounded up to a *tick* of 100 ms.
 """
 
 from collections import Counter
@@ -74,7 +74,7 @@ class Fleet:
         else:
             self.view.columns.price_N[node.row] = price or 0
         self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
-        self.view.columns.type_N[node.row] = self.pool_indexes[offering.pool.name] if offering else -1
+        self.view.columns.type_N[node.row] = self.pool_indexes[offering.pool.name] if offering else -1  # -1: in no pool
         # The autoscaler's timers for the node start now, even if the node was loaded from a cluster dump.
         self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns
         self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
@@ -119,7 +119,7 @@ class Fleet:
 
     def failed(self, offering: Offering, reason: str) -> None:
         """Record a failed launch."""
-        self.history.changes.append(self._make_change(FAILED, "", offering, reason, 0))
+        self.history.changes.append(self._make_change(FAILED, name="", offering=offering, reason=reason, pod_count=0))
 
     def _new_name(self, offering: Offering) -> str:
         while True:
@@ -191,7 +191,8 @@ class Fleet:
 
     def _record_lost_pods(self, pods: dict[str, Pod]) -> None:
         """Record which of these Pods have no controller, since nothing will recreate them."""
-        if not self.view.replaces_bare_pods:
+        if not self.view.replaces_bare_pods:  # the replay of a workload trace does recreate them
+            # ``owner`` is the (kind, name) of a Pod's controller, or two empty strings.
             self.history.lost_pods += (pod.info.key for pod in pods.values() if not pod.owner[0])
 
     def terminate(self, node: Node, reason: str, is_voluntary: bool) -> None:

@@ -46,7 +46,8 @@ def encode_record(record: KeyValue) -> bytes:
 def hash_records(records: Iterable[KeyValue], revision: int, compact_revision: int, kept: set[tuple[int, int]]) -> int:
     """Return the hash of ``records``, which must be in revision order, up to ``revision``.
 
-    ``kept`` has the (mod_revision, sub) of each record that a compaction at ``revision`` would keep.
+    ``kept`` has the (mod_revision, sub) of each record that a compaction at ``revision`` would keep. As in etcd, an empty set disables
+    that check.
     """
     crc = google_crc32c.value(b"key")
     for record in records:
@@ -64,7 +65,8 @@ def hash_records(records: Iterable[KeyValue], revision: int, compact_revision: i
 
 def live_revisions(store: RevisionStore, revision: int) -> set[tuple[int, int]]:
     """Return the (mod_revision, sub) of every key that exists at ``revision``."""
-    return {(record.mod_revision, record.sub) for record in store.range(b"\0", b"\0", revision).kvs}
+    live_records = store.range(b"\0", b"\0", revision).kvs  # in etcd, this key and range end select all keys
+    return {(record.mod_revision, record.sub) for record in live_records}
 
 
 class Hashes:

@@ -17,10 +17,9 @@ from kubesim.types import Object
 
 PODS_MAX = 2  # Pods traced; the others are only counted
 STEPS_MAX = 500
-VERBS = {"create": "create", "update": "update", "patch": "patch", "delete": "delete"}
 EVENT_RESOURCES = ("events", "events.events.k8s.io")
 TRACED_RESOURCES = ("deployments.apps", "replicasets.apps", "pods")
-# A kubelet's Events about its container runtime.
+# A kubelet's Events about its container runtime. Their steps have the route "CRI" (Container Runtime Interface).
 RUNTIME_REASONS = frozenset(("Pulling", "Pulled", "Created", "Started", "Killing", "BackOff", "Failed"))
 RECONCILE_TEXT = "sees it on its watch and reconciles"
 REDUNDANT_EVENT_PREFIXES = tuple(f"event {reason}:" for reason in ("ScalingReplicaSet", "SuccessfulCreate", "Scheduled", "Created"))
@@ -56,7 +55,8 @@ class Step(NamedTuple):
 class Flow:
     """The trace of the next Deployment to be created.
 
-    ``peek`` reads an object from the apiserver. ``via``, if given, returns the network hops of the request being written.
+    ``peek`` reads an object from the apiserver. ``via``, if given, returns the route of the current write as text. The default route is
+    "apiserver → etcd".
     """
 
     def __init__(self, peek: Peek, via: Callable[[], str] | None = None) -> None:
@@ -82,7 +82,7 @@ class Flow:
         elif resource in EVENT_RESOURCES:
             self._event_written(time_ns, obj, revision)
         elif resource == "endpointslices.discovery.k8s.io" and self._has_traced_endpoint(obj):
-            text = f"{VERBS.get(request.verb, request.verb)}: {_describe_endpoints(obj)}"
+            text = f"{request.verb}: {_describe_endpoints(obj)}"
             self._add_write_step(time_ns, request.user, text, obj, revision)
 
     def on_reconcile(self, time_ns: int, controller: str, resource: str, key: str) -> None:
@@ -117,7 +117,7 @@ class Flow:
             return
         old = self._traced.get(uid)
         self._traced[uid] = obj
-        text = VERBS.get(request.verb, request.verb)
+        text = request.verb
         if request.subresource:
             text = f"{text} {request.subresource}"
         detail = _describe_new_object(obj) if old is None else changes(old, obj)

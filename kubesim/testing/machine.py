@@ -48,7 +48,8 @@ class ClusterMachine(HealingMachine):
     def __init__(self) -> None:
         super().__init__()
         unknown_kinds = {*(self.fault_kinds or ())} - {*all_kinds()}
-        for kind in unknown_kinds:
+        if unknown_kinds:
+            kind = next(iter(unknown_kinds))
             raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join(all_kinds())}")
         self._drawn_options: dict[str, Any] = {}
         self._added_nodes: list[str] = []
@@ -89,11 +90,14 @@ class ClusterMachine(HealingMachine):
 
     @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans(), faults=_INITIAL_FAULTS)
     def choose_seed(self, seed: int, shuffle_ties: bool, faults: Sequence[RequestFault] = ()) -> None:
-        """Build the cluster with this seed, unless it exists already, and make ``faults`` hit the controllers' first requests."""
+        """Build the cluster with this seed, unless it exists already, and make ``faults`` hit the controllers' first requests.
+
+        With ``shuffle_ties``, simultaneous events run in a random order.
+        """
         self._drawn_options = {"seed": seed, "shuffle_ties": shuffle_ties}
         for fault in faults:
             self.fail_request(fault)
-        self.cluster.run_for(0)
+        self.cluster.run_for(0)  # runs the events that are due now, without advancing the clock
 
     @rule(duration=st.sampled_from(strategies.PAUSES))
     def pass_time(self, duration: str) -> None:

@@ -1,5 +1,7 @@
 """Warnings that several kinds share: deprecated node labels, non-canonical IP addresses, and fractional byte values.
 
+Every function here, including ``address`` and ``network``, yields the warning texts for one field. ``path`` is the path of that field.
+
 Upstream: pkg/api/node/util.go, apimachinery/pkg/util/validation/ip.go.
 """
 

@@ -2,7 +2,7 @@
 
 A cluster has *converged* when nothing is left to do, so it cannot converge until these controllers are idle. The supervisor also carries
 out the side effects of injected API faults, in ``restart`` and ``simulate_concurrent_write``. ``kernel`` is the simulation's event loop and
-clock.
+clock. An ``attempt`` describes one API request, which a fault may intercept before it reaches the apiserver.
 """
 
 from collections import Counter, deque
@@ -24,6 +24,10 @@ GC_DELETIONS_MAX = 20  # controllers are throttled once the garbage collector de
 class Supervisor:
     """Manages the user's controllers in one cluster, and the API faults that are injected into their requests.
 
+    Args:
+        plane: The cluster's control plane.
+        faults: The rules that inject faults into API requests. By default a new, empty set is created.
+
     Attributes:
         progress: Counts the real changes to the cluster, ignoring heartbeats.
         blocking: Work that waits for responses from the simulated network. It must run between kernel events, not inside one.
@@ -40,9 +44,8 @@ class Supervisor:
         self.blocking: deque[Callable[[], object]] = deque()
         self.response_observers: list[Callable[[RequestInfo, ApiError | None], object]] = []
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
-        self.restarts_spawned_functions = (
-            False  # restart a function of ``Cluster.spawn`` that raises after a fault, like a crashed operator
-        )
+        # Whether to restart a function of ``Cluster.spawn`` that raises after a fault, like a crashed operator.
+        self.restarts_spawned_functions = False
         self._crash_counts: Counter[Controller] = Counter()  # the number of active crash faults of each controller
         self._ignore_timers_at_change_count = -1  # pending timers do not delay convergence while ``progress.count`` equals this
         self._gc_deletions_before_lag = 0  # how many objects the garbage collector had deleted when no watch was last found lagging
@@ -122,7 +125,7 @@ class Supervisor:
         for value in ("true", None):
             body = {"metadata": {"labels": {CONCURRENT_WRITE_LABEL: value}}}
             options = {"patchType": "merge", "skipsWebhooks": True}
-            self.plane.send(Request("patch", attempt.resource, namespace, attempt.name, body, "", options, "fault"))
+            self.plane.send(Request("patch", attempt.resource, namespace, attempt.name, body, options=options, user="fault"))
 
     def throttle_ns(self) -> int:
         """Return how long a controller must wait before it acts. This replaces the rate limit of a real client.

@@ -1,7 +1,7 @@
 """One sync of a Job: decide whether it has succeeded or failed, create or delete its Pods, and count the finished Pods in its status.
 
 A sync does no I/O. It returns *actions*: the API requests and Events that the controller manager then carries out. A ``RequestBatch`` is an
-action whose callbacks return follow-up actions.
+action whose callbacks return follow-up actions. Its ``expected`` lists the error reasons that do not count as failures.
 
 Each Pod must be counted exactly once, even if the controller crashes. So a Pod has a finalizer (is *tracked*) until it is accounted for,
 which takes three writes: its uid is added to ``status.uncountedTerminatedPods``, its finalizer is removed, and the uid is replaced by an
@@ -345,11 +345,12 @@ class Sync:
                     excess += pods
                     continue
                 # Keep one Pod per index. ``pods_to_delete(pods, count, ...)`` returns the ``count`` Pods that are best deleted first.
-                duplicates = pods_to_delete(pods, len(pods) - 1, {}, self.now_ns) if len(pods) > 1 else []
+                # With an empty ``on_node``, the number of Pods per node plays no part.
+                duplicates = pods_to_delete(pods, len(pods) - 1, on_node={}, now_ns=self.now_ns) if len(pods) > 1 else []
                 excess += duplicates
                 candidates += [pod for pod in pods if not any(pod is other for other in duplicates)]
         if len(excess) < at_least:
-            excess += pods_to_delete(candidates, at_least - len(excess), {}, self.now_ns)
+            excess += pods_to_delete(candidates, at_least - len(excess), on_node={}, now_ns=self.now_ns)
         return excess
 
     def has_duplicate_or_invalid_index(self) -> bool:
@@ -405,7 +406,7 @@ class Sync:
             return self.pod_builder.build(index)
         last = self.last_failed_pods.get(index)
         if last is None:
-            return self.pod_builder.build(index, 0)
+            return self.pod_builder.build(index, failures=0)
         failures, ignored = failure_count(last, FAILURE_COUNT), failure_count(last, IGNORED_COUNT)
         if match_failure_policy(self.spec.get("podFailurePolicy"), last).action == "Ignore":
             return self.pod_builder.build(index, failures, ignored + 1)
@@ -441,11 +442,11 @@ class Sync:
         return lambda error: [RecordEvent(self.job, "Warning", reason, f"{prefix}: {error.message}")]
 
     def after_creating(self, error: ApiError | None) -> Sequence[Action]:
-        """After a failed creation, still write the status with the Pods that were created. The key is then retried."""
+        """After a failed creation, still write the status with the Pods that were created. The Job is then requeued."""
         if error is None:
             return ()
         self.status["active"] = self.active_count - self.pending_creations
-        return [*self.pending_events, *self.write_status(None)]
+        return [*self.pending_events, *self.write_status(final=None)]
 
     # -- counting --
 
@@ -511,9 +512,8 @@ class Sync:
         policy = self.spec.get("podFailurePolicy")
         is_job_failing = self.interim_condition is not None and self.interim_condition["type"] == "FailureTarget"
         is_over = self.interim_condition is not None or bool(self.job["metadata"].get("deletionTimestamp"))
-        pods = (
-            list(self.pod_index.all()) if is_over else self.terminating_or_uncounted
-        )  # active Pods lose their finalizer only when the Job ends
+        # Active Pods lose their finalizer only when the Job ends.
+        pods = list(self.pod_index.all()) if is_over else self.terminating_or_uncounted
         pods = sorted(pods, key=index_of) if self.indexed else pods
         for pod in pods:
             if not is_tracked(pod):

@@ -63,7 +63,7 @@ async def status(context: Context, call: Call, message: Fields) -> Fields:
         "dbSizeInUse": state.backend.used_bytes,
         "isLearner": raft.learner,
         "storageVersion": context.storage_version,
-        "dbSizeQuota": context.settings.quota_bytes or -1,
+        "dbSizeQuota": context.settings.quota_bytes or -1,  # -1 means that there is no quota
         "downgradeInfo": {},
     }
 
@@ -92,7 +92,8 @@ async def hash_kv(context: Context, call: Call, message: Fields) -> Fields:
 async def move_leader(context: Context, call: Call, message: Fields) -> Fields:
     """Transfer the leadership."""
     context.require_admin(call)
-    await context.call_service(("move_leader", message.get("targetID", 0)))
+    target_member_id = message.get("targetID", 0)
+    await context.call_service(("move_leader", target_member_id))  # submits this request tuple to the member, and waits for the result
     return {}
 
 

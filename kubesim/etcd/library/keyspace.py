@@ -1,7 +1,8 @@
 """The etcd methods for users, shared by ``Store`` (a single in-process etcd) and the client of a ``Quorum`` (a simulated etcd cluster).
 
 Each method validates its arguments and builds a request tuple (see ``etcd/requests.py``), which the subclass executes. The helpers
-``key_range`` and ``key_or_range`` turn a key, two bounds or a prefix into etcd's (key, range_end).
+``key_range`` and ``key_or_range`` turn a key, two bounds or a prefix into etcd's (key, range_end). A read is the tuple
+("range", key, range_end, revision, limit), in which a revision of 0 means the current one, and a limit of 0 means no limit.
 """
 
 from typing import Any, NamedTuple
@@ -43,7 +44,7 @@ class Keyspace:
     @property
     def revision(self) -> int:
         """The current revision. It is 1 in a new store, and each change adds one."""
-        return int(self._execute(("range", b"\0", None, 0, 0)).revision)
+        return int(self._execute(("range", b"\0", None, 0, 0)).revision)  # the response to a read of any key has the revision
 
     def put(self, key: Text, value: Text, *, lease: int | None = None) -> int:
         """Write a key and return the new revision. With a ``lease``, the key is deleted when the lease ends. Raises LeaseNotFound."""

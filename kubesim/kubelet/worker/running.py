@@ -5,7 +5,8 @@ which ``node.model`` turns into exit times and probe results. These functions se
 state machine with ``worker.handle``. The state machine requests an action with a ``Call`` tuple.
 
 Common arguments: ``worker`` is the kubelet's context for one Pod, ``index`` is a container's position in the Pod's state, and ``attempt``
-identifies one start of that container. ``keeps_running`` is true if the container is expected not to exit.
+identifies one start of that container. ``keeps_running`` is true if the container is expected not to exit. ``node.stream`` is a random
+number generator, and ``node.monitor`` tracks the resource usage of the node's containers.
 """
 
 from collections.abc import Mapping
@@ -55,8 +56,9 @@ def schedule_exit(worker: PodContext, index: int, attempt: int, started_ns: int,
     end_ns = max(started_ns + run_ns, node.kernel.now_ns)
     reason = "Completed" if exit_code == 0 else "Error"
     # "sleep" is the usual way to keep a container up, so its exit is a background timer, which lets the cluster count as idle.
-    command = container.parsed.predicted_exit if behaviour.run_for_ns is None else None  # as predicted from its command line
-    is_sleeping = command is not None and 0 < command.after_ns <= run_ns and (keeps_running or command.after_ns >= HOUR)
+    predicted_exit = container.parsed.predicted_exit if behaviour.run_for_ns is None else None  # from its command line
+    sleep_ns = 0 if predicted_exit is None else predicted_exit.after_ns
+    is_sleeping = 0 < sleep_ns <= run_ns and (keeps_running or sleep_ns >= HOUR)
     priority = PRIORITY_BACKGROUND if is_sleeping else PRIORITY_NORMAL
     container.exit_timer = node.kernel.at(end_ns, exit_container, worker, index, attempt, exit_code, reason, end_ns, priority=priority)
 
@@ -80,7 +82,7 @@ def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
     traffic_memory_bytes = worker.traffic_memory_bytes(container)
     if not traffic_memory_bytes:
         return curves
-    base_curve = curves.get(MEMORY, Curve(((0, 0),)))
+    base_curve = curves.get(MEMORY, Curve(((0, 0),)))  # by default a single (time, amount) point, which is a constant 0
     return {
         **curves,
         MEMORY: base_curve._replace(points=tuple((time_ns, amount + traffic_memory_bytes) for time_ns, amount in base_curve.points)),
@@ -100,7 +102,7 @@ def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -
     memory = curves.get(MEMORY)
     limit = limit_of(parsed.spec, MEMORY)
     if memory is not None and limit:
-        breaks = [started_ns + each for each in memory.breakpoints_after(-1)]  # all times at which the slope changes
+        breaks = [started_ns + each for each in memory.breakpoints_after(-1)]  # all times at which the slope changes; -1 includes 0
         start_ns = max(started_ns, node.kernel.now_ns)
         time_ns = first_at_least(lambda now_ns: memory.at(now_ns - started_ns), breaks, start_ns, value(limit) + 1)
         if time_ns < NEVER_NS:

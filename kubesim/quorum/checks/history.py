@@ -6,8 +6,9 @@ checks, each in linear time:
 - ``check_responses`` compares each response with the ``Reference``, a separate copy of etcd's state that executes the committed log.
 - ``check_order`` verifies that if operation A returned before B was called, B does not see an older revision than A.
 
-A failed check raises ``Broken`` with the operations involved and a rule code from ``rules.py``, such as K1 (linearizable). A request is a
-tuple whose first item is its kind, such as "put".
+A failed check raises ``Broken`` with the operations involved and a rule code from ``rules.py``, which is K1 (operations are
+linearizable), K11 (a serializable read shows a past state) or K12 (a refused write has no effect). A request is a tuple whose first item is
+its kind, such as "put".
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -33,7 +34,8 @@ LOGGED_KINDS = (*REVISION_CREATING_KINDS, "delete_range", "txn", "compact", "rev
 
 
 class History:
-    """All recorded operations in the order of their calls, and all watches."""
+    """All recorded operations in the order of their calls, and all watches. Their times count from ``start_ns`` on the clock of ``kernel``.
+    """
 
     def __init__(self, kernel: Kernel, start_ns: int) -> None:
         self.operations: list[Operation] = []
@@ -154,7 +156,7 @@ def _check_read(operation: Operation, reference: Reference) -> None:
         return  # it failed, or it is the read barrier of a real client's call, which records only a revision
     past = SimpleNamespace(store=_StoreAtRevision(reference.history, operation.revision))
     try:
-        expected = execute(cast(State, past), 0, operation.request)
+        expected = execute(cast(State, past), now_ns=0, request=operation.request)
     except Compacted:
         return  # the revision was compacted before the reference was created
     except FutureRevision as refusal:

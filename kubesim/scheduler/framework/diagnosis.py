@@ -30,8 +30,11 @@ class Diagnosis:
     """The outcome of all filters on all nodes, for one Pod.
 
     Args:
+        table: The scheduler's node table.
         filters: Each filter plugin with its PreFilter state.
         node_names: The only nodes that PreFilter allows, or None for all.
+        restricting_plugins: The names of the plugins whose PreFilter returned ``node_names``.
+        pre_filter: (plugin name, rejection) if a PreFilter rejected the Pod, so that no filter ran; otherwise None.
         known_codes: Maps the index of a filter to its precomputed reason codes for all rows. The other filters are called.
 
     Attributes:
@@ -71,8 +74,8 @@ class Diagnosis:
         self._resolvable: Any = None  # the cached result of ``resolvable_rows``
         self._table = table
         self._filters = filters
-        self._restricting_plugins = restricting_plugins  # the plugins whose PreFilter restricted the eligible node names
-        self.pre_filter = pre_filter  # (plugin, rejection) when no filter ran at all
+        self._restricting_plugins = restricting_plugins
+        self.pre_filter = pre_filter
         self.code_N = np.zeros(table.row_count, np.int64)
         # ``alive_N`` is 1 for a row with a Node and otherwise 0. The arithmetic below maps 1 to ``initial`` and 0 to NO_NODE, in place.
         initial = FITS if pre_filter is None and node_names is None else EXCLUDED
@@ -94,7 +97,8 @@ class Diagnosis:
             if codes_N is None:
                 codes_N, rows = np.zeros_like(self.code_N), self.feasible_rows()
                 codes_N[rows] = plugin.filter(state, rows)
-            rejected_by_code = record_rejections(self.filter_N, self.code_N, codes_N, FITS, index)  # also updates the first two arrays
+            # Write this filter's verdict into ``filter_N`` and ``code_N`` for each row that was FITS and has a nonzero code.
+            rejected_by_code = record_rejections(self.filter_N, self.code_N, codes_N, FITS, index)
             for code, count in sorted(rejected_by_code.items()):
                 self._counts[index, code] = count
 

@@ -72,7 +72,7 @@ class SchedulingLoop:
             config, stream=kernel.rng(f"{name}/ties"), scheduler_plugins=plugins, extender_transport=transport, copies_input=False
         )
         self.config = engine.config
-        self._has_whole_gangs = gangs_are_atomic
+        self._gangs_are_atomic = gangs_are_atomic
         # ``BacklogScreen`` skips those retries of unschedulable Pods that are certain to fail. If a cycle takes time, such retries delay
         # other Pods, so they must run.
         self.screen = BacklogScreen(engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
@@ -105,7 +105,7 @@ class SchedulingLoop:
 
     def begin(self) -> None:
         """Start scheduling."""
-        self.batches.is_busy = False
+        self.batches.is_busy = False  # while this is set, the runner pops no Pod
         self.wakeup.set()
 
     @property
@@ -217,7 +217,7 @@ class SchedulingLoop:
         """Schedule consecutive Pods that no plugin can tell apart, as a batch where the engine can."""
         while pods:
             infos = [queued.info for queued in pods]
-            count = self.engine.place_run(infos)
+            count = self.engine.place_run(infos)  # the number of leading Pods that it has assumed on nodes
             for queued in pods[:count]:
                 self.outcomes.bind_assumed(queued)
             if not count:  # the engine could not place them in bulk, so decide the first Pod; a rejection may apply to the others too
@@ -231,7 +231,7 @@ class SchedulingLoop:
         """The engine's decision; None for a Pod that is being deleted."""
         if queued.info.is_terminating:
             return None
-        return self.engine.decide(queued.info, brief=True)
+        return self.engine.decide(queued.info, brief=True)  # with ``brief``, a rejection may lack its per-node diagnosis
 
     def _end_cycle(self, queued: QueuedPod, decision: ScheduleResult | None) -> None:
         self.batches.is_busy = False
@@ -253,7 +253,8 @@ class SchedulingLoop:
                 self.link.send(request)
 
     def _failure_of(self, decision: ScheduleResult) -> Failure:
-        if decision.result == FAILED:
+        if decision.result == FAILED:  # an error, rather than an unschedulable Pod
+            # ``awaited_plugins`` would repeat the error, so the retry can wait for one of their cluster events.
             awaited = decision.awaited_plugins if self.config.backlog == SCREENED else ()
             return Failure(decision.message, awaited, is_error=True, nominated="")
         failure = Failure(decision.message, decision.unschedulable_plugins)
@@ -283,7 +284,7 @@ class SchedulingLoop:
         """How many Pods must be placed together with this one, itself included; 0 if it is placed alone."""
         if not info.facts.group or info.is_terminating:
             return 0
-        required_count = len(self.engine.gangs.of(info).members) if self._has_whole_gangs else missing_member_count(self.engine, info)
+        required_count = len(self.engine.gangs.of(info).members) if self._gangs_are_atomic else missing_member_count(self.engine, info)
         return required_count if required_count > 1 else 0
 
     def _resume_gang(self, popped: QueuedPod, required_count: int, node_names: Sequence[str] | None) -> None:
@@ -319,11 +320,12 @@ class SchedulingLoop:
         If preemption frees enough resources for the required members, nominate them and evict the victims.
         """
         leader, decision = trial.rejection()
+        # If ``trial.copies`` is not 0, the retry is delayed until that many Pods like the leader fit.
         self.queue.fail(leader, decision.unschedulable_plugins, self.kernel.now_ns, trial.copies)
         for queued in members:
             if queued is not leader:
                 self.queue.park(queued)
-            nominated = trial.nomination(queued)
+            nominated = trial.nomination(queued)  # a node's name, "" to clear the nomination, or None to keep it
             if nominated == "":
                 self.engine.nominator.remove(queued.info.uid)
             self.outcomes.report(queued, Failure(decision.message, decision.unschedulable_plugins, decision.result == FAILED, nominated))

@@ -1,7 +1,8 @@
 """GpuDevices: assign Pods to individual GPUs, so that a Pod which requests a fraction of a GPU gets it on a single device.
 
 Kubernetes has no such plugin. kubesim enables it to replay a recorded trace of jobs that has fractional GPU requests (*shares*). Amounts
-are thousandths of a GPU, and ``WHOLE`` is one full GPU. A Pod's request is a pair: (whole GPUs, thousandths of one shared GPU).
+are thousandths of a GPU, and ``WHOLE`` is one full GPU. A Pod's request is a pair: (whole GPUs, thousandths of one shared GPU). Its
+*need* is the request as one number of thousandths, ``whole * WHOLE or milli``: the share counts only if no whole GPU is requested.
 
 The scheduler's node table has one *row* per node, and keeps the free amounts in arrays (``table.gpus``), which ``filter`` reads.
 ``free_row`` and ``reserve`` compute the same in plain Python, as the reference for those arrays and for the Cython scheduling cycle.
@@ -77,6 +78,7 @@ class GpuDevices(Plugin):
     def filter(self, state: tuple[int, int], rows: RowsOrAll) -> Ints:
         """Return 1 for each row on which the request does not fit, and 0 for the others."""
         whole, milli = state
+        # ``gpus.largest()`` has the largest need that fits on each node; see ``_largest_request``.
         largest_request_K = self.table.take(self.table.gpus.largest(), rows)
         return (largest_request_K < (whole * WHOLE or milli)).astype(np.int64)
 
@@ -101,7 +103,7 @@ class GpuDevices(Plugin):
         return free.index(min(remaining for remaining in free if remaining >= milli))
 
     def reserve(self, pod: PodInfo, row: int) -> Rejection | None:
-        if not self.table.alive_N[row]:  # copying the scheduler repeats Reserve for its Pods, even if their node has been deleted
+        if not self.table.alive_N[row]:  # the node was deleted; a copy of the scheduler still calls Reserve again for the Pods on it
             return None
         whole, milli = self.table.gpus.request(pod)
         free = self.free_row(row, without=pod.uid)

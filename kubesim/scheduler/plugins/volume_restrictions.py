@@ -57,8 +57,8 @@ class VolumeRestrictions(Plugin):
 
     name = "VolumeRestrictions"
     extends = frozenset({"preFilter", "filter"})
-    feature = STORAGE
-    filter_scope = Scope.CLUSTER
+    feature = STORAGE  # the plugin is skipped for Pods without storage volumes
+    filter_scope = Scope.CLUSTER  # a node's result may depend on the Pods of other nodes
 
     def signature(self, pod: PodInfo) -> Hashable:
         """A Pod with storage volumes cannot share cached filter results with other Pods."""
@@ -134,8 +134,8 @@ class VolumeRestrictions(Plugin):
         }
 
 
-def _deleted_pod_shared_a_volume(pod: PodInfo, old: Volume, new: None) -> bool:
-    """Queueing hint: the deleted Pod held a conflicting disk, or a claim of this Pod."""
+def _deleted_pod_shared_a_volume(pod: PodInfo, old: Mapping[str, Any], new: None) -> bool:
+    """Queueing hint: the deleted Pod, ``old``, had a conflicting disk, or a claim of this Pod."""
     if (old["metadata"].get("namespace") or "default") != pod.namespace:
         return False
     mine, theirs = (spec.get("volumes") or () for spec in (pod.facts.spec, old["spec"]))

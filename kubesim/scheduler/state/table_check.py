@@ -2,7 +2,8 @@
 
 Each row is rebuilt from its Node and Pods in plain Python, and compared with the arrays. The suffix of an array's name gives its
 dimensions: N rows, R resources. A ``PodInfo`` is the scheduler's record of a Pod, and its ``facts`` are the parsed spec. ``requests.real``
-has the actual requests, and the "nominal" amounts are cpu and memory with the defaults that scoring assumes for missing requests.
+has the actual requests, and ``nonzero_used`` is (cpu, memory) with the defaults that scoring assumes for missing requests. A row's
+"nominal" entry is the sum of ``nonzero_used`` over its Pods.
 """
 
 from typing import TYPE_CHECKING
@@ -67,7 +68,7 @@ def expected_row(node: Object | None, pods: list[PodInfo]) -> Object:
         "alive": node is not None,
         "allocatable": {name: amount for name, amount in allocatable.items() if amount},
         "used": {name: amount for name, amount in used.items() if amount},
-        "nominal": tuple(sum(info.facts.requests.nonzero_used[i] for info in pods) for i in (0, 1)),
+        "nominal": tuple(sum(info.facts.requests.nonzero_used[i] for info in pods) for i in (0, 1)),  # cpu and memory
         "pods": (len(pods), pod_count_max),
         "volumes": sum(info.facts.volume_count for info in pods),
         "unschedulable": bool(spec.get("unschedulable")),

@@ -25,6 +25,7 @@ class ServedFaults:
 
     ``rules`` is the set of active API fault rules, and is stored as the attribute ``api``. ``injector()`` returns the injector of the
     served ``Cluster``. If the server does not simulate a whole cluster, ``injector`` is None and only API faults are supported.
+    ``warn`` prints lines of warning text. The method of the same name passes it one ``Problem``.
     """
 
     def __init__(self, kernel: Kernel, rules: Faults, injector: Callable[[], Injector] | None, warn: Callable[[Iterable[str]], None]):
@@ -55,6 +56,7 @@ class ServedFaults:
 
     def _inject(self, faults: list[Fault]) -> list[Any]:
         """Schedule the faults that have a start time, and begin the others now."""
+        # Raise ValueError before any fault begins if there would be too many active rules.
         self.api.check_limit(sum(fault.kind.name in api.KINDS and not fault.at_ns for fault in faults))
         return [self._injector().schedule(fault) if fault.at_ns else self._begin(fault) for fault in faults]
 
@@ -63,12 +65,12 @@ class ServedFaults:
         if fault.kind.name in api.KINDS:
             installed_rule = self.api.faults[-1]
             self._fault_number_by_rule_id[installed_rule.id] = number
-        return self.api.faults[-1] if fault.is_rule else number
+        return self.api.faults[-1] if fault.is_rule else number  # ``is_rule`` marks the form of API fault that ``add`` describes
 
     def remove(self, rule_id: int) -> int:
         """End the API fault that has this rule id. Return 1, or 0 if there is no such rule."""
         count = self.api.remove(rule_id)
-        self._injector().end(self._fault_number_by_rule_id.pop(rule_id, 0))
+        self._injector().end(self._fault_number_by_rule_id.pop(rule_id, 0))  # no fault has the number 0, so ending it does nothing
         return count
 
     def clear(self) -> int:

@@ -3,7 +3,8 @@
 The process (the program) gets a kubeconfig for a loopback server, the ``Gateway``. It takes turns with the simulation: in a turn, the
 cluster's clock is paused, and the program's requests are served until all its threads sleep. A ``Clock`` schedules the turns.
 
-The ``Supervisor`` manages all controllers that the user has added. Its ``progress.count`` grows with each change of the cluster.
+The ``Supervisor`` manages all controllers that the user has added. Its ``progress.count`` grows with each change of the cluster. A change
+is *external* if the user's test or an injected fault made it.
 """
 
 import shlex
@@ -44,10 +45,17 @@ STARTUP_SILENCE_SECONDS = 0.25  # a program counts as started after this long wi
 class ProcessOperator(Operator, ExternalProgram):
     """Runs ``command`` with KUBECONFIG set.
 
+    Args:
+        name: The operator's name, which is also its API user. None picks an unused name.
+        timeout: The real seconds after which a program that has not started, or has not gone idle, counts as hanging.
+        env: Additional environment variables.
+
     Attributes:
         clock: A ``VirtualClock`` if the program connects to kubesim's clock socket when it starts, and otherwise a ``RealClock``.
         patience_seconds: The ``patience`` argument: how many real seconds to wait for the program after a change. On the virtual clock
             it applies only to the program's calls to other servers and to its subprocesses.
+        patience: ``patience_seconds`` on the real clock, and 0 on the virtual clock.
+        wall_clock_ns: Returns the program's time on the real clock. It is None on the virtual clock.
     """
 
     clock: Clock
@@ -68,7 +76,8 @@ class ProcessOperator(Operator, ExternalProgram):
         self._clock_socket: ClockSocket | None = None
         self.leases = HeldLeases(supervisor.plane)
         self._has_requested_resource = False  # reset for each new process
-        self._progress_count = self._resource_request_count = 0
+        self._progress_count = 0  # the value of ``supervisor.progress.count`` at the last write
+        self._resource_request_count = 0
         self._ports: frozenset[int] = frozenset()
         self._last_lines: deque[str] = deque(maxlen=OUTPUT_LINES_MAX)  # unlike ``last_error``, these include debug lines
         supervisor.faults.observers.append(self._on_request)
@@ -115,7 +124,10 @@ class ProcessOperator(Operator, ExternalProgram):
         self.gateway.is_open, self._has_requested_resource = True, False
 
     def _choose_clock(self, start_seconds: float | None = None) -> None:
-        """Serve until the program connects to the virtual clock, or requests a resource first."""
+        """Serve until the program connects to the virtual clock. If it requests a resource or exits first, use the real clock.
+
+        ``start_seconds`` is the monotonic time of the program's first start, and None after a restart.
+        """
         assert self._clock_socket is not None
         deadline = time.monotonic() + self.timeout
         initial_request_count = self._resource_request_count
@@ -232,7 +244,7 @@ class ProcessOperator(Operator, ExternalProgram):
             if request.resource == LEASES and self.leases.note_other_candidate(request.namespace, request.name):
                 self.wakeup.set()
             return
-        if request.verb != "event":
+        if request.verb != "event":  # "event" is the delivery of a watch event, not a request of the program
             self._read_output()
             self._has_requested_resource = True
             self._resource_request_count += 1
@@ -306,6 +318,7 @@ class ProcessOperator(Operator, ExternalProgram):
                 self.log.extend((self.kernel.now_ns, line) for line in text.splitlines())
 
     def waits_only_for_the_cluster(self) -> bool:
+        """Return whether the program is blocked without a timeout, and has only its listening sockets and connections to the gateway."""
         if self._child is None or not self._child.tree.waits_without_timeout():
             return False
         return self._child.tree.socket_count() <= self.gateway.connection_count + len(self._ports or self.listening_ports())

@@ -36,9 +36,11 @@ def generate_trace(pod_count: int, seed: int = 0) -> Trace:
     gaps_P = random.exponential(MEAN_MILLICORES * MEAN_SECONDS / total_millicores / load_P)
     pods = {
         "arrival": (gaps_P.cumsum() - gaps_P[0]).round(3),
+        # With a sigma of 1, subtracting sigma^2 / 2 gives the log-normal distribution the mean MEAN_SECONDS.
         "duration": (1 + random.lognormal(np.log(MEAN_SECONDS) - 0.5, 1, pod_count)).round(3),
         "cpu_milli": random.randint(100, 2 * MEAN_MILLICORES - 100, pod_count),
         "memory_mib": random.randint(256, 16384, pod_count),
+        # Eight Pods in ten have no selector. The others require one of the two largest node sizes.
         "node_selector": np.array([""] * 8 + ["size=c64", "size=c96"], object)[random.randint(10, size=pod_count)],
     }
     return read_trace(pods, nodes)

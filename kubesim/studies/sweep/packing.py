@@ -19,6 +19,7 @@ from typing import Any
 import cloudpickle  # type: ignore[import-untyped]
 
 _LIBRARIES = (Path(sysconfig.get_path("stdlib")), Path(__file__).parents[2])  # the folders of the standard library and of kubesim
+_PICKLE_PROTOCOL = 4  # the protocol in which fingerprints take objects apart
 # The attributes that Python adds to a class, which a fingerprint ignores.
 _CLASS_BOOKKEEPING = ("__module__", "__doc__", "__dict__", "__weakref__", "__slotnames__", "__firstlineno__", "_abc_impl")
 
@@ -67,7 +68,7 @@ def _dump(value: Any, by_value: list[ModuleType]) -> bytes:
     try:
         file = io.BytesIO()
         _Pickler(file).dump(value)
-        return zlib.compress(file.getbuffer(), 1)
+        return zlib.compress(file.getbuffer(), level=zlib.Z_BEST_SPEED)
     except (pickle.PicklingError, TypeError) as error:
         raise ValueError(f"the function or its arguments cannot be sent to a worker: {error}; create that inside the function") from error
     finally:
@@ -125,7 +126,7 @@ def _pickle_components(value: Any) -> list[Any]:
     """Return the components that pickling would save for a value, or [] if it cannot be pickled."""
     reducer = cloudpickle.Pickler.dispatch_table.get(type(value))
     try:
-        reduced = reducer(value) if reducer else value.__reduce_ex__(4)
+        reduced = reducer(value) if reducer else value.__reduce_ex__(_PICKLE_PROTOCOL)
     except (pickle.PicklingError, TypeError):
         return []  # a lock, an open file or the like
     if isinstance(reduced, str):

@@ -2,6 +2,10 @@
 
 A difference counts only if no run without faults shows it too. Such runs, with other seeds, other orders of reconciliation or an extra
 hour, are made when they are first needed. A step is one ``run_*`` call of the user's scenario.
+
+A *variation* repeats the reference with another seed, start time and revision numbers. Names and values that differ between variations are
+*generated* (random, or read from the clock), and are ignored. A ``Difference`` has the objects of one name: ``expected`` from the
+reference, and ``found`` from the run with faults. A run's ``missed_steps`` is the range of steps in which the controller was down.
 """
 
 from dataclasses import replace
@@ -138,14 +142,14 @@ def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Diff
     missing_count = len(difference.expected) - len(difference.found)
     creations = filter(None, (reference.trace.creations.get(meta.uid_of(obj)) for obj in difference.expected))
     write_pairs = zip(reference.trace.scenario_writes, run.trace.scenario_writes)
+    # The steps in which the scenario deleted an object that a finalizer kept in the reference, but not in this run.
     steps_without_finalizer = [
         reference_write.step
         for reference_write, run_write in write_pairs
         if meta.is_terminating(reference_write.obj) and not meta.is_terminating(run_write.obj)
     ]
-    missed = [
-        step for step in run.missed_steps if not _is_created_once_per_parent(reference.trace, step, run.missed_steps.stop, difference)
-    ]
+    resumed_step = run.missed_steps.stop  # the first step after those that the controller missed
+    missed = [step for step in run.missed_steps if not _is_created_once_per_parent(reference.trace, step, resumed_step, difference)]
     last_step_without_finalizer = max(steps_without_finalizer, default=-1)
     return 0 < missing_count <= sum(creation.step in missed or creation.step <= last_step_without_finalizer for creation in creations)
 

@@ -3,6 +3,9 @@
 The run without faults is checked first and becomes the reference. Each run with faults has to reach the same objects as the reference, at
 its end and after each step, which is one ``run_*`` call of the scenario. A program is a controller under test that runs as an external
 process.
+
+An *oracle* is a named check, such as "convergence", and a ``Finding`` is its failure. A ``Violation`` is the exception that reports a
+finding. A run's ``missed_steps`` are those during which the controller was crashed or paused.
 """
 
 from dataclasses import replace
@@ -53,12 +56,12 @@ class RunChecker:
         while run is None:
             try:
                 run = self._run_fault_free(setup)
-            except NeedsWallClock as needed:
+            except NeedsWallClock as needed:  # a program uses the real clock, so repeat the run at today's date
                 setup = replace(setup, wall_clock_ns=needed.args[0])
         self.reference.prepare()
         self.setup, self.trace = run.setup, run.trace
         self._step_states = {step: run.step_states[step] for step in _steps_to_compare(run)}
-        self._steady_steps = run.steady_steps
+        self._steady_steps = run.steady_steps  # the steps at whose end the cluster had converged, or had long been unchanged
         # Cutting the scenario off at this step or later leaves it whole. ``Run.play`` adds a final step that only converges.
         self._last_step = max([run.trace.step - 2, *(action.step for action in run.trace.scenario_writes)])
 
@@ -122,7 +125,7 @@ class RunChecker:
             raise run.violation(Finding("determinism", f"the scenario is not deterministic without faults: {reason}\n{hint}", differences))
 
     def _strict_differences(self, run: Run) -> list[Difference]:
-        """Only random names may differ: faults are placed by counting, so a replay does not depend on names."""
+        """Return the differences from the reference, except in random names, on which the replay of a fault does not depend."""
         reference_state, state = self.reference.state, run.state()
         patterns = name_patterns(reference_state, [state])
         return reference_state.with_name_patterns(patterns).differences(state.with_name_patterns(patterns))
@@ -134,6 +137,7 @@ class RunChecker:
             run.play()
             finding = run.finding or self._check_end_state(self.reference, run)
             violation = finding and run.violation(finding)
+        # ``is_interrupted`` means that the scenario raised after it had gone on while the controller was still recovering from a fault.
         if violation is None and run.is_interrupted and not run.missed_steps and self._passes_with_convergence:
             violation = self._run_with_convergence(plan)
         return run, violation or self._check_step_states(run)

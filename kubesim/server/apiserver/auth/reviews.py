@@ -31,7 +31,14 @@ EXPIRATION_SECONDS_MIN, EXPIRATION_SECONDS_MAX = 600, 2**32
 
 
 class Reviews:
-    """Handles review and token requests."""
+    """Handles review and token requests. A ``Call`` is one HTTP request: ``target`` is its parsed path, and ``route`` gives its kind.
+
+    Args:
+        encoder: Serializes the responses.
+        authenticator: Has the users of static tokens.
+        authorizer: Decides whether a user may do something, and lists a user's rules.
+        issuer: Signs and verifies ServiceAccount tokens.
+    """
 
     def __init__(self, server: ApiServer, encoder: Encoder, authenticator: Authenticator, authorizer: Any, issuer: Issuer) -> None:
         self._server = server
@@ -206,7 +213,7 @@ def _invalid_field(kind: str, group: str, path: str, value: Any, why: str) -> Ex
 def _attributes_of(spec: Object) -> Attributes:
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes") or {}
     if resource is None:
-        return Attributes(path.get("verb", ""), False, path=path.get("path", ""))
+        return Attributes(path.get("verb", ""), is_resource=False, path=path.get("path", ""))
     names = ("verb", "group", "resource", "subresource", "namespace", "name")
     values = {name: resource.get(name, "") for name in names}
     return Attributes(is_resource=True, **values)

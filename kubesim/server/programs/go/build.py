@@ -41,6 +41,7 @@ def build(arguments: Sequence[str], warn: Callable[[str], object]) -> int:
 
 
 def _arguments_with_clock(arguments: list[str], folder: Path) -> list[str]:
+    """Return the arguments of ``go build`` that add the clock, and write their overlay file to ``folder``. Raises Unsupported."""
     directory = _pop_flag(arguments, "C")
     chdir_flag = ["-C", directory] if directory else []  # go wants this flag before all others
     settings = json.loads(_run_go("env", *chdir_flag, "-json", "GOOS", "GOARCH", "GOVERSION", "GOFLAGS"))
@@ -62,9 +63,10 @@ def _arguments_with_clock(arguments: list[str], folder: Path) -> list[str]:
 
 
 def _main_packages(arguments: Sequence[str]) -> list[Object]:
+    """Return what ``go list`` reports about the main packages that the arguments name. Raises Unsupported."""
     chdir_length = 2 if arguments[:1] == ["-C"] else 0
     text = _run_go("list", *arguments[:chdir_length], "-json=Name,Dir,ImportPath,GoFiles,CgoFiles", *arguments[chdir_length:])
-    listed: list[Object] = json.loads("[" + text.replace("}\n{", "},{") + "]")
+    listed: list[Object] = json.loads("[" + text.replace("}\n{", "},{") + "]")  # go prints JSON objects one after another, not an array
     packages = [each for each in listed if each["Name"] == "main"]
     if not packages:
         raise Unsupported("no main package is named")
@@ -82,6 +84,7 @@ def _replace_files_with_package(arguments: list[str], package: Object, overlay: 
 
 
 def _user_overlay(path: str, directory: str) -> dict[str, str]:
+    """Return the file replacements in the user's own ``-overlay`` file, if there is one."""
     return dict(json.loads(Path(directory, path).read_text()).get("Replace") or {}) if path else {}
 
 
@@ -99,6 +102,7 @@ def _pop_flag(arguments: list[str], name: str) -> str:
 
 
 def _version(text: str) -> tuple[int, ...]:
+    """Return the (major, minor) of a version such as "go1.23.4". An unknown format counts as a recent version."""
     found = re.search(r"go(\d+)\.(\d+)", text)
     return (int(found[1]), int(found[2])) if found else LINKNAME_CHECK_VERSION
 

@@ -62,7 +62,8 @@ def nodes_from_machines(frame: Frame, millicores: Any, memory_bytes: Any) -> lis
 def new_frame(source: str, lines: Any, **columns: Any) -> Frame:
     """Return a frame whose fields are the keyword arguments. ``lines`` has each row's line number in the file ``source``."""
     cells = {field: Cells.of(each) for field, each in columns.items()}
-    return Frame(source, np.asarray(lines), cells, {field: (field, "") for field in columns})
+    headers = {field: (field, "") for field in columns}  # (the column's header, the unit of a bare number)
+    return Frame(source, np.asarray(lines), cells, headers)
 
 
 def lines_of(text: str, key: str, count: int) -> Any:
@@ -100,7 +101,10 @@ def deduplicate_names(frame: Frame) -> None:
 
 
 def set_time_limits(frame: Frame, run_seconds: Any, limit_seconds: Any, warn: Any) -> None:
-    """Set the jobs' time limits. A limit below the recorded run time is increased to it, so that the job runs as long as it really did."""
+    """Set the jobs' time limits. A limit below the recorded run time is increased to it, so that the job runs as long as it really did.
+
+    ``warn`` is the callback that receives the warning about such jobs.
+    """
     is_short = (limit_seconds > 0) & (limit_seconds < run_seconds)
     frame.warn_about_rows(is_short, "the job ran past its time limit, which is raised to its run time", warn)
     frame.set("time_limit", np.where(is_short, run_seconds, np.where(limit_seconds > 0, limit_seconds, np.nan)))
