@@ -120,7 +120,8 @@ class WatchStream:
             return
         try:
             watch_id = self._choose_watch_id(request)
-            watch = self._start(watch_id, request)
+            watch = Watch(watch_id, request, None)
+            self._subscribe(watch, watch.start_revision)
         except EtcdError as error:
             self._refuse(status_of(error)[1])
             return
@@ -151,23 +152,23 @@ class WatchStream:
         self._next_watch_id += 1
         return self._next_watch_id - 1
 
-    def _start(self, watch_id: int, request: Fields) -> Watch:
-        """Create a watch on the store. Its ``watcher`` is None if the start revision is compacted."""
+    def _subscribe(self, watch: Watch, start_revision: int) -> None:
+        """Give a watch its ``watcher`` on the store. That is None if ``start_revision`` is compacted."""
+        request = watch.request
         filters = request.get("filters", ())
-        watch = Watch(watch_id, request, None)
         try:
             watch.watcher = self._context.hub.watch(
                 request["key"],
                 request.get("range_end") or None,
-                watch.start_revision,
+                start_revision,
                 lambda: self._deliver(watch),
                 puts="NOPUT" not in filters,
                 deletes="NODELETE" not in filters,
             )
         except Compacted:
-            return watch
-        watch.is_behind = 0 < watch.start_revision <= self._context.state.store.revision
-        return watch
+            watch.watcher = None
+            return
+        watch.is_behind = 0 < start_revision <= self._context.state.store.revision
 
     def _refuse(self, reason: str) -> None:
         message = {"header": self._header(), "watch_id": NO_WATCH_ID, "created": True, "canceled": True, "cancel_reason": reason}
@@ -256,9 +257,8 @@ class WatchStream:
                 continue
             start = watch.watcher.revision + 1
             watch.watcher.cancel()
-            moved = self._start(watch.watch_id, {**watch.request, "start_revision": start})
-            watch.watcher, watch.is_behind = moved.watcher, moved.is_behind
-            if moved.watcher is None:
+            self._subscribe(watch, start)
+            if watch.watcher is None:
                 self._end_compacted(watch)
             else:
                 self._deliver(watch)

@@ -8,9 +8,10 @@ from kubesim.etcd.api import lease
 from kubesim.etcd.api.calls import start
 from kubesim.etcd.api.context import ApiSettings, Call, Context
 from kubesim.etcd.api.server import BY_PATH, unary
+from kubesim.etcd.api.watch_stream import WatchStream
 from kubesim.etcd.auth.errors import InvalidToken, PasswordTooLong, PermissionDenied, UserEmpty
 from kubesim.etcd.auth.store import WRITE, Permission
-from kubesim.kernel.time import MILLISECOND
+from kubesim.kernel.time import MILLISECOND, SECOND
 
 
 class Api:
@@ -42,6 +43,21 @@ def test_who_was_promoted_serves_when_that_is_answered(world) -> None:
     w.run(1)
     assert [error for _, error in api.answers] == [None, None]
     assert not any(member["isLearner"] for member in api.answers[1][0]["members"])
+
+
+def test_a_watch_keeps_its_state_when_the_store_is_replaced(world) -> None:
+    """A watch that keeps receiving events gets no progress notification."""
+    w = world(1)
+    machine = w.cluster.machines[w.leader]
+    context = Context(machine.member, machine.service, ApiSettings(progress_ns=SECOND), 1)
+    context._configure_new_state()
+    messages = []
+    WatchStream(context, Call(), messages.append).receive({"create_request": {"key": b"a", "progress_notify": True}})
+    context._configure_new_state()
+    for _ in range(20):
+        w.ask("put", b"a", b"1")
+        w.run(0.2)
+    assert [len(message.get("events", ())) for message in messages] == [0, *[1] * 20]
 
 
 def test_a_read_outlives_the_leader_that_was_asked(world) -> None:
