@@ -10,6 +10,8 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import orjson
+
 from kubesim.api.go_regexp import BadPattern, compile_pattern
 
 Filter = Callable[[Any], Iterator[Any]]
@@ -392,7 +394,7 @@ _NULLARY_FUNCTIONS: dict[str, Callable[[Any], Any]] = {
     "all": lambda value: all(_is_truthy(each) for each in _iterate(value)),
     "first": lambda value: _index(value, 0),
     "last": lambda value: _index(value, -1),
-    "tostring": lambda value: value if isinstance(value, str) else str(value).lower() if isinstance(value, bool) else str(value),
+    "tostring": lambda value: value if isinstance(value, str) else orjson.dumps(value).decode(),
     "tonumber": _to_number,
 }
 _UNARY_FUNCTIONS: dict[str, Callable[[Filter], Filter]] = {

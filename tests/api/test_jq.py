@@ -27,6 +27,7 @@ QUERIES = [
     (".spec.paused // true", [True]),
     (".spec.nothing[]?", []),
     ('.metadata.labels | has("app"), has("other")', [True, False]),
+    ("(null, true, 1, [1, null]) | tostring", ["null", "true", "1", "[1,null]"]),
     ('.metadata.labels.app | startswith("w"), test("^x"), tostring', [True, False, "web"]),
     ('null < false, 1 < "a", "a" < []', [True, True, True]),
     ("-1", [-1]),
