@@ -73,6 +73,7 @@ class ElectionCandidate:
     """A scheduler or controller manager process that takes part in leader election on one control plane host.
 
     The component runs only while the process holds the Lease. The process restarts when it loses the Lease.
+    ``name`` is the component's name, such as "kube-scheduler". ``make`` builds the component from an API client after each election won.
     """
 
     def __init__(self, plane: "HAControlPlane", host_name: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
@@ -84,7 +85,7 @@ class ElectionCandidate:
         self._plane = plane
         self._make_component = make
         self._address = ComponentAddress(plane.network, f"{host_name}/{name}")
-        self._restart_timer = 0
+        self._restart_timer = 0  # the kernel's handle for the last scheduled restart; 0 before the first
         self._start_count = 0
         self._is_paused = False
 
@@ -109,7 +110,7 @@ class ElectionCandidate:
         self.elector.start()
 
     def stop(self, power_lost: bool = False) -> None:
-        """End the process."""
+        """End the process. ``power_lost`` is ignored, because this process keeps nothing on disk."""
         self._plane.network.announce_fault()
         self._plane.kernel.cancel(self._restart_timer)
         if self.elector is not None and self.link is not None:
@@ -150,6 +151,7 @@ class HAControlPlane:
     def __init__(self, config: ClusterConfig, audit: list[Audit]) -> None:
         self.config = config
         self.kernel = Kernel(config.seed, config.start_ns, config.shuffle_ties)
+        # Messages arrive at multiples of ``quantum_ns``, so that a receiver handles many of them in one instant.
         self.link_profile = LinkProfile(latency_ns=config.watch_latency_ns // 2, quantum_ns=2 * config.watch_latency_ns)
         self.network = Network(self.kernel, self.link_profile)
         self.audit = audit
@@ -180,10 +182,9 @@ class HAControlPlane:
             self.hosts.add(host, [etcd_process(self.etcd_cluster, host)])
         self.balancers = [self._add_balancer(host, priority) for host, priority in BALANCERS]
         self.apiserver = HAClient(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outbound_client)
-        self.apiserver.with_skipped_lease_renewals = (
-            self.idle.with_skipped_renewals
-        )  # Leases look renewed although their timers are suspended
-        self.wait = self.apiserver.wait
+        # Make Leases look renewed although their timers are suspended.
+        self.apiserver.with_skipped_lease_renewals = self.idle.with_skipped_renewals
+        self.wait = self.apiserver.wait  # runs the simulation until a request has been answered
         self.kubelets = make_kubelets(config, self.kernel, self.link("kubelet"))
         self.usage = KubeletUsage(self.kubelets)
         self.outbound_client.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver, self.usage))
@@ -243,7 +244,8 @@ class HAControlPlane:
 
     def _make_scheduler(self, link: NetworkLink) -> Scheduler:
         config = self.config
-        return Scheduler(self.kernel, link, config.scheduler, plugins=config.scheduler_plugins, extender_transport=config.scheduler_door)
+        transport = config.scheduler_door  # sends the scheduler's requests to its extenders
+        return Scheduler(self.kernel, link, config.scheduler, plugins=config.scheduler_plugins, extender_transport=transport)
 
     def _make_controllers(self, link: NetworkLink) -> ControllerManager:
         manager = ControllerManager(self.kernel, link, all_controllers(for_cloud=True))

@@ -50,7 +50,7 @@ class Journal:
 
         Calls made inside another recorded call or inside a kernel event are not recorded, because the replay repeats them anyway.
         """
-        check_alive()
+        check_alive()  # raises if the caller is a simulated process that has been killed
         # ``caller`` is the cluster whose user callback is running, if any. It must not be a descendant of this cluster.
         caller = CALLER.get()
         if caller is not None and self._lineage[-1] in caller.journal._lineage[:-1]:
@@ -121,9 +121,11 @@ def _call_component(locate: Callable[[Any], Any], name: str, cluster: Any, /, *a
 
 
 def _advance(kernel: Kernel, dispatched: int, now_ns: int) -> None:
+    """Run the kernel up to the time ``now_ns``, but stop once it has run ``dispatched`` events in all."""
     if now_ns >= kernel.now_ns:
         kernel.run_due(now_ns, max(dispatched - kernel.dispatched_count, 0))
 
 
 def _position(kernel: Kernel) -> tuple[object, ...]:
+    """Return what must be equal after a replay: the time, the numbers of past and pending events, and a hash of the history."""
     return kernel.now_ns, kernel.dispatched_count, kernel.pending_count, kernel.trace.digest()

@@ -1,7 +1,8 @@
 """The worker of one Pod on a simulated node. It feeds events to the Pod's state machine and carries out the calls that it returns.
 
 Events and calls are tuples, which ``pod_state.py`` lists. The modules in ``worker/`` implement most calls. A Pod's "behaviour" is the
-script that says when its simulated containers exit, how much memory they use and so on.
+script that says when its simulated containers exit, how much memory they use and so on. ``parsed`` is the parsed spec of a Pod or
+container, and a "sync" creates the Pod's sandbox if needed and starts containers.
 
 Upstream: pkg/kubelet/pod_workers.go.
 """
@@ -30,7 +31,10 @@ from kubesim.types import Object
 
 
 class PodWorker(StatusWriter):
-    """One Pod on one node, from its arrival until both the object and the containers are gone."""
+    """One Pod on one node, from its arrival until both the object and the containers are gone.
+
+    The base classes hold the Pod's state and write to the API; ``_reconcile`` and ``_delete`` are inherited from them.
+    """
 
     __slots__ = ()
 
@@ -51,7 +55,8 @@ class PodWorker(StatusWriter):
         state.started = format_time(state.started_ns)
         state.mounted = state.syncing = True  # there are no volumes to wait for, and the containers are being started
         state.dirty = self.is_status_queued = True  # the status has changed, and its write is queued below
-        starting.sync_pod(self, (SYNC_POD, True, parsed.all_indexes))  # create the sandbox, and start all containers
+        needs_sandbox = True
+        starting.sync_pod(self, (SYNC_POD, needs_sandbox, parsed.all_indexes))  # start all containers
         self.node.kubelets.queue(self.write)
 
     def observe(self, new: Object) -> None:
@@ -77,16 +82,17 @@ class PodWorker(StatusWriter):
                 parsed = container.parsed
                 running.track_usage(self, parsed.index, container.attempt, container.started_ns)
                 if _exit_has_changed(before.of(parsed.name), self.behaviour.of(parsed.name)):
-                    running.schedule_exit(self, parsed.index, container.attempt, container.started_ns, parsed.restart == "Always")
+                    keeps_running = parsed.restart == "Always"
+                    running.schedule_exit(self, parsed.index, container.attempt, container.started_ns, keeps_running)
         for listener in self.node.kubelets.behaviour_listeners:
             listener(self.pod)
-        self.handle((REPROBE,))
+        self.handle((REPROBE,))  # probes may now give other results, so run them again
         self.expect_retry()
 
     def add_memory(self, name: str, amount_bytes: int) -> None:
         """Add ``amount_bytes`` to the memory usage of the container ``name``, replacing any amount that was added before.
 
-        This is how a simulated load on a workload reaches its Pods.
+        This is how the simulated traffic to a workload raises the memory usage of its Pods.
         """
         if amount_bytes != self.traffic_memory_bytes(name):
             self.traffic_memory = (name, amount_bytes)

@@ -82,6 +82,7 @@ class Collector:
             self._put(kind, self._conformer.conform(obj, kind))
         except ValueError as error:
             if version == kind.api_version:
+                # Prefer the schema check's report of a wrong type, which names the field.
                 problem = next((each for each in schema.check(obj, kind.schema) if each.kind == "type"), error)
                 raise SnapshotError(f"{source}: {kind.kind} {key_of(obj)}: {str(problem) or 'a list holds null'}") from None
             self._skipped.add(f"{kind.kind} ({version})")
@@ -108,8 +109,10 @@ class Collector:
         """Add the custom resources, whose definitions may have come after them, and note what was changed or left out."""
         snapshot = self.snapshot
         node_pools = self._custom.get(("karpenter.sh", "NodePool"), ())
+        # DEFINITIONS is the resource name of CRDs. If the dump has Karpenter's NodePools without their CRD, add kubesim's copy of that
+        # CRD (``karpenter.NODE_POOL``), because the simulated autoscaler needs the NodePools.
         is_defined = karpenter.NODE_POOL["metadata"]["name"] in snapshot.objects.get(DEFINITIONS, ())
-        if not is_defined and any(each["apiVersion"] == "karpenter.sh/v1" for each in node_pools):  # the autoscaler reads them
+        if not is_defined and any(each["apiVersion"] == "karpenter.sh/v1" for each in node_pools):
             self._put(self._built_in["apiextensions.k8s.io", "CustomResourceDefinition"], karpenter.NODE_POOL)
         for definition in snapshot.all(DEFINITIONS):
             objects = self._custom.pop((definition["spec"]["group"], definition["spec"]["names"]["kind"]), None)

@@ -56,7 +56,7 @@ cdef class ParetoFront:
             free = max(free_R[column], 0)
             new[column] = min(free, self.largest_R[column])
             self.total_R[column] += min(free, INT64_MAX - self.total_R[column])  # a sum that saturates instead of overflowing
-        if self.fits(new, False):  # an existing point covers the new one
+        if self.fits(new, has_totals=False):  # an existing point covers the new one
             return
         for position in range(self.count):
             if not is_within(&self.points_FR[position, 0], new, self.width):
@@ -89,6 +89,10 @@ cdef class JobFilter:
     """Necessary conditions for a job to start: enough free resources and enough quota.
 
     If a profile passes, so does every smaller one. Testing the elementwise minimum of many profiles can therefore rule out all of them.
+
+    ``size_JX`` has each job's size. ``quota`` tracks how much each owner of jobs may still use, and is None without quotas. The caller
+    fills two fronts: ``free_now`` with what is free now, and ``free_beyond`` with what stays free beyond ``until_reservation_ns``, when
+    the resources that backfilling has reserved for a waiting job are needed.
     """
 
     def __init__(self, size_JX, Py_ssize_t resource_count, Quota quota):
@@ -100,7 +104,7 @@ cdef class JobFilter:
         largest_R = size_JX[:, 1 : 1 + resource_count].max(axis=0)
         self.free_now, self.free_beyond = ParetoFront(largest_R), ParetoFront(largest_R)
         self.skipped_O = np.zeros(0 if quota is None else quota.left_OK.shape[0], np.int64)
-        self.generation = 1
+        self.generation = 1  # an owner's jobs are skipped while its entry in ``skipped_O`` equals this number
 
     cdef void reset(self, bint checks_quota, bint may_borrow) noexcept:
         """Start a new pass: stop checking free resources, and stop skipping the owners in ``skipped_O``."""
@@ -230,7 +234,7 @@ cdef class IndexedOrder(Order):
 
     cdef Py_ssize_t peek(self) except -2:
         self.best_rank = INT64_MAX
-        self.search(1)
+        self.search(1)  # from the root
         return -1 if self.best_rank == INT64_MAX else self.leaves_J[self.best_node - self.first_leaf]
 
     cdef Py_ssize_t take(self) except -2:

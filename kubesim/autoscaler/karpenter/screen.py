@@ -34,9 +34,11 @@ def make_precheck(state: State, destinations: Search, competitor_destinations: S
         """Return whether the precheck can be exact for the Pods that would have to leave this node."""
         return all(map(view.filters.node_rule_verdicts, node.movable.values()))
 
+    # A Pod's ``order`` sorts the largest Pods first, then the oldest.
     sorted_competing_pods = sorted(competing_pods, key=attrgetter("order")) if can_be_exact else None
-    node_test = can_be_exact_for_node if has_pod_affinity else None
-    replacement_nodes = state.choices()
+    exactness_test = can_be_exact_for_node if has_pod_affinity else None
+    replacement_nodes = state.choices()  # the free resources and price of each node that could be launched
+    keeps_spot_nodes = state.keeps_spot_nodes  # True if no spot node can be replaced by a cheaper node
     return RemovalPrecheck(
-        view, destinations, competitor_destinations, sorted_competing_pods, replacement_nodes, state.keeps_spot_nodes, node_test
+        view, destinations, competitor_destinations, sorted_competing_pods, replacement_nodes, keeps_spot_nodes, exactness_test
     )

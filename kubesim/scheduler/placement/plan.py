@@ -62,7 +62,8 @@ class Plan:
 class Stage(NamedTuple):
     """The plugins of one stage. Each entry is (plugin, whether it builds its own steps in ``group_filters`` or ``group_scores``).
 
-    For a plugin that does not, the planner calls its numpy methods and wraps the resulting array in a step.
+    Those two plugin methods return the compiled steps for a Pod: an empty sequence if it needs none, or None if the plugin cannot build
+    them. After None, or without such a method, the planner calls the plugin's numpy methods and wraps the resulting array in a step.
     """
 
     filters: list[tuple[Plugin, bool]]
@@ -177,7 +178,9 @@ class Planner:
         table, labels = self._table, pod.labels
         owners = pod.obj["metadata"].get("ownerReferences")
         index, objects = table.index_of_pods, self._framework.objects
-        terms = index.term_count(pod.namespace, labels)
+        terms = index.term_count(pod.namespace, labels)  # how many known affinity terms may select this Pod
+        # The last three items are counters. They grow when the index drops Pod counts, when a node changes, and when an object that
+        # affects the Pod's constraints (such as a Service) changes.
         return pod.namespace, labels, owners, terms, index.generation, table.node_epoch, objects.signature_version
 
     def _extended(self, base: Plan | None, pod: PodInfo, stage: Stage) -> Plan | None:
@@ -224,12 +227,14 @@ class Planner:
         if plugin.score_scope is Scope.CLUSTER or normalization is Normalization.CUSTOM:  # no step can express these
             plan.python_scores += (plugin,)
             return
+        # ``index(None)`` stands for all nodes, since the feasible ones are not known yet.
         state = plugin.pre_score(pod, self._table.index(None)) if "preScore" in plugin.extends else None
         if isinstance(state, Skip):
             return
         raw_N = self._framework.row_results.scores(plugin, pod, state).values_N
         weight = self._framework.weights[plugin.name]
-        if plugin.checks is not None and plugin.checks.saw_out_of_range:  # allowed only on infeasible nodes, so check after filtering
+        # A score outside the valid range is an error only on a feasible node, so a plugin that has returned one must run after filtering.
+        if plugin.checks is not None and plugin.checks.saw_out_of_range:
             plan.python_scores += (plugin,)
         elif type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(raw_N):
             signed_weight = -weight if normalization is Normalization.REVERSED else weight

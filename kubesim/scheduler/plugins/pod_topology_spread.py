@@ -140,6 +140,7 @@ class PodTopologySpread(Plugin):
             if not self.objects.selectors["services"].selectors and owner_kind not in OWNERS:
                 return NO_CONSTRAINTS, NO_CONSTRAINTS, None
             source = (owner, self.objects.signature_version)
+        # ``group_key`` covers the Pod's namespace and labels. ``generation`` grows when the index drops counters that may be cached here.
         key = (pod.group_key(), self.table.index_of_pods.generation, source)
         found = self._constraints_cache.get(key)
         if found is None:
@@ -157,7 +158,7 @@ class PodTopologySpread(Plugin):
             constraints = default_constraints(self._defaults, action, pod, self.objects)
         if not constraints:
             return NO_CONSTRAINTS
-        queries = [constraint.pod_query(pod.namespace) for constraint in constraints]
+        queries = [constraint.pod_query(pod.namespace) for constraint in constraints]  # None if a constraint counts no Pods
         counters = [Counts() if query is None else self.table.index_of_pods.counter(query) for query in queries]
         requires_all_keys = specified or not self._is_system_default  # the system defaults also count nodes that lack a topology label
         keys = [constraint.key for constraint in constraints] if requires_all_keys else []
@@ -209,6 +210,7 @@ class PodTopologySpread(Plugin):
         for domains in state.domains:
             constraint = domains.constraint
             domain_ids = self._domain_ids(constraint.key, rows)
+            # The Pod itself adds 1 only if it matches the constraint's selector (``is_self_matched``).
             skew_V = domains.count_V + int(constraint.is_self_matched) - domains.minimum  # the skew if the Pod joins the domain
             is_skewed_V = skew_V > constraint.max_skew
             # Label values that appeared after PreFilter count as not skewed.
@@ -293,7 +295,7 @@ class PodTopologySpread(Plugin):
 
     def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> SoftState | Skip:
         _, soft, _ = self._constraints_of(pod)
-        constraints, counters, keys = soft
+        constraints, counters, keys = soft  # ``keys`` are the topology labels that a node must have to be counted
         if not constraints:
             return SKIP
         scored_rows = feasible_rows[with_keys_N(self.table, keys)[feasible_rows]]

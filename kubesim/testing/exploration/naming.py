@@ -21,24 +21,29 @@ def name_of(oracle: str, symptom: str, faults: Plan) -> str:
 
 
 def _trigger(fault: Injection) -> str:
+    """Classify a fault as "restart", as "lag" (a pause, or a fault of watch events), or by its request, such as "create-secrets"."""
     if fault.kind.startswith("crash") or fault.kind == "stale-restart":
         return "restart"
     return "lag" if fault.kind in ("pause", *api.ON_EVENTS) else f"{fault.verb}-{fault.resource.partition('.')[0]}"
 
 
 def symptom_of(differences: Sequence[Difference], written_kinds: Container[str]) -> str:
-    """Name the primary difference. Missing or extra objects rank before fields, and kinds that the controller writes first."""
+    """Name the most significant differences between a run with faults and the run without, such as "Secret-missing".
+
+    Missing or extra objects outrank differing fields. After that, the kinds that the controller writes (``written_kinds``) outrank others.
+    """
     ranked = [((bool(each.fields), _kind(each) not in written_kinds), _symptom(each)) for each in differences]
     best_rank = min(rank for rank, _ in ranked)
     return ",".join(sorted({symptom for rank, symptom in ranked if rank == best_rank})[:SYMPTOMS_MAX])
 
 
 def _kind(difference: Difference) -> str:
-    return difference.name.partition(" ")[0]
+    return difference.name.partition(" ")[0]  # the name begins with the objects' kind
 
 
 def _symptom(difference: Difference) -> str:
+    """Return "Kind-missing", "Kind-extra", or the first two levels of a differing field, such as "Deployment.spec.replicas"."""
     if not difference.fields:
         return f"{_kind(difference)}-{'missing' if len(difference.found) < len(difference.expected) else 'extra'}"
-    path = min((path for path, _, _ in difference.fields), key=lambda path: path.startswith("metadata"))
+    path = min((path for path, _, _ in difference.fields), key=lambda path: path.startswith("metadata"))  # prefer a field outside metadata
     return ".".join([_kind(difference), *re.sub(r"\[[^]]*\]", "", path).split(".")[:2]])

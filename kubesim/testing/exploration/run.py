@@ -3,6 +3,12 @@
 A scenario is the user's test function, and a step is one of its ``run_*`` calls. A plan lists the faults to inject (``plan.py``).
 A program is a controller under test that runs as an external process. A variation is a repeated run with another seed, start time and
 revision numbers, which reveals the values that a controller generates.
+
+A planned fault (``Injection``) hits the controller ``user``. If it has a ``verb``, it is injected once ``after`` such requests or watch
+events have passed; otherwise, at the step numbered ``after``. A fault with ``through`` lasts until that many steps have finished. A fault
+with ``lag`` restarts the controller against an apiserver that is that many revisions behind.
+
+Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of ``ExploredCluster``, so they do not count as steps.
 """
 
 import traceback
@@ -138,7 +144,7 @@ class Run:
         self.unevaluated_invariants: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))
         cluster = self.cluster = ExploredCluster(config=_config_of(setup))
         cluster._exploration_run = self
-        self._supervisor = cluster.supervisor
+        self._supervisor = cluster.supervisor  # manages the controllers under test
         self._supervisor.shuffles_work = setup.shuffles_work
         self._supervisor.restarts_spawned_functions = True
         self._supervisor.progress.relevant = setup.ignore.fields  # changes of ignored fields do not delay convergence
@@ -150,7 +156,7 @@ class Run:
 
     def _prepare(self) -> None:
         """Shift the revisions and the time of a variation, and register the faults that are planned at requests and events."""
-        for _ in range(self.setup.variation):
+        for _ in range(self.setup.variation):  # the writes to kube-public serve only to use up revisions
             self._supervisor.simulate_concurrent_write(RequestInfo("patch", "namespaces", namespace="", name="kube-public", user=""))
             Cluster.run_for(self.cluster, Nanoseconds(VARIATION_NS))
         self._reseed_uids(self.setup.config.seed, "start")
@@ -203,6 +209,7 @@ class Run:
             plan, finding = (), Finding("determinism", summary, finding.differences)
         trace, start_ns, controllers = self.trace, self.cluster.start_ns, self._supervisor.controllers
         logs = {name: timeline.log(list(each.log), trace.log_lengths.get(name), start_ns) for name, each in controllers.items()}
+        # The longest retry delay, in seconds, that was allowed for a controller on the real clock.
         patience = max((each.patience for each in controllers.values()), default=0)
         report_data = ReportData(
             timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience, trace.known_kopf_failure
@@ -248,6 +255,7 @@ class Run:
             yield
             return
         trace, controllers = self.trace, self._supervisor.controllers
+        # Record the first step of each new controller; existing entries stay.
         trace.first_steps = dict.fromkeys(controllers, trace.step) | trace.first_steps
         step_faults = [each for each in self.plan if not each.verb and each.after == trace.step and each.user in controllers]
         if 0 < self.setup.steps <= trace.step:
@@ -256,7 +264,7 @@ class Run:
         if trace.step == self.missed_steps.stop:
             self._resume_controller()
         for each in step_faults:
-            if not each.lag:
+            if not each.lag:  # faults with a lag are injected after the step, and all others before it
                 self._inject(each)
         try:
             yield

@@ -29,7 +29,7 @@ MESSAGES_CACHED = 4096
 
 
 class DirectScheduler(SchedulingLoop):
-    """The scheduling loop, connected to a ``DirectPodStore`` store.
+    """The scheduling loop, connected to a ``DirectPodStore``. It serves as its own API client (see ``send``).
 
     A trace is usually a table of resource requests, but may be given as Pod objects (``trace.objects``). For speed, the Pod object in
     each ``PodInfo`` (the scheduler's record of a Pod) is kept up to date only in that case, or if a custom plugin may read it.
@@ -54,7 +54,7 @@ class DirectScheduler(SchedulingLoop):
         columns = [(index, self.engine.table.column(trace.resources[index])) for index in (0, 1, *extended_indices)]
         info_factory = None
         if trace.objects is None:
-            info_factory = PodInfoFactory(trace, columns, lambda pod: self.engine.memo.info(pods.stored_object(pod, "")), pods)
+            info_factory = PodInfoFactory(trace, columns, lambda pod: self.engine.memo.info(pods.stored_object(pod, uid="")), pods)
         self.watcher = SchedulerWatcher(self, info_factory, (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), maintains_objects)
         if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
             self.queue.gate = None  # no Pod has scheduling gates
@@ -74,7 +74,7 @@ class DirectScheduler(SchedulingLoop):
     def record_binding_in_object(self, info: PodInfo) -> None:
         """Update ``info.obj`` with the Pod's node name and its assigned GPUs."""
         obj = info.obj
-        gpus = devices_annotation(info.gpus[0]) if info.gpus else {}
+        gpus = devices_annotation(info.gpus[0]) if info.gpus else {}  # ``info.gpus`` is (GPU indexes, thousandths used of each)
         metadata = {**obj["metadata"], "annotations": {**obj["metadata"].get("annotations", {}), **gpus}}
         info.obj = {**obj, "metadata": metadata, "spec": {**obj["spec"], "nodeName": info.node_name}}
 
@@ -89,7 +89,8 @@ class DirectScheduler(SchedulingLoop):
         assert request.obj is not None
         metadata = request.obj["metadata"]
         if request.subresource == "status":
-            self._store.write_status(self._store.attempt(metadata["uid"]), None, request.obj["status"]["nominatedNodeName"])
+            attempt = self._store.attempt(metadata["uid"])  # the store's record of the Pod with this uid
+            self._store.write_status(attempt, failure=None, nominated=request.obj["status"]["nominatedNodeName"])
             return
         info = self.engine.cache.get(metadata["uid"])
         assert info is not None and done is not None
@@ -109,6 +110,7 @@ def _admitted_specs(trace: Trace) -> list[Object]:
     cluster = Cluster(nodes=0, record=False)
     cluster.apply(prerequisites(trace))
     admitted: dict[tuple[int, int], Object] = {}  # by (id of the spec, index of the template), so that equal Pods are admitted once
+    # ``template_P`` has the index of each Pod's template.
     keys = [(id(obj["spec"]), template) for obj, template in zip(trace.objects or (), trace.template_P.tolist())]
     for key, obj in zip(keys, trace.objects or ()):
         try:
