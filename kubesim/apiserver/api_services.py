@@ -43,7 +43,7 @@ class Backend:
     __slots__ = ("failure_count", "is_checking", "needs_recheck", "resources", "service")
 
     def __init__(self, service: Object) -> None:
-        self.service = service  # the APIService
+        self.service = service  # the APIService object, not the Service that ``service_reference`` names
         self.resources: list[Object] | None = None
         self.failure_count = 0
         self.is_checking = False
@@ -79,12 +79,12 @@ class ApiServices:
 
     def __init__(self, server: Loopback) -> None:
         self._server = server
-        self._reflectors = (
-            Reflector(server, RESOURCE, self._on_api_service, self._on_api_service_deleted),
+        self._api_service_reflector = Reflector(server, RESOURCE, self._on_api_service, self._on_api_service_deleted)
+        self._service_reflectors = (
             Reflector(server, SERVICES, self._on_service_changed, self._on_service_changed),
             Reflector(server, SLICES, self._on_service_changed, self._on_service_changed),
         )
-        self.known: Mapping[str, Object] = self._reflectors[0].objects
+        self.known: Mapping[str, Object] = self._api_service_reflector.objects
         self.backends: dict[tuple[str, str], Backend] = {}
         self.observers: list[Callable[[], object]] = []
         self._watches_services = False  # Services and EndpointSlices are watched from the first backend on
@@ -92,7 +92,7 @@ class ApiServices:
 
     def start(self) -> None:
         """List and watch the APIServices."""
-        self._reflectors[0].start()
+        self._api_service_reflector.start()
 
     def stop(self) -> None:
         """Stop the availability checks."""
@@ -138,7 +138,7 @@ class ApiServices:
                         namespaced=entry.get("namespaced", False),
                         short_names=tuple(entry.get("shortNames", ())),
                     )
-                    resources[kind.resource] = Resource(kind, "")
+                    resources[kind.resource] = Resource(kind, prefix="")  # it has no keys in etcd
         self._server.storage.registry.aggregated_by_name = resources
         for observer in self.observers:
             observer()
@@ -148,7 +148,7 @@ class ApiServices:
     def _watch_services(self) -> None:
         if not self._watches_services:
             self._watches_services = True
-            for reflector in self._reflectors[1:]:
+            for reflector in self._service_reflectors:
                 reflector.start()
             self._server.kernel.after(RESYNC_NS, self._resync, priority=PRIORITY_BACKGROUND)
 

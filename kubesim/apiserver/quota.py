@@ -175,7 +175,7 @@ def charge(storage: Storage, resource: Resource, request: Request, obj: Object, 
     """Add the usage of ``obj``, minus that of ``old``, to the quotas of its namespace. Raises ApiError 403."""
     quotas = storage.registry.by_name[RESOURCE]
     for _ in range(CHARGE_TRIES_MAX):
-        page = yield ("range", *quotas.range(request.namespace), 0, 0)  # list all quotas of the namespace at the current revision
+        page = yield ("range", *quotas.range(request.namespace), 0, 0)  # revision 0 is the current one, and limit 0 is no limit
         charges = []
         for record in page.kvs:
             used = _new_usage(resource, obj, old, record.value, storage.kernel.now_ns)
@@ -210,24 +210,24 @@ def _new_usage(resource: Resource, obj: Object, old: Object | None, quota: Objec
     name = quota["metadata"]["name"]
     if not covers(quota, resource.name, obj):
         return None
-    limits = (quota.get("status") or {}).get("hard") or {}  # ``spec.hard`` as far as the quota controller has processed it
-    hard = {**(quota["spec"].get("hard") or {})}
-    requested = {key: amount for key, amount in _usage_delta(resource, obj, old, now_ns).items() if key in hard}
+    status_hard = (quota.get("status") or {}).get("hard") or {}  # ``spec.hard`` as far as the quota controller has processed it
+    spec_hard = {**(quota["spec"].get("hard") or {})}
+    requested = {key: amount for key, amount in _usage_delta(resource, obj, old, now_ns).items() if key in spec_hard}
     requested = {key: amount for key, amount in requested.items() if quantity.compare(amount, "0") != 0}
     if resource.name == "pods":
-        _check_specified(resource, obj, name, hard)
+        _check_specified(resource, obj, name, spec_hard)
     if not requested:
         return None
-    unknown = sorted(key for key in requested if key not in limits)
+    unknown = sorted(key for key in requested if key not in status_hard)
     if unknown:
         raise _forbidden_error(resource, obj, f"status unknown for quota: {name}, resources: {','.join(unknown)}")
     used = (quota["status"].get("used")) or {}
     new = {key: quantity.add(used.get(key, "0"), amount) for key, amount in requested.items()}
     growing = [key for key in new if quantity.compare(requested[key], "0") > 0]
-    exceeded = sorted(key for key in growing if quantity.compare(new[key], limits[key]) > 0)
+    exceeded = sorted(key for key in growing if quantity.compare(new[key], status_hard[key]) > 0)
     if exceeded:
         requested_text, used_text, limit_text = (
-            ",".join(f"{key}={values.get(key, '0')}" for key in exceeded) for values in (requested, used, limits)
+            ",".join(f"{key}={values.get(key, '0')}" for key in exceeded) for values in (requested, used, status_hard)
         )
         message = f"exceeded quota: {name}, requested: {requested_text}, used: {used_text}, limited: {limit_text}"
         raise _forbidden_error(resource, obj, message)

@@ -50,7 +50,7 @@ class LocalControlPlane:
     scheduler: Scheduler
     kubelets: Kubelets
     links: list[DirectLink] = field(default_factory=list)
-    config: ClusterConfig = field(default_factory=lambda: configure(0, 0))  # for restarted components
+    config: ClusterConfig = field(default_factory=lambda: configure(nodes=0, seed=0))  # for restarted components
     hosts: None = None  # only a multi-host control plane has hosts
     is_serving: bool = True
     usage: KubeletUsage = field(init=False)
@@ -227,11 +227,13 @@ def start_controllers(
 
     Without ``chosen``, start all controllers except those whose writes matter only to external API clients.
     """
+    # ``for_clients`` adds the controllers that matter only to external clients, and ``for_cloud`` those of the cloud provider.
     available = all_controllers(for_clients=chosen is not None, for_cloud=True)
     controllers = [each for each in available if chosen is None or chosen(each.name)]
     if config.snapshot:
         controllers = restore.adapt_controllers(config.snapshot, controllers)
     manager = ControllerManager(kernel, create_link(config, kernel, apiserver, CONTROLLER_MANAGER, links), controllers)
+    # In managedFields, the writes of every controller appear under the name of the controller manager.
     apiserver.fields.managers.update(dict.fromkeys((controller.name for controller in controllers), CONTROLLER_MANAGER))
     manager.start()
     # Keep the objects of a cluster dump as they are by skipping their first reconcile. This applies only before the kernel's first
@@ -244,7 +246,8 @@ def start_controllers(
 def start_scheduler(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, links: list[DirectLink] | None = None) -> Scheduler:
     """Start the scheduler."""
     link = create_link(config, kernel, apiserver, "kube-scheduler", links)
-    scheduler = Scheduler(kernel, link, config.scheduler, plugins=config.scheduler_plugins, extender_transport=config.scheduler_door)
+    transport = config.scheduler_door  # the function that calls scheduler extenders; the field has the option's former name
+    scheduler = Scheduler(kernel, link, config.scheduler, plugins=config.scheduler_plugins, extender_transport=transport)
     scheduler.start()
     return scheduler
 

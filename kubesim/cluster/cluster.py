@@ -217,9 +217,9 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             self.apiserver.audit.extend(audit)
             self.journal.abandon("a server runs it")
         elif self.config.snapshot is None:
-            self._run_until_idle(BOOT_NS_MAX + self.kernel.now_ns, None)
+            self._run_until_idle(BOOT_NS_MAX + self.kernel.now_ns, progress=None)
         elif not self.config.snapshot.revision:  # a dump of a real cluster, rather than a saved cluster
-            self._run_until_idle(RESTORE_NS_MAX + self.kernel.now_ns, None)
+            self._run_until_idle(RESTORE_NS_MAX + self.kernel.now_ns, progress=None)
         self.start_ns = self.kernel.now_ns
         self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
         if self.recorder is not None:
@@ -322,7 +322,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         request = Request(verb, resource.name, namespace, name, user=USER, **request_fields)
         if verb == "patch":
             request.options = {**request.options, "warnings": []}
-        result = spawned.send(self.supervisor, request)
+        result = spawned.send(self.supervisor, request)  # as the calling spawned function if there is one, else as the administrator
         self.warnings += (Problem(f"{kind} {name}", text) for text in request.options.get("warnings", ()))
         return copy(result)
 
@@ -479,7 +479,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         """
         if self._closed:
             raise RuntimeError("the cluster is closed; run it inside its with block")
-        if in_process(self.kernel):
+        if in_process(self.kernel):  # the caller is itself simulated, such as a spawned function, so it must wait and not run the loop
             return spawned.wait_for_cluster(self.kernel, until_ns, **stop_condition)
         try:
             return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **stop_condition)
@@ -487,6 +487,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             raise NotConverged(f"{error}{self.supervisor.errors()}", ()) from None
 
     def _run(self, until_ns: int, predicate: Callable[[], bool] | None, **run_options: Any) -> str:
+        """Run the event loop with the user's callbacks, for ``_drive``. Raises NotConverged if kubelets reject Pods without end."""
+
         def run() -> str:
             reason = virtual.run(self.kernel, max(until_ns, self.kernel.now_ns), predicate, **run_options)  # callbacks may overrun until_ns
             if diagnosis := self.parts.kubelets.rejections.diagnosis:
@@ -537,7 +539,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         """A hash of the run's history and the current state, as 32 hexadecimal digits. Equal runs have equal digests."""
         state = Fingerprint()
         state.update(self.kernel.trace.digest().encode())
-        # Hash all keys before and after the range of Events. Events are numerous, and the trace already covers them.
+        # Hash all keys before and after the range of Events. Events are numerous, and ``kernel.trace``, the history, covers them.
         start, stop = self.apiserver.registry.resource("events").range("")
         for pair in chain(*(self.parts.store.range(*bounds).kvs for bounds in ((b"\0", start), (stop, b"\0")))):
             state.add(pair.key)

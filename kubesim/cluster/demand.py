@@ -46,7 +46,7 @@ class Demand:
         self._replica_capacity: float | None = None  # the configured load that one Pod can serve
         self._capacities: dict[str, int] = {}  # in thousandths, by uid; only serving Pods whose capacity is limited
         self._capacity = 0  # their sum
-        self._timer = 0
+        self._timer = 0  # the kernel's handle of the next ``_sample``; 0 if none is scheduled
         group.listeners += (self._on_pod,)
 
     def set(self, source: StepSeries | Function, origin_ns: int, pods: list[Object], container: str, capacity: float | None) -> None:
@@ -56,7 +56,7 @@ class Demand:
         self._kernel.cancel(previous_timer)
         self.container, self._replica_capacity = container, capacity
         for pod in pods:
-            self._update_pod(pod, True)
+            self._update_pod(pod, serves=True)
         self._log_and_notify()
 
     @property

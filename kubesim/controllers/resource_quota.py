@@ -81,8 +81,9 @@ class ResourceQuotaController(ControllerBase):
 
     name = "resourcequota-controller"
     resource = RESOURCE
-    activated_by = (resource,)
-    rate_limited_resources = frozenset((RESOURCE,))
+    activated_by = (resource,)  # the controller gets no events until a quota exists
+    rate_limited_resources = frozenset((RESOURCE,))  # its updates of quotas are rate-limited
+    # A derived view is data computed from the caches, and read with ``view.derived``. These see each event before the handlers do.
     derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
     built_in_resources = counted_resources()
     watches: Mapping[str, Mapper] = {name: mapper_of(name) for name in built_in_resources} | {RESOURCE: on_quota}

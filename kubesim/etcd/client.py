@@ -32,7 +32,7 @@ PROBE_INTERVAL_NS = 1 * SECOND  # how often a failed member is probed; gRPC's in
 PROBE_REQUEST = ("status",)
 DISCONNECT_ERRORS = (ConnectionRefused, ConnectionLost)
 
-Done = Callable[[Any, Exception | None], object]
+Done = Callable[[Any, Exception | None], object]  # receives a request's (response, error)
 
 
 @dataclass(slots=True)
@@ -106,7 +106,10 @@ class EtcdClient:
     # -- requests
 
     def submit(self, request: Request, done: Done, serializable: bool = False) -> None:
-        """Send a request to a member, and call ``done(response, None)`` or ``done(None, error)`` once."""
+        """Send a request to a member, and call ``done(response, None)`` or ``done(None, error)`` once.
+
+        A ``serializable`` read is answered from the member's local state, which may be stale.
+        """
         call = _Call(request, done, serializable)
         call.deadline_handle = self.kernel.after(self.timeout_ns, self._time_out, call, priority=PRIORITY_BACKGROUND)
         self._attempt(call)
@@ -146,7 +149,7 @@ class EtcdClient:
     def _probe(self, endpoint: str) -> None:
         """Try to reconnect in the background, as gRPC does."""
         self._last_id += 1
-        self._send(endpoint, ("request", self._last_id, PROBE_REQUEST, True))
+        self._send(endpoint, ("request", self._last_id, PROBE_REQUEST, True))  # True: serializable
         self._probe_later(endpoint)
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:

@@ -3,7 +3,8 @@
 Each node is a horizontal lane, and each Pod is drawn as boxes that fill a *band* of that lane while it runs. For a large run, the chart
 shows only some nodes, and only the period around the time when the queue was longest.
 
-An *attempt* is one run of a Pod, and is a row of the table ``pods``. ``_A`` arrays have one entry per attempt.
+An *attempt* is one run of a Pod, and is a row of the table ``pods``. ``_A`` arrays have one entry per attempt. The table
+``nodes`` has one row per node, and ``series`` has cluster-wide counts over time.
 """
 
 from bisect import insort
@@ -34,7 +35,10 @@ def jobs_on_nodes(pods: Table, nodes: Table, series: Table) -> list[Section]:
     sizes = dict(zip(nodes["name"], nodes[resource]))
     names = _shown_nodes(nodes, series, sizes)
     bound_A, ended_A = pods.array("bound"), np.nan_to_num(pods.array("ended"), nan=end)
-    is_shown_A = pods.coded("node").where(set(names).__contains__) & pods.coded("job").where(bool) & (pods.array(resource) > 0)
+    # ``coded`` returns a dictionary-encoded column, and its ``where(test)`` is true for each row whose value passes the test.
+    is_on_shown_node_A = pods.coded("node").where(set(names).__contains__)
+    has_job_A = pods.coded("job").where(bool)
+    is_shown_A = is_on_shown_node_A & has_job_A & (pods.array(resource) > 0)
     attempts = np.flatnonzero(is_shown_A & (ended_A > bound_A))
     if not len(attempts):
         return []

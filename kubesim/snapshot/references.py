@@ -44,9 +44,10 @@ def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
     _rename_attachments(snapshot)
     for name in sorted(set(map(namespace_of, snapshot.all(*snapshot.objects))) - {""}):
         snapshot.get_or_add_placeholder("namespaces", "", name, spec={"finalizers": ["kubernetes"]}, status={"phase": "Active"})
-    for resource, assumption in WARNINGS_BY_RESOURCE.items():
+    for resource, warning in WARNINGS_BY_RESOURCE.items():
         names = (key_of(obj) for obj in snapshot.all(resource) if PLACEHOLDER_ANNOTATION in annotations_of(obj))
-        snapshot.warn(assumption, names, minor=resource not in (CLASSES, CLAIMS, VOLUMES))
+        # What-if analyses do not show minor warnings.
+        snapshot.warn(warning, names, minor=resource not in (CLASSES, CLAIMS, VOLUMES))
 
 
 def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:

@@ -96,6 +96,7 @@ cdef class Outcomes:
         if failure.nominated == "" and not failure.is_error and len(self.assumptions.nominator):
             self.assumptions.nominator.remove(queued.info.uid)
         if failure.lacks_resources and self.backlog is not None:
+            # Tell the backlog that not even one such Pod fits on any node now, so that it need not search the nodes again.
             self.backlog.record_no_fit(queued.info.facts, copies=1, gpu_need=0)
         self.queue.fail(queued, failure.plugins, self.kernel.now_ns, copies)
         self.report(queued, failure)

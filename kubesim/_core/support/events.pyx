@@ -171,6 +171,9 @@ cdef class ServerSink(EventSink):
     ``admit(obj)`` checks one Event of a template. It returns the size limits of the varying strings by field, or None if such Events need
     the pipeline. The limits are cached in the template until ``invalidate``.
 
+    ``prefix`` is the etcd key prefix of all Events. ``log`` records each commit, and has the audit hooks. ``uids`` is the random stream
+    for the Events' uids, and ``lease`` provides the etcd lease with which they expire.
+
     ``leases`` is the lease table of an etcd in this process. If it is None, ``put`` cannot be used: the caller sends the result of
     ``writes`` to etcd, and then calls ``committed``.
     """
@@ -231,7 +234,8 @@ cdef class ServerSink(EventSink):
         cdef int64_t lease = self.assign_identity(event)
         if not lease:
             return False
-        cdef int64_t revision = self.store.compare_and_put(event.key, event, 0, lease)  # fails, with 0, if the key exists
+        # The expected mod revision is 0, so the key must not exist. If it does, the put fails and returns 0.
+        cdef int64_t revision = self.store.compare_and_put(event.key, event, 0, lease)
         if revision:
             # Attach the key to the lease. A shared lease gets so few keys that its list never needs pruning.
             self.leases.by_id[lease].keys.append(event.key)

@@ -85,6 +85,7 @@ def _deep_scan_cost(value: Any, *_: Any) -> int:
 
 
 def _equality_cost(left: Any, right: Any) -> int:
+    """The cost of ``==`` or ``!=``. Values such as timestamps, quantities and optionals are named tuples, and cost 1 like numbers."""
     return 1 if is_number(left) or isinstance(left, tuple) else _traversal_cost(min(_size(left), _size(right)))
 
 
@@ -158,6 +159,6 @@ COST_FUNCTIONS: dict[str, Charge] = {  # function name -> the cost of a call, gi
     "ip": lambda value: _scan_cost(value) if isinstance(value, str) else 1,
     "join": _join_cost,
     "check": lambda *_: AUTHORIZER_CHECK_COST,
-    "containsIP": lambda network, other: _containment_cost(network, other, False),
-    "containsCIDR": lambda network, other: _containment_cost(network, other, True),
+    "containsIP": lambda network, other: _containment_cost(network, other, is_network=False),
+    "containsCIDR": lambda network, other: _containment_cost(network, other, is_network=True),
 }

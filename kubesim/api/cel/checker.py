@@ -76,7 +76,7 @@ def _combine_errors(errors: Sequence[CompileError]) -> CompileError:
 
 class _Checker:
     def __init__(self, source: str, fields: Fields, allows_bind_macro: bool) -> None:
-        self._has_bind = allows_bind_macro
+        self._allows_bind_macro = allows_bind_macro
         self._enclosing_format_calls = 0  # inside the arguments of format(), a list may mix types
         self.calls: list[Node] = []
         self._source = source
@@ -84,7 +84,7 @@ class _Checker:
         self.types: dict[int, Type] = {}
         self.overloads: dict[int, tuple[str, ...]] = {}
         self.errors: list[CompileError] = []
-        self.names: set[str] = set()
+        self.names: set[str] = set()  # the identifiers that the expression references; unlike the argument ``names``, not a scope
 
     def type_of(self, node: Node, names: Scope) -> Type:
         found: Type = getattr(self, f"_{node.kind}")(node, names)
@@ -214,7 +214,7 @@ class _Checker:
 
     def _bind(self, node: Node, names: Scope) -> Type:
         name, value, body = node.parts
-        if not self._has_bind and name != SORT_BY_VARIABLE:  # SORTED is the hidden variable that the sortBy macro binds
+        if not self._allows_bind_macro and name != SORT_BY_VARIABLE:  # the sortBy macro may always bind its hidden variable
             return self._fail(node, "undeclared reference to 'bind' (in container '')")
         return self.type_of(body, {**names, name: self.type_of(value, names)})
 
@@ -289,7 +289,7 @@ class _Checker:
 
     def _check_expansion(self, node: Node, function: str, argument_types: list[Type], result: Type) -> Type:
         """Type-check the implicit call that a macro expands to."""
-        found = self._resolve_overloads(node, function, FUNCTION_OVERLOADS[function], argument_types, False)
+        found = self._resolve_overloads(node, function, FUNCTION_OVERLOADS[function], argument_types, is_method=False)
         self.overloads.pop(id(node), None)
         return ERROR if found == ERROR else result
 

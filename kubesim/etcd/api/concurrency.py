@@ -119,8 +119,8 @@ async def _wait_for_deletion(context: Context, key: bytes, revision: int) -> Non
 async def _wait_for_change(context: Context, key: bytes, range_end: bytes | None, revision: int) -> None:
     """Wait until a range changes after this revision, or a snapshot replaces the member's state."""
     changed = Future()
-    watcher = context.hub.watch(key, range_end, revision + 1, changed.resolve)
-    context.on_state.append(changed.resolve)
+    watcher = context.hub.watch(key, range_end, revision + 1, changed.resolve)  # the hub manages the member's watches
+    context.on_state.append(changed.resolve)  # these callbacks run when a start or a snapshot has replaced the state
     try:
         await changed
     finally:

@@ -2,7 +2,7 @@
 
 A *dry run* removes lower-priority Pods from one node hypothetically, and checks whether the Pod would then fit. A node where it would is a
 *candidate*. A ``Diagnosis`` records why the filters rejected each node, and a *row* is a node's index in the scheduler's node table.
-``pod.facts`` is the Pod's parsed spec.
+``pod.facts`` is the Pod's parsed spec, and ``state`` is the state of its scheduling cycle, which is passed on to the dry runs.
 
 Upstream: plugins/defaultpreemption/default_preemption.go, framework/preemption/preemption.go.
 """
@@ -77,7 +77,7 @@ class DefaultPreemption(Plugin):
         if key not in diagnosis.memo:
             diagnosis.memo[key] = self._find_victims(pod, diagnosis, state, may_have_victims)
         outcome: PostFilterResult = diagnosis.memo[key]
-        starts_at_random_node = self.handle.below is not None
+        starts_at_random_node = self.handle.below is not None  # ``below`` draws random integers; see ``_search``
         if outcome.node_name and starts_at_random_node:  # the next search may find another node
             del diagnosis.memo[key]
         return outcome
@@ -145,7 +145,7 @@ class DefaultPreemption(Plugin):
                 counts.append((NOT_HELPFUL, count))
             elif rejections is None:
                 counts.append((NOT_HELPFUL if diagnosis.pre_filter is not None else NO_VICTIMS, count))
-        return fit_message(self.table.node_count, "", histogram_of(counts), "")
+        return fit_message(self.table.node_count, pre_filter_message="", histogram=histogram_of(counts), post_filter_message="")
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {ASSIGNED_POD_DELETE: always}

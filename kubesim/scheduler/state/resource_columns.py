@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from kubesim.scheduler.state.node_table import NodeTable
 
 NONZERO_COLUMNS = {CPU: 0, MEMORY: 1}  # the columns of ``nonzero_used_N2``
-USE_REAL_REQUESTS = -1  # stands in for such a column
+USE_REAL_REQUESTS = -1  # in place of a column of ``nonzero_used_N2``: score the resource by its real requests
 DEFAULT_RESOURCES = ((CPU, 1), (MEMORY, 1))
 
 
@@ -67,7 +67,7 @@ def usage_of_rows(scored: ResourceColumns, table: "NodeTable", rows: RowsOrAll, 
 
 
 def usage_of_row(scored: ResourceColumns, table: "NodeTable", row: int, with_request: bool = True) -> list[tuple[int, int, int]]:
-    """Like ``usage_of_rows`` for one row, without the resources that the node lacks. The reference implementations use it."""
+    """Like ``usage_of_rows`` for one row, without the resources that the node lacks. The plugins' per-node scoring code uses it."""
     found = []
     for column, request, weight, nonzero_column in zip(*scored):
         allocatable = int(table.allocatable_NR[row, column])

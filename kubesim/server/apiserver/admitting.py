@@ -33,7 +33,8 @@ def operation_of(server: ApiServer, call: Call, operation: str, body: Object) ->
     resource = server.registry.by_name.get(route.resource)
     if resource is None:  # a review, which is not stored
         schema = SCHEMAS.get((route.api_version, route.kind), "")
-        resource = Resource(Kind(route.group, route.version, route.kind, route.plural, namespaced=route.namespaced, schema=schema), "")
+        kind = Kind(route.group, route.version, route.kind, route.plural, namespaced=route.namespaced, schema=schema)
+        resource = Resource(kind, prefix="")  # it has no keys in etcd
     request_options = {"userInfo": call.user.info, "warnings": call.warnings, "dryRun": call.is_dry_run}
     namespace = target.namespace if resource.namespaced else ""
     request = Request(operation.lower(), resource.name, namespace, target.name, None, target.subresource, request_options, call.user.name)
@@ -42,12 +43,12 @@ def operation_of(server: ApiServer, call: Call, operation: str, body: Object) ->
 
 def run_admission(server: ApiServer, call: Call, admission: Generator[Any, Any, Any]) -> Any:
     """Return the result of an admission generator, which runs only once even if the request restarts. Raises ApiError, Suspended."""
-    return call.run_once(server.run_handler, admission, None)
+    return call.run_once(server.run_handler, admission, None)  # None is the first value sent to the generator, which starts it
 
 
 def admit_body(server: ApiServer, call: Call, operation: str, body: Object) -> Object:
     """Pass a body through all webhooks and policies, and return it with their mutations. Raises ApiError, Suspended."""
-    if not server.dynamic.is_on:
+    if not server.dynamic.is_on:  # ``dynamic`` is dynamic admission control: webhooks and policies
         return body
     admission_input = operation_of(server, call, operation, body)
 

@@ -51,7 +51,7 @@ class Operator(Controller):
     def _on_wakeup(self) -> None:
         if not self.gateway.is_open:
             return
-        delay_ns = self.supervisor.throttle_ns()
+        delay_ns = self.supervisor.throttle_ns()  # stands in for the rate limit of a real client
         if delay_ns:
             self.kernel.after(delay_ns, self.wakeup.set)
             return
@@ -71,7 +71,8 @@ class Operator(Controller):
     def on_exit(self, how: str) -> None:
         """Handle an exit of the operator: restart it if a fault may have caused the exit, as a Deployment would.
 
-        Raises OperatorError if its first run exits without any fault, or if it keeps exiting without a new fault.
+        Raises OperatorError if its first run exits without any fault, or if it keeps exiting without a new fault. ``how`` describes the
+        exit in that error.
         """
         fault_count = len(self.supervisor.faults.log) + self.disruption_count
         self._exits = _extend_streak(self._exits, fault_count)
@@ -80,7 +81,7 @@ class Operator(Controller):
         self.supervisor.restart(self.name, RESTART_NS)
 
     def timeout_failure(self, how: str = "") -> OperatorError:
-        """Kill an operator that has exceeded its timeout, and return the error to raise."""
+        """Kill an operator that has exceeded its timeout, and return the error to raise. ``how`` adds detail to the message."""
         return self.failure(f"hangs: it has kept running for {self.timeout:g} s{how} (if it is only slow, raise timeout= or --timeout)")
 
     def failure(self, what: str) -> OperatorError:
@@ -89,7 +90,7 @@ class Operator(Controller):
         return OperatorError(f"{self.name} {what}" + (f"; its output:\n{self.last_error}" if self.last_error else "; it printed nothing"))
 
     def record(self, output: str) -> None:
-        """Keep the last lines of the operator's output."""
+        """Keep the last lines of the operator's output in ``last_error``, which ``failure`` quotes."""
         self.last_error = "\n".join([*self.last_error.splitlines(), *output.splitlines()][-OUTPUT_LINES_MAX:])
 
 

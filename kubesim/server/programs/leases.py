@@ -40,6 +40,7 @@ class HeldLeases:
             if holder and _holder(self._plane.apiserver.peek(LEASES, namespace, name) or {}) == holder:
                 patch = {"spec": {"holderIdentity": ""}}
                 options = {"patchType": "merge", "skipsWebhooks": True}
+                # The write is attributed to the user "fault", like the other writes of fault injection.
                 self._plane.send(Request("patch", LEASES, namespace, name, patch, options=options, user="fault"))
 
 

@@ -2,7 +2,8 @@
 surplus.
 
 ``reference`` is always the run without faults. A ``State`` holds the objects of a run, and a ``Trace`` its writes. The scenario is the
-user's test function, and a step is one of its ``run_*`` calls.
+user's test function, and a step is one of its ``run_*`` calls. ``USER`` is the user name of the scenario's own requests. The ``symptom``
+of a ``Finding`` tells it apart from other findings of the same check.
 """
 
 import re
@@ -126,6 +127,7 @@ def _was_recreated(trace: Trace, creation: Write, deletion: Write) -> bool:
 
     Objects of built-in controllers, objects with ``generateName``, and creates that are undone at once do not count.
     """
+    # ``trace.writes`` has only the writes of the scenario and of the controllers under test.
     is_named_by_user_code = any(each is creation for each in trace.writes) and "generateName" not in creation.obj["metadata"]
     has_successor = any(each.object_key == creation.object_key and each.revision > creation.revision for each in trace.creations.values())
     return is_named_by_user_code and has_successor and deletion.time_ns > creation.time_ns

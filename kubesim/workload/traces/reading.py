@@ -94,7 +94,7 @@ def read_trace(
         raise ValueError(f"warm_start is {warm_start!r}; expected False, or True with a window")
     selection = Selection(None if window is None else read_window(window), limit, warm_start)
     given_nodes = None if nodes is None else read_node_csv(nodes, warn)
-    if isinstance(pods, Trace):
+    if isinstance(pods, Trace):  # ``refreshed`` below takes in any edits that the caller has made to the trace's list of Pods
         if trace_format or columns or machine:
             raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
         trace = _select_jobs(pods.refreshed(), selection)
@@ -102,7 +102,8 @@ def read_trace(
         mapping, gang = read_mapping(columns)
         context = ReadContext(warn, mapping, read_machine(machine), target if given_nodes is None else lambda: given_nodes, needs_times)
         trace = _read(pods, trace_format, context, selection, gang)
-    if trace.job_count and trace.arrival_ns_J[-1] / load > 10 * SPAN_NS_MAX / 2:  # the last arrival, against a limit of 50 years
+    last_arrival_ns_max = 5 * SPAN_NS_MAX  # 50 years
+    if trace.job_count and trace.arrival_ns_J[-1] / load > last_arrival_ns_max:
         raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")
     trace = trace if load == 1 else trace.scaled(load)
     return trace if given_nodes is None else trace.with_nodes(given_nodes)
@@ -116,9 +117,9 @@ def _select_jobs(trace: Trace, selection: Selection) -> Trace:
         raise ValueError("warm_start needs a trace that was read from a table, and this one has Pod objects")
     work = trace.work()  # each job's CPUs, GPUs and duration
     times = Times(*(getattr(trace, name) for name in Times._fields))
-    selected = select(selection, times, trace.size_J, work, 0, trace.source)
+    selected = select(selection, times, trace.size_J, work, origin_ns=0, source=trace.source)
     # Keep account of how much work the file contained, and how much of it the selections have left out.
-    totals = {"read": trace.read or work.totals(""), "left_out": (*trace.left_out, *selected.left_out)}
+    totals = {"read": trace.read or work.totals(reason=""), "left_out": (*trace.left_out, *selected.left_out)}
     return trace.take(selected.jobs).with_times(**selected.times._asdict(), **totals)
 
 
@@ -130,6 +131,7 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     folder_nodes = _folder_nodes(folder, module, context) if folder is not None and context.needs_nodes else []
     if folder_nodes:
         context.target = lambda: folder_nodes
+    # ``frame`` is the table with standard fields. With ``is_pod_per_core``, a node must allow as many Pods as it has cores.
     frame, nodes, is_pod_per_core = module.read(content, context)
     del content  # free the file's text before the arrays are built
     if gang is not None:
@@ -173,6 +175,7 @@ def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) ->
     frame.keep(np.arange(len(frame))[:limit])
     created_ns, deleted_ns = values.times_ns(frame, "arrival"), values.times_ns(frame, "end")
     frame.drop("duration", "end", "instances", "nodes")
+    # The "share resource" is the one through which a Pod would request a fraction of a GPU.
     trace = build(frame, ReadContext(lambda _: None), Selection(), with_share_resource=False)
     order = np.argsort(created_ns, kind="stable")
     trace.arrival_ns_J, trace.deletion_ns_P = created_ns[order], np.where(deleted_ns == values.MISSING, NEVER, deleted_ns)[order]

@@ -27,7 +27,7 @@ def _skip_first_entry_after_restart(original: Any) -> Any:
 
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         if self.epoch > 1 and entry.index == self.disk.storage.snapshot_state.index + 1:
-            self._report_result(entry, proposal, None, None)
+            self._report_result(entry, proposal, response=None, error=None)
         else:
             original(self, entry, proposal)
 
@@ -35,7 +35,7 @@ def _skip_first_entry_after_restart(original: Any) -> Any:
 
 
 def _revision_from_records(original: Any) -> Any:
-    """On load, derive the revision from the newest record, after dropping a delete at the compaction revision. It may go back."""
+    """On load, drop a delete at the compaction revision, and take the revision from the newest record left. The revision may decrease."""
 
     def load(self: State, dump: Any, now_ns: int) -> None:
         records = [record for record in dump.records if not (record.is_delete and record.mod_revision == dump.compact_revision)]
@@ -50,7 +50,8 @@ def _strip_compacted_ranges(original: Any) -> Any:
     """On members that do not serve a transaction, drop its reads of compacted revisions, so that it fails only where it is served."""
 
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
-        if proposal.request[0] == "txn" and proposal.number not in self.on_apply:
+        is_served_here = proposal.number in self.on_apply  # a request on this member waits for the result
+        if proposal.request[0] == "txn" and not is_served_here:
             txn = proposal.request[1]
             oldest = self.state.store.compact_revision
             kept = tuple(op for op in txn.success if not (isinstance(op, RangeRequest) and 0 < op.revision < oldest))
@@ -72,6 +73,8 @@ def _lose_leases(original: Any) -> Any:
 
 
 def _revoke_in_several_revisions(original: Any) -> Any:
+    """Make the revocation of a lease with several keys take more than one revision."""
+
     def revoke(self: Leases, lease_id: int) -> int:
         keys = self.keys(lease_id)
         revision = original(self, lease_id)
@@ -89,7 +92,7 @@ def _always_revoke(original: Any) -> Any:
     def revoke_expired(self: LeaseManager) -> None:
         now_ns = self.member.clock.now_ns
         for lease_id in self.member.state.leases.expired(now_ns):
-            self.member.propose(Proposal(None, ("revoke", lease_id)), 0)
+            self.member.propose(Proposal(number=None, request=("revoke", lease_id)), size_bytes=0)
 
     return revoke_expired
 
