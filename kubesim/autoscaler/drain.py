@@ -1,7 +1,8 @@
 """Drain a node for an autoscaler: evict its Pods, retry the evictions that a PodDisruptionBudget refuses, and wait for the Pods to end.
 
 The ``Environment`` sends the evictions and Events, and its ``kernel`` is the simulation's event loop. ``Node`` and ``Pod`` are the
-autoscaler's records of those objects, and ``pod.facts`` is a Pod's parsed spec.
+autoscaler's records of those objects. ``pod.obj`` is a Pod's API object, ``pod.info`` the scheduler's record of it, and ``pod.facts`` its
+parsed spec.
 """
 
 from collections.abc import Callable
@@ -22,7 +23,7 @@ class DrainPolicy(NamedTuple):
     """The settings of a drain.
 
     Attributes:
-        protects: A function that returns the time until which a Pod must not be evicted.
+        protected_until_ns: A function that returns the time until which a Pod must not be evicted.
         event: The reason and the message of the Event that is recorded on each evicted Pod.
         delay_ns: The wait before the first evictions.
         give_up_ns: How long after the end of the delay the drain fails if a Pod is still not evicted.
@@ -70,7 +71,8 @@ class Drain:
         pods = [pod for pod in self._node.pods.values() if pod.uid in self._uids and not _is_stuck(pod, now_ns)]
         not_evicted = [pod for pod in pods if not pod.info.is_terminating and pod.uid not in self.evicted]
         if not pods or (not_evicted and now_ns > self._start_ns + policy.give_up_ns):
-            self._done(not pods)
+            is_drained = not pods
+            self._done(is_drained)
             return
         non_critical = [pod for pod in pods if pod.facts.priority < CRITICAL_PRIORITY]
         to_evict = [pod for pod in not_evicted if pod.facts.priority < CRITICAL_PRIORITY or not non_critical]

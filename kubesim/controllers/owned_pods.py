@@ -113,7 +113,8 @@ class PodGroup(PodCounts):
         """Verify every count against a rescan. Raises AssertionError."""
         states = {key: state_of(pods[key]) for key in self.states}
         assert states == self.states, (states, self.states)
-        assert [self.count(state) for state in range(4)] == [sum(1 for s in states.values() if s == state) for state in range(4)]
+        all_states = range(4)  # FINISHED, WAITING, READY and TERMINATING
+        assert [self.count(state) for state in all_states] == [sum(1 for s in states.values() if s == state) for state in all_states]
         assert sum(self.count_by_labels.values()) == len(states)
         assert sum(self.active_count_by_labels.values()) == self.active
         assert self.ready_times_ns in (None, sorted(ready_since_ns(pods[key]) for key, state in states.items() if state == READY))
@@ -124,8 +125,8 @@ class OwnedPods:
 
     The controllers' event handlers run after this index is updated, and read two attributes that describe the current Pod event.
     ``changed`` lists the affected groups (a ReplicaSet's group only if its counts changed). ``orphan`` is the Pod if it is a new or
-    relabelled orphan. The event also gets the flag of the owner's kind, or of every kind for an orphan, which selects the handlers that
-    run.
+    relabelled orphan. Separately, ``_pods.changed`` is the Pod informer's bit mask for the event. This index sets the flag of the owner's
+    kind in that mask, or of every kind for an orphan, which selects the handlers that run.
 
     ``@reads_fields`` lists the fields that a handler reads. The informer skips the handler for updates that change none of them.
     """
@@ -186,7 +187,7 @@ class OwnedPods:
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Update the counts for a Pod event. O(1), or O(log n) for owners with minReadySeconds."""
         group = self._group_of.get(key)
-        # Fast path: owner references and labels are unchanged by identity. Equal copies take the general path, which is only slower.
+        # Fast path: ``old`` and ``new`` share the very same owner references and labels, so the Pod stays in its group.
         if group is not None and old is not None and new is not None and not self._pods.changed & self._membership_bits:
             if group.update_pod(key, old, new):
                 self.changed, self.orphan = (group,), None

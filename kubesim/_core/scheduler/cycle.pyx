@@ -38,7 +38,11 @@ cdef enum:
 
 @cython.final
 cdef class GpuFilter(Step):
-    """Rejects the rows whose GPUs cannot provide ``need``, which is in thousandths of a GPU."""
+    """Rejects the rows whose GPUs cannot provide ``need``, which is in thousandths of a GPU.
+
+    ``gpus.largest_N`` is the largest GPU request that fits on each row. ``apply`` filters all rows. Alternatively, a ``Scan`` calls
+    ``prepare_blocks`` once, and then ``apply_to_block`` for a block of BLOCK_ROWS rows at a time.
+    """
 
     cdef GpuColumns gpus
     cdef int64_t need
@@ -118,7 +122,7 @@ cdef class CompiledCycle:
         source: Describes the profile; see ``CycleSource``.
         availability: The resources that are available on each node.
         objects: The scheduler's cache of API objects other than Pods and Nodes.
-        filters_gpus: Whether the profile has GpuDevices.
+        filters_gpus: Whether the profile has the GpuDevices plugin, which filters nodes by their shared GPUs.
     """
 
     def __init__(self, source, AvailabilityCache availability not None, objects, bint filters_gpus):
@@ -219,6 +223,7 @@ cdef class CompiledCycle:
         failure.plugins = rules.messages.plugins(fits)
         failure.reasons = rules.messages.reasons(fits)
         failure.victims = ()
+        # ``counts[CANDIDATE_BIT]`` is the number of candidates. ``lacks_resources``: the requests fit nowhere, even after preemption.
         failure.lacks_resources = not fits.gpu_need and not fits.counts[CANDIDATE_BIT]
         failure.post_filter_message = run_post_filter(self, info, fits, rules.messages, failure)
         if failure.post_filter_message is None:
@@ -277,6 +282,7 @@ cdef Demand required_demand(CompiledCycle cycle, CachedRules rules, PodInfo info
         rules.has_mask = True
     if rules.mask is None:
         return None
+    # ``source.fitted`` returns the requests without the resources that NodeResourcesFit is configured to ignore.
     cdef Demand demand = info.facts.demand if rules.plan is not None else cycle.source.fitted(info)
     cdef Py_ssize_t index
     for index in range(demand.size):
@@ -336,6 +342,7 @@ cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
         return None
     cdef NodeFits fits = node_fits_for(cycle, rules, info, must_compute=True) if len(cycle.availability.nominator) else None
     cdef tuple filters = filter_steps(cycle, plan, fits, info)
+    # ``start`` takes the requests to score and the requests that must fit, which are the same here.
     if filters is None or not plan.scan.start(info.facts.demand, info.facts.demand):
         return None
     plan.scan.apply(filters)
@@ -374,7 +381,7 @@ cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Failu
 cdef bint awaits_victims(CompiledCycle cycle, PodInfo info, NodeFits fits) except -1:
     """Return whether the Pod could still fit on its nominated node, and one of its victims is terminating there."""
     node_name = info.nominated_name()
-    cdef Py_ssize_t row = cycle.availability.nominator.row_of.get(node_name, -1) if node_name else -1
+    cdef Py_ssize_t row = cycle.availability.nominator.row_of.get(node_name, NO_ROW) if node_name else NO_ROW
     if row < 0 or not fits.is_resolvable(row):
         return False
     return (<PostFilter> cycle.post_filter).preemption.awaits_victims(info, row)
@@ -395,7 +402,8 @@ cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, 
     # The search kept only statistics about each node's victims, so select the victims on the best node again.
     cdef EvictablePods node_pods = evictable.pods_on(evictable.for_priority(fits.priority), row, fits.priority)
     availability.update(available, row)
-    # PREEMPTED_PLANE selects the amounts that are free once all Pods of lower priority are gone.
+    # ``amounts_N2W`` has two vectors of resources per row: what is free now, and (PREEMPTED_PLANE) what is free once all Pods of lower
+    # priority are gone.
     failure.victims = selector.victims_in(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0])
     failure.nominated = node_pods.node_name
     failure.violation_count = fits.victim_stats_N[row].violations

@@ -5,6 +5,10 @@ Each step updates ``scan.totals``, the summed score of each row (node), with the
 - A filter sets the total of a rejected row to -inf. For example, ``keep_between`` rejects the rows whose value is outside a range.
 - A score first computes a raw score for each row. ``extremes`` then stores the lowest and highest one in a ``Scale``, and ``add_scaled``
   adds the normalized score ``weight * floor(outer * (offset + slope * raw) / divisor)`` to the totals.
+- ``add(sums, values, slope, offset, factors, size)`` adds ``slope * value + offset`` to each sum, times the row's factor unless
+  ``factors`` is NULL.
+
+A step sets ``is_static`` if placing a Pod does not change its result, so that the scan need not run it again for an identical Pod.
 
 Affinity and spread steps count Pods. ``Counts`` has the matching Pods on each row, a ``Topology`` assigns the rows to domains (such as
 zones), and ``DomainCounts`` has the sum per domain. Arrays that end in ``_N`` have an entry per row, and those in ``_V`` one per domain.
@@ -27,7 +31,7 @@ cdef enum:
 cdef int require_key(Scan scan, double *totals, Topology topology) except -1:
     """Reject the rows whose node lacks the topology label."""
     scan.check_row_count(topology.ids_N.shape[0])
-    if topology.has_key is not None:
+    if topology.has_key is not None:  # ``has_key`` is 1 on the rows that have the label, or None if all rows have it
         scan.kernels.keep_between(totals, topology.has_key.values, 1, 1, scan.size)
     return 0
 
@@ -119,7 +123,7 @@ cdef class AffinityFilter(Step):
 
     cdef int apply(self, Scan scan) except -1:
         cdef bint is_first_pod = self.allows_first_pod
-        cdef Py_ssize_t pool_position = scan.sums_used
+        cdef Py_ssize_t pool_position = scan.sums_used  # each ``sum_by_domain`` takes the next ``DomainCounts`` from the scan's pool
         for topology in self.topologies:
             require_key(scan, scan.totals.values, <Topology?> topology)
             is_first_pod &= scan.sum_by_domain(self.counts, topology).occupied_count == 0

@@ -60,7 +60,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         namespaced=namespaced,
         short_names=tuple(names.get("shortNames") or ()),
         categories=tuple(names.get("categories") or ()),
-        schema=define(version_schema),
+        schema=define(version_schema),  # registers the schema and returns its name
         subresources=tuple(name for name in ("status", "scale") if subresources.get(name) is not None),
         default=lambda obj: defaults.default(obj, version_schema),
         prepare_create=partial(_prepare_create, default_status) if has_status else _keep_created,
@@ -127,7 +127,7 @@ def _prepare_status(new: Object, old: Object) -> Object:
 
 def _object_errors(schema: Object, rules: Rules | None, obj: Object, old: Object | None) -> list[FieldError]:
     """Validate an object against its schema, its list keys and, if the values are well-typed, its CEL rules."""
-    found = values.validate(obj, schema) if old is None else values.validate(obj, schema, "", old)
+    found = values.validate(obj, schema) if old is None else values.validate(obj, schema, old=old)
     found += values.list_errors(obj, schema)
     if rules is None:
         return found
@@ -215,5 +215,5 @@ def version_rank(name: str) -> tuple[int, ...] | tuple[Any, ...]:
         numbers = name.removeprefix("v")
         major, _, minor = numbers.partition(stage_name) if stage_name else (numbers, "", "")
         if name.startswith("v") and major.isdigit() and (not stage_name or minor.isdigit()):
-            return (0, stage, -int(major), -int(minor or 0))
+            return (0, stage, -int(major), -int(minor or 0))  # the leading 0 sorts these before all other names
     return (1, name)

@@ -3,6 +3,9 @@
 A *batch* is the set of pending Pods that Karpenter plans for together, and a *claim* is a node that it will launch. An *offering* is an
 instance type in one zone with one capacity type. A *catalogue* lists the offerings that one NodePool can launch, its *choices*, cheapest
 first. ``_C`` arrays have one entry per choice; ``claim.choices_C`` is the mask of those that a claim may still use.
+
+A "pool" in a message is one of the simulated cloud's machine types, whereas ``catalogue.pool`` is a Karpenter NodePool. An ``Attempt`` is
+a try at placing one ``variant`` of a Pod, that is, the Pod with some of its preferences relaxed.
 """
 
 from collections.abc import Mapping, Sequence
@@ -98,6 +101,8 @@ def _why_node_pool_fails(batch: Batch, catalogue: Catalogue, attempt: Attempt) -
         return "it is static, so Pods do not make it grow"
     if not catalogue.choices:
         return "no pool satisfies its requirements"
+    # ``batch.trial`` runs the scheduler's filters on a table of nodes, in which ``rows_C`` is the row of each choice. ``attempt.filtered``
+    # is the Pod as the filters see it.
     fits_C = batch.trial.feasible_N(attempt.filtered)[catalogue.rows_C]
     if not fits_C.any():
         rejections = batch.trial.rejections(attempt.filtered, catalogue.rows_C.tolist())
@@ -116,12 +121,12 @@ def _why_node_pool_fails(batch: Batch, catalogue: Catalogue, attempt: Attempt) -
 
 
 def _describe_unsatisfiable(constraint: Constraint) -> str:
-    group, incoming = constraint
+    group, incoming_pod = constraint  # ``group`` is a spread or affinity rule with its counts of matching Pods
     text = f"unsatisfiable topology constraint for {group.rule.kind.value}, key={group.rule.key}"
     if not isinstance(group, DomainGroup):
         return text
     counts = ", ".join(f"{domain}: {count}" for domain, count in sorted(group.counts.items())[:DOMAINS_SHOWN_MAX])
-    return f"{text} (counts = {counts}; allowed = {', '.join(group.allowed(incoming)[:DOMAINS_SHOWN_MAX]) or 'none'})"
+    return f"{text} (counts = {counts}; allowed = {', '.join(group.allowed(incoming_pod)[:DOMAINS_SHOWN_MAX]) or 'none'})"
 
 
 def stall_warning(batch: Batch) -> str:

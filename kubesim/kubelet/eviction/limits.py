@@ -17,6 +17,8 @@ from kubesim.types import Object
 EMPTY_DIR_MESSAGE = 'Usage of EmptyDir volume "%s" exceeds the limit "%s". '
 POD_LIMIT_MESSAGE = "Pod ephemeral local storage usage exceeds the total limit of containers %s. "
 CONTAINER_LIMIT_MESSAGE = 'Container %s exceeded its local ephemeral storage limit "%s". '
+GUARANTEED_OOM_SCORE_ADJ, BEST_EFFORT_OOM_SCORE_ADJ = -997, 1000
+BURSTABLE_OOM_SCORE_ADJ_MIN, BURSTABLE_OOM_SCORE_ADJ_MAX = 3, 999  # killed after BestEffort containers, and before Guaranteed ones
 
 
 def request_of(spec: Object, resource: str) -> int:
@@ -38,11 +40,11 @@ def oom_score_adjust(container: TrackedContainer, capacity: int) -> int:
     is_static_pod = container.worker.is_static
     is_critical = is_static_pod or (container.worker.pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
     if is_critical or parsed.qos == "Guaranteed":
-        return -997
+        return GUARANTEED_OOM_SCORE_ADJ
     if parsed.qos == "BestEffort":
-        return 1000
+        return BEST_EFFORT_OOM_SCORE_ADJ
     requested = request_of(parsed.containers[container.index].spec, MEMORY)
-    return min(max(1000 - 1000 * requested // capacity, 3), 999)
+    return min(max(1000 - 1000 * requested // capacity, BURSTABLE_OOM_SCORE_ADJ_MIN), BURSTABLE_OOM_SCORE_ADJ_MAX)
 
 
 def has_limits(worker: Worker) -> bool:

@@ -38,7 +38,9 @@ RESOURCE_OF_LIST = {
     "resourceClaims": "resourceclaims.resource.k8s.io",
     "podGroups": "podgroups.scheduling.k8s.io",
 }
+# "record" only reports the victims, "nominate" also nominates the Pod, and "evict" removes the victims.
 PREEMPTION_MODES = ("record", "nominate", "evict")
+# The schema of a scenario. ``object`` accepts any value. "family" and "features" are accepted, but have no effect on the run.
 SCENARIO = Record(
     {
         "id": object,

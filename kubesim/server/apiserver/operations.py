@@ -1,6 +1,8 @@
 """The REST handlers for stored resources. Each converts an HTTP request (``Call``) to a ``Request``, and its result to a response.
 
 ``kubesim.apiserver`` implements the verbs; this module handles status codes, request options and response formats.
+``call.target`` is the parsed URL, ``call.route`` the served resource that it names, and ``call.decoded`` the body as it was sent, if
+decoding has dropped anything from it.
 
 A resource that is requested in another version than the stored one has a ``View``: ``view.to_served`` converts an object to the requested
 version, and ``view.stored`` converts it back.
@@ -159,8 +161,8 @@ class Operations:
             body = bodies.decode_object(call, view.kind if view else resource.kind)
         if view is not None:
             body = view.stored(body)
-        bodies.check_micro_times(resource.kind, call.decoded, None)  # the fields of type metav1.MicroTime
-        self.writes.check_content(call, resource.name, lambda: body, None)  # the permission checks that depend on the object
+        bodies.check_micro_times(resource.kind, call.decoded, old=None)  # checks the format of the fields of type metav1.MicroTime
+        self.writes.check_content(call, resource.name, lambda: body, old=None)  # the permission checks that depend on the object
         obj = call.run_once(self.server.call, self._request(call, resource, "create", body, options))
         if target.subresource:
             return self.subresource_response(call, obj, 201)
@@ -207,7 +209,7 @@ class Operations:
         options = {**self._write_options(call, "patch", patch_type), "patchType": patch_type}
         decoded = bodies.decode_patch(call, patch_type)
         body = decoded.value
-        options["duplicates"] = decoded.duplicates
+        options["duplicates"] = decoded.duplicates  # a message for each key that the body repeats
         if view is not None and view.accepts_patch(patch_type):
             is_in_requested_version = isinstance(body, dict) and body.get("apiVersion") == view.kind.api_version
             body = view.stored(body) if is_in_requested_version else body
@@ -221,7 +223,8 @@ class Operations:
         if view is not None and old is not None and not view.accepts_patch(patch_type):
             # The patch does not apply to the stored version: patch the object in the requested version, and update it with the result.
             patch_request = self._request(call, resource, "patch", body, dict(options))
-            body = view.stored(patched(Resource(view.kind, ""), patch_request, view.to_served(old)))
+            served_resource = Resource(view.kind, prefix="")  # nothing is stored in this version, so it needs no etcd prefix
+            body = view.stored(patched(served_resource, patch_request, view.to_served(old)))
             obj = call.run_once(self.server.call, self._request(call, resource, "update", body, options))
         else:
             obj = call.run_once(self.server.call, self._request(call, resource, "patch", body, options))

@@ -45,7 +45,7 @@ class FileDisk:
         self._wake = wake  # brings the member's clock up to date; called before each callback into the member
         self._is_synced = is_synced
         self._executor = ThreadPoolExecutor(1, "etcd-disk")
-        self._log = SegmentLog(directory, is_synced)
+        self._log = SegmentLog(directory, is_synced)  # a series of numbered segment files; ``_log.number`` is the current one
         self._last_index: dict[int, int] = {}  # segment number -> index of its last entry
         self._pending_hard_state: HardState | None = None
         self._written_hard_state = HardState()
@@ -173,7 +173,7 @@ class FileDisk:
         storage.snapshot_state = Snapshot(index, storage.term(index), storage.snapshot_state.conf_state)
         self._drop_entries(index - keep_count)
         if self._child is None and self._log.total_bytes >= max(self._snapshot_file_bytes, LOG_BYTES_MIN) and not self._is_failing:
-            self._log.total_bytes = 0
+            self._log.total_bytes = 0  # count the log's growth from this snapshot on
             self._fork_snapshot_writer(index, make)
 
     def _drop_entries(self, index: int) -> None:
@@ -222,7 +222,7 @@ class FileDisk:
 
     def format(self, entries: Iterable[Entry], hard_state: HardState) -> None:
         """Write the initial log of a member of a new cluster."""
-        data, _ = wal.encode([*(_entry_record(entry) for entry in entries), _hard_state_record(hard_state)], 0)
+        data, _ = wal.encode([*(_entry_record(entry) for entry in entries), _hard_state_record(hard_state)], crc=0)
         self._directory.files.write_atomically(self._directory.segment_path(1), wal.begin(1) + data)
 
     def recover(self) -> Recovered:

@@ -27,7 +27,7 @@ class Login:
     def __init__(self, endpoint: Endpoint, variables: Mapping[str, str]) -> None:
         self.endpoint = endpoint
         self._variables: dict[str, str | None] = {
-            **dict.fromkeys(IN_CLUSTER_VARIABLES),
+            **dict.fromkeys(IN_CLUSTER_VARIABLES),  # the value None unsets a variable
             **variables,
             "KUBECONFIG": str(endpoint.kubeconfig),
         }
@@ -65,19 +65,19 @@ class Login:
         values: list[tuple[Any, str, object]] = []  # the attributes to patch, as (object, name, new value)
         if pykube := getattr(sys.modules.get("pykube"), "KubeConfig", None):
             values.append((pykube, "from_service_account", lambda *_, **__: pykube.from_file(kubeconfig)))
-        for config, configuration in _imported_clients():
-            configure = partial(_configure, self.endpoint, configuration)
+        for config_module, configuration_class in _imported_clients():
+            configure = partial(_configure, self.endpoint, configuration_class)
             values += [
-                (config, "KUBE_CONFIG_DEFAULT_LOCATION", kubeconfig),  # they read KUBECONFIG when they are imported
-                (config.kube_config, "KUBE_CONFIG_DEFAULT_LOCATION", kubeconfig),
-                (config.incluster_config.InClusterConfigLoader, "load_and_set", staticmethod(configure)),
-                (configuration, "_default", self._default_of(configuration)),
+                (config_module, "KUBE_CONFIG_DEFAULT_LOCATION", kubeconfig),  # they read KUBECONFIG when they are imported
+                (config_module.kube_config, "KUBE_CONFIG_DEFAULT_LOCATION", kubeconfig),
+                (config_module.incluster_config.InClusterConfigLoader, "load_and_set", staticmethod(configure)),
+                (configuration_class, "_default", self._default_of(configuration_class)),
             ]
         self._undo.enter_context(patched_attributes(values))
         self._undo.callback(self._save_defaults)
 
     def _default_of(self, configuration: Any) -> Any:
-        """Return the default instance that the client's ``Configuration`` class should have in this process."""
+        """Return the default instance that ``configuration``, a client's ``Configuration`` class, should have in this process."""
         if self._points_at_endpoint(configuration._default):
             return configuration._default
         if configuration not in self._defaults:
@@ -114,7 +114,7 @@ def _imported_clients() -> list[tuple[Any, Any]]:
 
 
 def _configure(endpoint: Endpoint, configuration: Any, client_configuration: Any = None) -> None:
-    """Point ``client_configuration`` at ``endpoint``. If none is given, create one and make it the default of ``configuration``."""
+    """Point the instance ``client_configuration`` at ``endpoint``. Without one, create a new default for the class ``configuration``."""
     settings = client_configuration or type.__call__(configuration)
     settings.host = endpoint.url
     settings.api_key = dict.fromkeys(("authorization", "BearerToken"), f"Bearer {endpoint.token}")

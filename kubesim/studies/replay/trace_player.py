@@ -48,7 +48,7 @@ class ClusterPlayer(Player):
         self._quota_rejected: list[int] = []
         self._retry = Wakeup(cluster.kernel, self._retry_quota_rejected)
         cluster.apply(prerequisites(trace))  # priority classes, namespaces and service accounts
-        for job in np.flatnonzero(trace.gang_J).tolist():
+        for job in np.flatnonzero(trace.gang_J).tolist():  # the gang-scheduled jobs, each of which needs a PodGroup
             group = self.pods.group(job)
             self._send(create("podgroups.scheduling.k8s.io", group["metadata"]["namespace"], group))
         for pod in _sample_pods(trace):
@@ -151,7 +151,10 @@ class ClusterPlayer(Player):
             self.handle_end(pod, STATE_BY_REASON.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED))
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        """Run the player's callbacks for a write that the apiserver has stored."""
+        """React to a write that the apiserver has stored: retry the Pods that a quota rejected, and call the ``Player``'s listeners.
+
+        The ``on_nodes_change`` listeners also run for a Pod from outside the trace, since such a Pod changes what is free on its node.
+        """
         if self.on_nodes_change and (request.resource == "nodes" or (request.resource == "pods" and self._is_foreign(request, obj))):
             self._nodes_changed()
         if request.resource == "resourcequotas" and self._quota_rejected:

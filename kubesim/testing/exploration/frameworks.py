@@ -1,6 +1,7 @@
 """Recognizes the requests that the operator framework kopf sends itself, and two failures of kopf that no handler can prevent.
 
-``explore`` reports those failures as warnings and not as violations, since the user cannot fix them.
+kubesim's ``explore`` reruns a test of an operator with faults injected into its API requests. It reports those two failures as warnings
+and not as violations, since the user cannot fix them.
 """
 
 from typing import Any
@@ -41,6 +42,7 @@ def _without_bookkeeping(obj: Object) -> Object:
 
 
 def _is_progress(key: str, value: str) -> bool:
+    """Whether an annotation is kopf's own. A handler's progress record may have any key, so it is recognized by its JSON value."""
     return "kopf" in key or key.endswith(("/last-handled-configuration", "/touch-dummy")) or value.startswith('{"started":')
 
 

@@ -98,6 +98,7 @@ class Encoder:
     def encode_object(self, obj: Object, media: str) -> bytes:
         """Encode any object or list in the media type ``media``, without using the cache."""
         kind = obj.get("kind", "")
+        # The prefixes exclude PartialObjectMetadataList and the API... lists, such as APIGroupDiscoveryList, which are encoded as a whole.
         if kind.endswith("List") and isinstance(obj.get("items"), list) and not kind.startswith(("Partial", "API")):
             obj = {**obj, "items": list(self._completed_items(obj))}
         else:

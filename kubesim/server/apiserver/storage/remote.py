@@ -74,7 +74,7 @@ def changes_of(events: Iterable[dict[str, Any]]) -> list[KeyValue]:
         revision = kv["mod_revision"]
         sub = changes[-1].sub + 1 if changes and changes[-1].mod_revision == revision else 0
         if event.get("type") == "DELETE":
-            changes.append(record_of(kv["key"], None, 0, revision, 0, 0, sub))
+            changes.append(record_of(kv["key"], value=None, create_revision=0, mod_revision=revision, version=0, lease=0, sub=sub))
         else:
             value = decode_value(kv.get("value", b""))
             changes.append(record_of(kv["key"], value, kv["create_revision"], revision, kv["version"], kv.get("lease", 0), sub))
@@ -225,7 +225,9 @@ class ExternalEtcd:
             return await self._compare_and_swap(key, mod_revision, put)
         if operation_name == "delete_if":
             key, mod_revision = request[1:]
-            return await self._compare_and_swap(key, mod_revision, {"request_delete_range": {"key": key}}) if mod_revision else 0
+            if not mod_revision:
+                return 0  # the key is expected to be absent, so there is nothing to delete; 0 means that nothing was written
+            return await self._compare_and_swap(key, mod_revision, {"request_delete_range": {"key": key}})
         if operation_name == "grant":
             return (await call(LEASE + "LeaseGrant", {"TTL": request[1]}))["ID"]
         if operation_name == "compact":
