@@ -69,8 +69,8 @@ def _flag_option(name: str, metavar: str, help_text: str, *aliases: str) -> Call
 @_flag_option("feature-gates", "LIST", "Accepted as by kube-apiserver. No gate can be changed, so each entry gets a warning.")
 @_flag_option("runtime-config", "LIST", "Accepted as by kube-apiserver. An entry that differs from the served APIs gets a warning.")
 @_flag_option("v", "N", "Accepted as by kube-apiserver, without effect.")
-@click.option("--unsupported", multiple=True, hidden=True)
-@click.option("--for-envtest", is_flag=True, hidden=True)
+@click.option("--unsupported", multiple=True, hidden=True)  # kube-apiserver flags that kubesim lacks; each gets a warning
+@click.option("--for-envtest", is_flag=True, hidden=True)  # set when controller-runtime's envtest runs this as its kube-apiserver
 @_flag_option("etcd-servers", "LIST", "Store the cluster in an external etcd, for example http://127.0.0.1:2379.")
 @_flag_option("etcd-cafile", "FILE", "CA certificate to verify etcd with.")
 @_flag_option("etcd-certfile", "FILE", "Client certificate for etcd.")
@@ -98,7 +98,7 @@ def serve(manifests: tuple[str, ...], nodes_file: str | None, as_json: bool, **f
         print(f'kubesim serve needs the package {error.name}; run pip install ".[server]" in the checkout', file=sys.stderr)
         raise SystemExit(EXIT_BAD_INPUT) from None
     if click.get_current_context().get_parameter_source("nodes") is click.core.ParameterSource.DEFAULT:
-        default_nodes = "0" if flag_values["dumps"] else flag_values["nodes"]  # a dump brings its nodes with it
+        default_nodes = "0" if flag_values["dumps"] else flag_values["nodes"]  # a cluster dump (--from) has its own nodes
         flag_values["nodes"] = nodes_file or default_nodes
     elif nodes_file:
         raise click.UsageError("--nodes and --nodes-file are both given; expected one of them")

@@ -34,7 +34,7 @@ SCALABLE_RESOURCES = {
 }
 
 
-@triggered_by(BUDGET_MEMBERS)  # called only for the Pod events that the index has flagged
+@triggered_by(BUDGET_MEMBERS)  # called only for the Pod events that affect a PDB, as determined by ``BudgetMembers``
 def pod_to_budget(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Pod's PDB. If several match, enqueue the first, and the Pod too so that it gets a warning Event."""
     affected_keys = view.derived(BudgetMembers).affected_keys  # the keys of the PDBs that this event affects
@@ -50,14 +50,14 @@ class DisruptionController(ControllerBase):
     name = "disruption-controller"
     component = "controllermanager"
     resource = BUDGETS
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until a PDB exists
     watches: Mapping[str, Mapper] = {
         BUDGETS: enqueue_own_key,
         "pods": pod_to_budget,
         **dict.fromkeys(SCALABLE_RESOURCES.values(), enqueue_nothing),  # only cached: as upstream, a change of scale alone triggers no sync
     }
-    derived_views: Sequence[Callable[[Any], Any]] = (BudgetMembers,)
-    rate_limited_resources = frozenset((BUDGETS,))
+    derived_views: Sequence[Callable[[Any], Any]] = (BudgetMembers,)  # indexes that see each event before the functions in ``watches``
+    rate_limited_resources = frozenset((BUDGETS,))  # the controller's updates of these are rate-limited
 
     def __init__(self, dumped_counts: Mapping[str, int] | None = None) -> None:
         # PDB uid -> its expectedPods as exported from a real cluster. It is used if the Pods' owners are absent or not simulated.
@@ -163,7 +163,7 @@ def expected_scale(pods: Sequence[Object], view: View) -> tuple[int, list[str], 
             deployment = view.get(SCALABLE_RESOURCES["Deployment"], f"{namespace}/{owners_owner['name']}")
             if deployment is not None and deployment["metadata"]["uid"] == owners_owner["uid"]:
                 scales[owners_owner["uid"]] = deployment["spec"].get("replicas", 1)
-                scales.setdefault(reference["uid"], 0)
+                scales.setdefault(reference["uid"], 0)  # mark the ReplicaSet as seen; its replicas count as the Deployment's
                 continue
         scales[reference["uid"]] = owner["spec"].get("replicas", 1)
     return sum(scales.values()), unmanaged, ""

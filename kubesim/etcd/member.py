@@ -132,7 +132,8 @@ class Member(MemberProcess):
     """An etcd process, which can be stopped and started again from its ``disk``. ``send(host, message)`` sends over the network.
 
     Other components of the member, such as the lease and watch handling, register their callbacks in the ``on_*`` attributes. The base
-    class provides the clock, the timers and pausing, and counts the starts in ``epoch``.
+    class provides the clock, the timers and pausing, and counts the starts in ``epoch``. Its hook ``before_fault`` runs before each start,
+    stop, pause and resume.
     """
 
     def __init__(
@@ -222,6 +223,7 @@ class Member(MemberProcess):
         self.epoch += 1
         self.is_running = self._is_trusted = True
         self.is_paused = self._is_writing = self._is_processing = self._has_pending_tick = False
+        # This calls ``_after_fsync()``, unless the member has stopped or restarted since.
         self._fsync_callback = partial(self._call_in_epoch, self.epoch, self._after_fsync, ())
         self.established_term = 0
         self.on_apply = {}
@@ -620,8 +622,9 @@ class Member(MemberProcess):
         self.state.load(data.state, self.clock.now_ns)
 
     def _start_snapshot_timeout(self, target: int) -> None:
-        self.cancel(self._snapshot_timeouts.pop(target, 0))
-        self._snapshot_timeouts[target] = self.after(self.settings.snapshot_timeout_ns, self._report_snapshot, target, True)
+        self.cancel(self._snapshot_timeouts.pop(target, 0))  # 0 is the handle of no timer
+        failed = True
+        self._snapshot_timeouts[target] = self.after(self.settings.snapshot_timeout_ns, self._report_snapshot, target, failed)
 
     def _report_snapshot(self, target: int, failed: bool) -> None:
         """Report to Raft that the snapshot in flight to ``target`` has arrived, or has timed out (``failed``)."""

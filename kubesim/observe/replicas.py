@@ -113,7 +113,7 @@ class Replicas(WriteObserver):
         self._indexes: tuple[dict[object, dict[str, _TrackedPod]], ...] = ()  # by node and by label; built on first use
         for resource in (*WORKLOADS, "services", "pods"):
             for obj in objects(resource):
-                self._observe_object(now_ns, resource, obj, False)
+                self._observe_object(now_ns, resource, obj, is_removed=False)
 
     def group(self, key: Key) -> Group:
         """Return the group with this key, creating an empty one if necessary."""

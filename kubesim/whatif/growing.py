@@ -7,6 +7,9 @@ An *offer* is a type of machine (a pool) in one zone. The search chooses ``count
 2. Verify them with a full simulation that adds the nodes and applies the manifests. Add more nodes if Pods remain pending.
 3. Spend the remaining simulations on looking for cheaper counts whose ``Outcome`` is as good.
 
+An ``Outcome`` counts the ``placed`` and ``pending`` Pods by workload. Its ``reasons`` say why each incomplete workload does not run, and
+its ``shortage`` is how much is missing of ``spare``: the capacity that the user wants left free, as headroom or to survive a failure.
+
 ``runner.run`` calls a function in a forked copy of the cluster, so that function's changes to ``self._cluster`` do not last.
 """
 
@@ -58,6 +61,7 @@ class NodeAdditionSearch:
         """
         counts = self._sufficient_counts(budget)
         goal = self.outcome(counts)
+        # The resources that the Pods need give a lower bound on the nodes to add.
         needs = self._runner.run("computing the lower bound", lambda: self._needs_after_applying(goal)) if any(counts) else []
         return self._search_cheaper(counts, self.outcome, needs, budget(goal.placed.total()))
 

@@ -9,7 +9,8 @@ The queue is a 4-ary heap of C records that point into a table of slots. A slot'
 once and leaves a stale heap entry, which is dropped when it reaches the top or when stale entries are the majority. The handle that
 identifies an event includes its sequence number, so an old handle cannot cancel a later event in the same slot.
 
-The reference implementation, a ``heapq`` of tuples, is in ``tests/kernel/reference_agenda.py``.
+The reference implementation, a ``heapq`` of tuples, is in ``tests/kernel/reference_agenda.py``. In error messages, the queue
+is called the "agenda", and background events are called "standing".
 """
 
 from cpython.exc cimport PyErr_CheckSignals

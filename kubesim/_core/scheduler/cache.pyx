@@ -107,7 +107,7 @@ cdef class Cache:
 
     cdef int remove_from_node(self, PodInfo info) except -1:
         """Stop counting a Pod on its node."""
-        # If the node was deleted, its last Pod frees the row, which only ``table.remove_pod`` handles.
+        # ``alive_N`` is false in the row of a deleted node. That node's last Pod frees the row, which only ``table.remove_pod`` handles.
         if info.row < 0 or has_ports_or_volumes(info) or not self.pod_accounting.rows.alive_N[info.row]:
             self.table.remove_pod(info)
             return 0
@@ -119,7 +119,7 @@ cdef class Cache:
         cached._obj = obj
         before, after = old["metadata"], obj["metadata"]
         if (old.get("status") or NO_STATUS).get("startTime") != (obj.get("status") or NO_STATUS).get("startTime"):
-            self.table.start_log.append(cached.row)
+            self.table.start_log.append(cached.row)  # preemption reads this log of the rows on which a start time changed
         if before.get("labels") is not after.get("labels") or before.get("deletionTimestamp") is not after.get("deletionTimestamp"):
             self.table.update_pod_index(cached)
         return 0

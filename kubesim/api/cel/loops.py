@@ -66,7 +66,7 @@ def _quantifier(short_circuit_value: bool) -> Callable[..., bool]:
     def run(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], cost_counter: CostCounter) -> bool:
         error: CelError | None = None
         for iteration, element in enumerate(elements, 1):
-            cost_counter[0] += condition_cost + 1
+            cost_counter[0] += condition_cost + 1  # the loop step reads the accumulator, which costs 1
             try:
                 value = evaluate(bodies[0], element)
                 if value is short_circuit_value:
@@ -103,7 +103,7 @@ def _exists_one(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Cl
 
 def _filter(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], cost_counter: CostCounter) -> list[Any]:
     found = _matching(elements, evaluate, bodies[0])
-    cost_counter[0] += (APPEND_COST + 1) * len(found)
+    cost_counter[0] += (APPEND_COST + 1) * len(found)  # reading the loop variable to append it costs 1
     return found
 
 
@@ -135,8 +135,8 @@ def _transform_entries(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequ
 
 
 _MACROS: dict[str, Callable[..., Any]] = {
-    "all": _quantifier(False),
-    "exists": _quantifier(True),
+    "all": _quantifier(short_circuit_value=False),
+    "exists": _quantifier(short_circuit_value=True),
     "exists_one": _exists_one,
     "existsOne": _exists_one,
     "filter": _filter,
@@ -161,7 +161,7 @@ def _optional_macro(operand: Closure, name: str, body: Closure, wraps_result: bo
         if not isinstance(optional, Optional):
             raise CelError("no such overload")
         cost_counter[0] += 1
-        if not optional.values:
+        if not optional.values:  # a tuple with the value, or empty for ``optional.none()``
             cost_counter[0] += 1
             return NONE
         # ``x.value()`` costs as much as ``x.hasValue()`` did, and ``optional.of`` costs 1.

@@ -32,7 +32,7 @@ class SimulatedWebhooks:
         return any(serves(call) for serves in self.programs)
 
     def skips(self, cluster: ClusterReader, namespace: str, name: str) -> bool:
-        """Whether a Service is backed, or will be backed, only by simulated Pods."""
+        """Whether to skip the webhooks of the Service ``name``, because only simulated Pods back it or will. Warns once per Service."""
         if not self.listeners:
             return False
         service = cluster.peek("services", namespace, name)

@@ -40,14 +40,17 @@ from kubesim.types import Object
 def patch(strategy: Strategy, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Patch an object and return it as stored. Raises ApiError 400, 404, 409, 415, 422 or 500.
 
-    Like all request handlers, this generator yields etcd requests, and the apiserver resumes it with each response.
+    Like all request handlers, this generator yields etcd requests, and the apiserver resumes it with each response. ``api`` has the
+    stages of a write, such as admission and storage. ``strategy`` has the steps that differ between the main resource and a subresource.
     """
     is_apply = request.options.get("patchType") == "apply"
     if is_apply and strategy.is_main_resource:  # unless it is for a subresource, an apply creates a missing object
         stored = yield ("get", resource.key(request.namespace, request.name))
         if stored is None:
             new = applied(api, resource, request, None)
-            create_request = Request("create", request.resource, request.namespace, request.name, new, "", request.options, request.user)
+            create_request = Request(
+                "create", request.resource, request.namespace, request.name, new, options=request.options, user=request.user
+            )
             return (yield from create(api, resource, create_request))
     change = partial(applied, api, resource, request) if is_apply else partial(patched, resource, request)
     return (yield from transform(api, resource, request, change, strategy, is_patch=True))  # reads, calls ``change(old)``, and updates
@@ -122,6 +125,7 @@ def _decode_changes(resource: Resource, request: Request, old: Object, new: Obje
     if cleaned_fields is not changed_fields and isinstance(request.options, dict):
         request.options["decoded"] = changed_fields  # validation errors show the values as they were before cleaning
     unchanged_fields = {key: value for key, value in new.items() if key not in changed_fields}
+    # A "verbatim" field keeps the JSON text that the client sent. A patch discards that text, even if the field is unchanged.
     return {**without_raw_json(unchanged_fields, kind.verbatim_fields), **cleaned_fields}
 
 
@@ -184,8 +188,8 @@ def _report_strict_errors(resource: Resource, request: Request, old: Object, unk
 def _invalid_patch(resource: Resource, request: Request, old: Object, why: str) -> ApiError:
     """The 422 for an invalid result. As upstream, it shows the patched object, or the patch itself for a strategic merge."""
     if request.options.get("patchType") == "strategic":
-        return invalid("", "", [field.invalid("patch", go_text(request.obj), why)])
-    return invalid("", "", [field.invalid("patch", patched_text(resource, request, old), why)])
+        return invalid(kind="", name="", errors=[field.invalid("patch", go_text(request.obj), why)])
+    return invalid(kind="", name="", errors=[field.invalid("patch", patched_text(resource, request, old), why)])
 
 
 def patched_text(resource: Resource, request: Request, old: Object) -> str:

@@ -56,8 +56,8 @@ class HorizontalController(ControllerBase):
     name = "horizontal-pod-autoscaler-controller"
     component = "horizontal-pod-autoscaler"
     resource = RESOURCE
-    activated_by = (resource,)
-    watches: Mapping[str, Mapper] = {}
+    activated_by = (resource,)  # the controller gets no events until an HPA exists
+    watches: Mapping[str, Mapper] = {}  # all are in ``batched_watches``, whose keys are enqueued ``batch_period_ns`` after the event
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "ambiguous": namespace_if_ambiguous}}
     batch_period_ns = PERIOD_NS
 
@@ -103,6 +103,7 @@ class HorizontalController(ControllerBase):
         if key in self.histories:
             until_next_sync_ns = self.histories[key].now_ns + PERIOD_NS - now_ns
             if until_next_sync_ns > 0:  # too early: requeue without any action
+                # A background requeue does not keep the simulated cluster from counting as idle.
                 return Result((), until_next_sync_ns, is_background=steady_state is not None and steady_state.is_idle)
         if steady_state is not None:
             result = steady_state.result(autoscaler, view, now_ns)

@@ -87,7 +87,7 @@ class StatefulSetController(ControllerBase):
 
     name = "statefulset-controller"
     resource = RESOURCE
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until a StatefulSet exists
     watches: Mapping[str, Mapper] = {
         RESOURCE: enqueue_own_key,
         "pods": pod_mapper("StatefulSet", RESOURCE, selector_of),
@@ -95,8 +95,8 @@ class StatefulSetController(ControllerBase):
         REVISIONS: enqueue_nothing,
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
-    rate_limited_resources = frozenset((RESOURCE,))
+    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)  # an index of Pods by owner, which sees each event before ``watches``
+    rate_limited_resources = frozenset((RESOURCE,))  # the controller's updates of these are rate-limited
 
     def __init__(self) -> None:
         self._revision_cache = CurrentRevisionCache()
@@ -110,12 +110,13 @@ class StatefulSetController(ControllerBase):
         ownership_changes = _adopt_and_release(stateful_set, pod_index, view)
         if ownership_changes:
             return Result(ownership_changes)
+        # The update revision, which has the StatefulSet's current template, must exist and be the last in this sorted list.
         revisions = by_revision(view.indexed(REVISIONS, "controller", stateful_set["metadata"]["uid"]).values())
-        current_revision = self._revision_cache.current(stateful_set, revisions, lambda: _newest_matching_revision(stateful_set, revisions))
-        if current_revision is None or current_revision is not revisions[-1]:
-            action = _revision_action(stateful_set, revisions, current_revision)
+        update_revision = self._revision_cache.current(stateful_set, revisions, lambda: _newest_matching_revision(stateful_set, revisions))
+        if update_revision is None or update_revision is not revisions[-1]:
+            action = _revision_action(stateful_set, revisions, update_revision)
             # No requeue for a terminating set: the garbage collector would delete the revision again.
-            return Result([action] if stateful_set["metadata"].get("deletionTimestamp") else [action, Requeue(0)])
+            return Result([action] if stateful_set["metadata"].get("deletionTimestamp") else [action, Requeue(delay_ns=0)])
         return _Sync(stateful_set, revisions, pod_index, view, now_ns).result()
 
 
@@ -227,7 +228,7 @@ class _Sync:
         ]
         if not (claim_creates or pod_creates or repairs or deletes or blocked_events):
             return []
-        actions: list[Action] = [*blocked_events, Requeue()] if blocked_events else []
+        actions: list[Action] = [*blocked_events, Requeue()] if blocked_events else []  # without a delay, it requeues with back-off
 
         def write_status(error: ApiError | None) -> Sequence[Action]:
             return self.status_update(status)
@@ -360,20 +361,20 @@ class _Sync:
 
     def compute_status(self) -> Object:
         """Compute the status from the Pods. Fields are in upstream's order."""
-        current, target = self.current_revision["metadata"]["name"], self.update_revision["metadata"]["name"]
+        current_name, update_name = self.current_revision["metadata"]["name"], self.update_revision["metadata"]["name"]
         pod_index, min_ready_seconds = self.pod_index, self.stateful_set["spec"].get("minReadySeconds", 0)
         ready = available = len(pod_index.ready)
         if min_ready_seconds:
             waits = [available_in_ns(pod_index.pods[ordinal], min_ready_seconds, self.now_ns) for ordinal in pod_index.ready]
             available = waits.count(0)
             self.wait_ns = min(filter(None, waits), default=None)
-        on_current, on_target = (len(pod_index.by_revision.get(name, ())) for name in (current, target))
+        current_count, updated_count = (len(pod_index.by_revision.get(name, ())) for name in (current_name, update_name))
         status: Object = {"observedGeneration": self.stateful_set["metadata"].get("generation", 0), "replicas": pod_index.created}
-        for field, count in (("readyReplicas", ready), ("currentReplicas", on_current), ("updatedReplicas", on_target)):
+        for field, count in (("readyReplicas", ready), ("currentReplicas", current_count), ("updatedReplicas", updated_count)):
             if count:
                 status[field] = count
         old = self.stateful_set.get("status") or {}
-        status |= {"currentRevision": current, "updateRevision": target, "collisionCount": old.get("collisionCount") or 0}
+        status |= {"currentRevision": current_name, "updateRevision": update_name, "collisionCount": old.get("collisionCount") or 0}
         status["availableReplicas"] = available
         if old.get("conditions"):
             status["conditions"] = old["conditions"]

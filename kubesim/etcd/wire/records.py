@@ -82,7 +82,7 @@ def _operation(message: Fields, depth: int) -> Operation:
 
 
 def without_value(record: KeyValue) -> Fields:
-    """Return a key-value without its value."""
+    """Return the KeyValue message for a stored key-value, without its value. Here ``record`` is that key-value, not a request."""
     return {
         "key": record.key,
         "create_revision": record.create_revision,
@@ -96,7 +96,7 @@ def range_message(result: RangeResponse, request: Fields) -> Fields:
     """Return the RangeResponse to a RangeRequest."""
     kvs: list[Any] = result.kvs
     if request.get("keys_only"):
-        kvs = [without_value(record) for record in result.kvs]
+        kvs = [without_value(key_value) for key_value in result.kvs]
     return {"header": {"revision": result.revision}, "kvs": kvs, "more": result.more, "count": result.count}
 
 

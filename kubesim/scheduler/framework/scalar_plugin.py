@@ -66,7 +66,7 @@ class _TrackedMetadata(dict[str, Any]):
 
 
 class NodeView:
-    """A read-only view of one node."""
+    """A read-only view of one node. The table's ``_NR`` arrays have a row per node and a column per resource."""
 
     __slots__ = ("_row", "_table")
 
@@ -120,10 +120,11 @@ class ScalarPlugin(Plugin):
     """Base class of a plugin in plain Python: set ``name``, and define ``filter_node``, ``score_node`` or other methods of ``Plugin``.
 
     Its extension points follow from the methods that it defines. Results are cached, so they may depend only on the Pod, the node and
-    the Pods on that node. To read other nodes, set ``filter_scope`` or ``score_scope`` to ``Scope.CLUSTER`` and define ``version``.
+    the Pods on that node. To read other nodes, set ``filter_scope`` or ``score_scope`` to ``Scope.CLUSTER`` and define ``version``,
+    which returns a token that changes whenever the cached results may be out of date.
     """
 
-    filter_scope = Scope.ROW
+    filter_scope = Scope.ROW  # the result for a node depends only on that node and its Pods
     score_scope = Scope.ROW
 
     def __init_subclass__(cls, **more: Any) -> None:
@@ -159,6 +160,8 @@ class ScalarPlugin(Plugin):
         metadata = _TrackedMetadata(pod.obj["metadata"])
         metadata.read = self._signature_fields
         return {**pod.obj, "metadata": metadata}
+
+    # -- the ``Plugin`` interface. Its ``state`` argument is what ``pre_filter`` or ``pre_score`` prepared: here, the Pod object.
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(self._with_read_tracking(pod))

@@ -42,6 +42,7 @@ VERSION = {
     "platform": "linux/amd64",
 }
 GET_ONLY_PATHS = frozenset(("/version", "/api", "/api/v1", "/.well-known/openid-configuration", "/openid/v1/jwks"))
+CACHED_DOCUMENTS_MAX = 1000
 AGGREGATED_PARAMETERS = f"g={DISCOVERY_GROUP};v=v2;as={DISCOVERY_LIST}"
 
 
@@ -109,11 +110,11 @@ class NonResourceHandler:
             found = self._build_discovery(accept, parts)
             if found is None:
                 return None
-            if len(self._discovery_cache) > 1000:
+            if len(self._discovery_cache) > CACHED_DOCUMENTS_MAX:
                 self._discovery_cache.clear()
             self._discovery_cache[key] = found
         if ("ETag", call.headers.get("if-none-match")) in found.headers:
-            return Response(304, b"", "", found.headers)
+            return Response(304, body=b"", content_type="", headers=found.headers)
         return found
 
     def _build_discovery(self, accept: str, parts: list[str]) -> Response | None:
@@ -121,7 +122,7 @@ class NonResourceHandler:
         if len(parts) == 1:  # /api or /apis
             media = aggregated_media(accept)
             if media:
-                document = discovery.aggregated(routes, parts[0] == "api")
+                document = discovery.aggregated(routes, is_core=parts[0] == "api")
                 content = self._encoder.encode_object({"metadata": {}, "items": document["items"]}, JSON)
                 headers = (("ETag", f'"{sha512(content).hexdigest().upper()}"'), ("Vary", "Accept"), ("Cache-Control", "public"))
                 return Response(200, self._encoder.encode_object(document, media), f"{media};{AGGREGATED_PARAMETERS}", headers)
@@ -138,7 +139,7 @@ class NonResourceHandler:
             if found is None:
                 return None
             document = found
-        fmt: ResponseFormat | None = negotiate(accept, SUPPORTED_MEDIA_TYPES, ())
+        fmt: ResponseFormat | None = negotiate(accept, SUPPORTED_MEDIA_TYPES, transforms=())
         if fmt is None:
             raise not_acceptable()
         return Response(200, self._encoder.encode_object(document, fmt.media), fmt.media)

@@ -97,11 +97,11 @@ class FrameCodec:
             stream = int.from_bytes(body[:4])
             yield StreamOpened(stream, self._parse_headers(body[10:]))  # bytes 4 to 9 (associated stream, priority, slot) are unused
             if flags & FIN:
-                yield DataReceived(stream, b"", True)
+                yield DataReceived(stream, b"", is_last=True)
         elif kind == HEADERS:
             self._parse_headers(body[4:])  # unused, but it must be decompressed: all header blocks share one zlib stream
         elif kind == RST_STREAM:
-            yield DataReceived(int.from_bytes(body[:4]), b"", True)
+            yield DataReceived(int.from_bytes(body[:4]), b"", is_last=True)
         elif kind == PING:
             yield PingReceived(_control_frame(PING, body))
 

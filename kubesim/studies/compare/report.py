@@ -145,6 +145,7 @@ def _cell(row: Row) -> Cell:
         format_value = partial(duration, like=row["mean"] or row["difference"])
     if row["difference"] is None or row["verdict"] == "same":
         return Cell(format_value(row["mean"]), "same" if row["verdict"] == "same" else "")
+    # "high" is the upper bound of the difference's confidence interval.
     margin = "" if row["high"] is None else f" ± {format_value(row['high'] - row['difference'])}"
     sign = "-" if row["difference"] < 0 else "+"
     note = f"{sign}{format_value(abs(row['difference']))}{margin}, {row['verdict']}".replace("%", "pp")
@@ -171,7 +172,7 @@ def _ready_over_time(details: Mapping[str, Row], seed: int) -> list[Section]:
     charts = []
     for name in first.get("ready", ()):
         lines = {variant: each["ready"][name] for variant, each in details.items() if name in each.get("ready", ())}
-        charts.append(time_chart(f"{name}: ready Pods", lines, "", first["faults"]))
+        charts.append(time_chart(f"{name}: ready Pods", lines, spans=first["faults"]))
     return [Section("Services and workloads", text=f"The runs with seed {seed}.", charts=charts)] if charts else []
 
 
@@ -180,7 +181,8 @@ def _over_time(details: Mapping[str, Row], seed: int) -> Section:
     resource = first["resources"][0]  # the scarcest
     charts = []
     for measure, title, column in (("allocated", "Pods in the queue", "pending_pods"), ("stranded", "Nodes in use", "nodes_in_use")):
-        lines = {name: each[measure].get(resource, [[0], [0]]) for name, each in details.items()}
-        charts.append(time_chart(f"{measure.capitalize()} {resource}", lines, " %", first["faults"]))
-        charts.append(time_chart(title, {name: each[column] for name, each in details.items()}, "", first["faults"]))
+        zero_line = [[0], [0]]  # a line is [times, values]
+        lines = {name: each[measure].get(resource, zero_line) for name, each in details.items()}
+        charts.append(time_chart(f"{measure.capitalize()} {resource}", lines, suffix=" %", spans=first["faults"]))
+        charts.append(time_chart(title, {name: each[column] for name, each in details.items()}, spans=first["faults"]))
     return Section("Allocation and queue over time", text=f"From here on, the report shows the runs with seed {seed}.", charts=charts)

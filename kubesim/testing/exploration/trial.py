@@ -2,6 +2,9 @@
 
 If the run fails, the plan is shrunk to the fewest faults that still fail. If it passes, plans with one more fault are proposed. An external
 program is not deterministic, so its failure is reported only if it recurs.
+
+``checker.reference`` is the result of the run without faults, and ``checker.trace`` is the record of that run's requests. An *oracle* is a
+check that can fail a run. A fault's ``after`` is its position: the number of matching requests, events or scenario steps before it.
 """
 
 from typing import Literal, NamedTuple
@@ -24,13 +27,21 @@ CACHE_CLEAR_INTERVAL = 50  # after this many runs, the objects of finished runs 
 
 
 class Outcome(NamedTuple):
-    """The result of a plan. It depends on no other plan, so it is the same on any worker."""
+    """The result of a plan. It depends on no other plan, so it is the same on any worker.
+
+    The values of ``no_verdict_reason`` mean:
+
+    - "unreached": a fault was not injected, or not at the planned request.
+    - "inconclusive": the scenario ran ahead of a recovering controller, and so made other writes than without faults.
+    - "unrepeated": the run failed, but did not fail in that way again.
+    - "uncompared": the state after a step differed from the run without faults, and it is unknown whether the difference lasts.
+    """
 
     plan: Plan
     violation: Violation | None = None
     no_verdict_reason: Literal["", "unreached", "inconclusive", "unrepeated", "uncompared"] = ""  # why the run neither passed nor failed
     extensions: tuple[Plan, ...] = ()  # each adds a fault from the run's own trace, so it also reaches the requests of recovery
-    retry_extensions: tuple[Plan, ...] = ()  # the extension whose fault hits the retry of the last one
+    retry_extensions: tuple[Plan, ...] = ()  # at most one: the plan's last fault again, on the retry of the request that it hit
     warning_findings: tuple[Finding, ...] = ()  # warnings about a run that passed
 
 
@@ -66,11 +77,14 @@ class Trials:
             return Outcome(plan, no_verdict_reason="unreached")
         if not self._checker.reference.is_comparable(run):
             return Outcome(plan, no_verdict_reason="inconclusive")
-        outcome = self._with_extensions(run) if 0 < len(plan) < FAULTS_MAX and not any(each.through for each in plan) else Outcome(plan)
+        has_lasting_fault = any(each.through for each in plan)  # ``through`` is the scenario step until which a fault lasts, or 0
+        outcome = self._with_extensions(run) if 0 < len(plan) < FAULTS_MAX and not has_lasting_fault else Outcome(plan)
+        # Surplus objects are those that a controller created and deleted again, beyond the ones in the run without faults.
         warnings = (*run.uncompared, *oracles.find_surplus(self._checker.trace, run.trace, run.setup.ignore))
         return outcome._replace(no_verdict_reason="uncompared" if run.uncompared else "", warning_findings=warnings)
 
     def _is_misplaced(self, run: Run) -> bool:
+        """Whether the first fault hit at another point than planned, because an external program's requests varied."""
         return not self._checker.reference.is_deterministic and programs.is_fault_misplaced(run, self._checker.trace)
 
     def _recurs(self, violation: Violation) -> bool:
@@ -78,6 +92,7 @@ class Trials:
         return any(each is not None and each.oracle == violation.oracle for each in again)
 
     def _with_extensions(self, run: Run) -> Outcome:
+        """Return the outcome of a run that passed, with a random sample of the plans that add one fault to it."""
         plan, seed = run.plan, run.setup.config.seed
         next_plans = [*filter(run.setup.selection.allows, candidates(run.trace, self._checker.reference.controllers))]
         retry = (plan[-1]._replace(after=plan[-1].after + 1),)

@@ -45,11 +45,11 @@ def _component_faults(cluster: Cluster) -> StrategiesByKind:
     table: StrategiesByKind = {
         "crash": {"component": st.sampled_from([*user_controllers, *built_in])},
         "pause": {"component": st.sampled_from(built_in)},
-        "lose-quorum": {"seed": st.integers(0, 9)},
+        "lose-quorum": {"seed": st.integers(0, 9)},  # the seed varies which etcd members crash
     }
     if user_controllers:
         users = st.sampled_from(user_controllers)
-        for kind in API_KINDS:
+        for kind in API_KINDS:  # the fault lets ``after`` matching requests or events pass, and then hits at most ``times`` of them
             table[kind] = {"user": users, "after": st.integers(0, 3), "times": st.integers(1, 2), "delay": SHORT_DURATIONS}
     return table
 
