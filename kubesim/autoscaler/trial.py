@@ -69,6 +69,7 @@ class Trial(Moves):
 
         The change is deferred in the undo log. The caller must leave the row out of its searches.
         """
+        # ``complete()`` will call ``_apply_hide(taint, row)``. No Pod moves, so there are no requests (``demand``) to add (``sign``).
         self._table.undo_log.defer(self._apply_hide, subject=taint, row=row, demand=None, sign=0)
 
     def _apply_hide(self, taint: Object | None, row: int) -> Callable[[], object]:

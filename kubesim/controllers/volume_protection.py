@@ -39,9 +39,9 @@ class ClaimProtectionController(ControllerBase):
 
     name = "persistentvolumeclaim-protection-controller"
     resource = CLAIMS
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until a PVC exists
     watches: Mapping[str, Mapper] = {CLAIMS: enqueue_own_key, "pods": deleted_pod_to_claims}
-    delete_only_watches = frozenset(("pods",))
+    delete_only_watches = frozenset(("pods",))  # of the Pod events, only deletions are passed on
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

@@ -3,7 +3,7 @@
 A new leader takes over the leases once it has applied all entries of older terms. It restarts every TTL and adds an election timeout. Every
 500 ms it proposes to revoke the expired leases, and it repeats a lost proposal after 3 s. A leader that has missed three ticks, because it
 was paused or blocked in an fsync, may have been deposed without noticing (``Member.is_leadership_fresh`` is false). It confirms its
-leadership with a quorum before it renews or revokes a lease.
+leadership with a quorum (``Member.confirm``) before it renews or revokes a lease.
 
 Upstream: etcd ``server/lease/lessor.go``, ``server/etcdserver/v3_server.go`` (LeaseRenew), ``server.go`` (revokeExpiredLeases).
 """
@@ -22,7 +22,7 @@ RETRY_NS = 500 * MILLISECOND  # between the attempts to get a request to the lea
 REVOKE_AGAIN_NS = 3 * SECOND  # until a revocation is proposed again if the lease still exists
 REVOKED_PER_CHECK_MAX = 500
 
-Done = Callable[[Any, Exception | None], object]
+Done = Callable[[Any, Exception | None], object]  # a callback that gets (response, error)
 
 
 class LeaseManager:
@@ -91,9 +91,9 @@ class LeaseManager:
                 leases.check_again(lease_id, now_ns)
                 continue
             leases.check_again(lease_id, now_ns + REVOKE_AGAIN_NS)
-            if member.observer is not None:
+            if member.observer is not None:  # the correctness checks of a simulation
                 member.observer.expiring(member, lease_id)
-            member.propose(Proposal(None, ("revoke", lease_id)), size_bytes=0)
+            member.propose(Proposal(number=None, request=("revoke", lease_id)), size_bytes=0)  # no number, as no client waits for it
 
     # -- renewal
 
@@ -114,7 +114,7 @@ class LeaseManager:
         if member.clock.now_ns >= deadline_ns:
             self._complete(request_id, None, RequestTimeout())
             return
-        member.after_background(RETRY_NS, self._attempt, request_id)
+        member.after_background(RETRY_NS, self._attempt, request_id)  # this timer does not keep the simulation from being idle
         leader_id = member.node.raft.lead
         if leader_id == member.member_id:
             self._serve(request, lambda response: self._complete(request_id, response, None))

@@ -116,7 +116,7 @@ def _to_nanoseconds(value: Any, unit_ns: int) -> int:
         return int(round(value.total_seconds() * 1_000_000) * MICROSECOND)
     if isinstance(value, Integral) and hasattr(value, "__index__") and not isinstance(value, bool):
         return int(value) * unit_ns
-    if isinstance(value, Real) and not isinstance(value, Integral) and unit_ns > 1:
+    if isinstance(value, Real) and not isinstance(value, Integral) and unit_ns > 1:  # a number of nanoseconds must be an integer
         return round(float(value) * unit_ns)
     raise ValueError(value)
 
@@ -150,9 +150,11 @@ def _format_decimal(value: int, unit: int) -> str:
 
 def _days_since_epoch(year: int, month: int, day: int) -> int:
     # The inverse of the computation in _core/kernel/calendar.pyx. An era is 400 years, and years begin on the 1st of March.
-    year -= month <= 2
+    year -= month <= 2  # January and February belong to the previous year
     era, year_of_era = divmod(year, 400)
+    # From March on, each five months have 153 days (31, 30, 31, 30, 31).
     day_of_year = (153 * (month - 3 if month > 2 else month + 9) + 2) // 5 + day - 1
+    # An era has 146,097 days, and 1970-01-01 is 719,468 days after 0000-03-01.
     return era * 146_097 + year_of_era * 365 + year_of_era // 4 - year_of_era // 100 + day_of_year - 719_468
 
 

@@ -38,7 +38,11 @@ class Timing:
 
 
 def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count: int, checks: Checks | None) -> Environment:
-    """Start each member on a separate host, and run until they have a leader. Raises ValueError if they cannot elect one."""
+    """Start each member on a separate host, and run until they have a leader. Raises ValueError if they cannot elect one.
+
+    A member takes a snapshot after every ``snapshot_count`` applied entries. ``checks``, if given, observes the members and verifies their
+    correctness. The returned ``Environment`` bundles the members, their hosts and the fault injector.
+    """
     link = LinkProfile(latency_ns=timing.latency_ns, jitter_ns=timing.latency_ns)
     network = Network(kernel, link)
     names = [f"etcd-{number}" for number in range(1, member_count + 1)]
@@ -67,7 +71,7 @@ def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count
     environment.processes = processes
     if not environment.driver.run_until(lambda: _has_started(etcd), START_ELECTIONS_MAX * settings.election_ns):
         raise ValueError("the members elect no leader; expected an election_timeout well above the latency and the fsync time")
-    environment.begin(kernel.now_ns)
+    environment.begin(kernel.now_ns)  # times count from here, after the first election
     return environment
 
 

@@ -54,7 +54,7 @@ WATCHED_BY_PLUGIN = {"GangScheduling": {"podgroups.scheduling.k8s.io": "podgroup
 class Scheduler(SchedulingLoop):
     """One scheduler process. ``plugins`` are custom plugin classes, and ``engine`` can explain its decisions.
 
-    ``door`` is the former name of ``extender_transport``.
+    ``extender_transport`` carries the calls to scheduler extenders. ``door`` is its former name, which is kept for compatibility.
     """
 
     def __init__(
@@ -95,7 +95,7 @@ class Scheduler(SchedulingLoop):
         )
         self._pods.add_keyed_handler(cache_updater.on_change)
         self._pods.add_handler(self._on_pod)
-        self._pods.add_handler(self._on_resizing_pod, while_any=self._resizing)
+        self._pods.add_handler(self._on_resizing_pod, while_any=self._resizing)  # called only while that dict is not empty
         self._factory.when_needed(self._watched, self._watch_objects)
         self._factory.start()
         self._factory.when_synced(self.begin)
@@ -103,7 +103,8 @@ class Scheduler(SchedulingLoop):
     def _watch_objects(self, informer: Informer) -> None:
         short_name = self._watched[informer.resource]
         handler = partial(self._on_object, short_name)
-        # The built-in plugins ignore the status of these resources, so status updates are skipped. A custom plugin may read it.
+        # ``SIGNATURE_RESOURCES`` are Namespaces, Services and workloads. The built-in plugins ignore their status, so status updates are
+        # skipped. A custom plugin may read the status.
         if short_name in SIGNATURE_RESOURCES and not self._has_custom_plugins:
             handler = reads_fields("metadata.labels", "spec")(handler)
         informer.add_handler(handler)
@@ -145,7 +146,7 @@ class Scheduler(SchedulingLoop):
             engine.gangs.add_member(engine.memo.info(pod))
         if len(engine.nominator):
             engine.nominator.remove(uid)
-        self.bindings.drop(uid)
+        self.bindings.drop(uid)  # unreserve the Pod if its binding cycle here is still waiting
         if len(self.queue):
             self.queue.remove(uid)  # another scheduler bound it, or the response to the binding is slower than the watch
             self.on_cluster_event(ASSIGNED_POD_ADD, None, pod)
@@ -191,7 +192,7 @@ class Scheduler(SchedulingLoop):
         info = self.engine.memo.info(new)
         if info.facts.scheduler_name not in self.engine.frameworks:
             return
-        self.outcomes.adopt_nomination(info)
+        self.outcomes.adopt_nomination(info)  # take over its ``status.nominatedNodeName``
         if self.queue.get(info.uid) is not None:
             changes = pending_pod_changes(old, new) if old is not None else []
             self.queue.update(info, changes, old, self.kernel.now_ns)
@@ -199,7 +200,7 @@ class Scheduler(SchedulingLoop):
             self.engine.gangs.add_member(info)
             self.queue.add(info, self.kernel.now_ns)
             self.queue.event(POD_ADD, None, new, self.kernel.now_ns)
-        self.wakeup.set()
+        self.wakeup.set()  # run the scheduling loop
 
 
 def _occupies_node(pod: Object) -> bool:

@@ -58,6 +58,7 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
     _record_absent_owners(snapshot)
     undercounted = (each for each in snapshot.all(*POD_OWNERS) if _reported_pods(each) > len(pods.get(uid_of(each), ())))
     names = map(key_of, undercounted)
+    # A ``general`` warning is shown by every what-if analysis, not only by those that involve the named objects.
     snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", names, general=True)
     # The ``status.expectedPods`` of each PodDisruptionBudget, by its uid.
     snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _expected_pods(each))}
@@ -113,7 +114,9 @@ def _rebuild_daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], a
     template = template_from(active_pods[-1])
     spec = template["spec"]
     affinity = {key: value for key, value in spec.pop("affinity", {}).items() if key != "nodeAffinity"}
-    parsed_template = Template({**owner, "metadata": {**owner, "namespace": ""}, "spec": {"template": template}}, "")
+    # Parse the template as the DaemonSet controller does. The first result of its ``fits`` says whether a node should get a Pod.
+    stand_in_daemon_set = {**owner, "metadata": {**owner, "namespace": ""}, "spec": {"template": template}}
+    parsed_template = Template(stand_in_daemon_set, hash_="")
     node_names = set(map(target_node, pods))
     # The nodes that have a Pod, and the nodes that have none although the template would put one there.
     with_pod = [node for node in snapshot.all("nodes") if name_of(node) in node_names]
@@ -156,6 +159,7 @@ def _link_to_deployments(snapshot: Snapshot) -> None:
         spec = replica_set["spec"]
         if deployment is None or not selectors.from_object(deployment["spec"]["selector"]).matches(metadata["labels"]):
             # The dump has no matching Deployment. Make up one with a uid, only to build the owner reference from it.
+            # ``with_identity`` derives the uid from its first argument and the object's key.
             absent_metadata = {"name": deployment_name, "namespace": metadata["namespace"]}
             deployment = snapshot.with_identity("absent", {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": absent_metadata})
         elif uid_of(deployment) not in up_to_date:

@@ -2,7 +2,12 @@
 
 A simple change adds or removes at most one voter. A larger change goes through a joint configuration, in which both the old (outgoing) and
 the new (incoming) voters must form a majority. ``simple_change``, ``enter_joint`` and ``leave_joint`` return a new (Config, progress) and
-do not modify the tracker. An invalid change raises ValueError with the name of the violated rule. Upstream: raft/tracker, raft/confchange.
+do not modify the tracker. An invalid change raises ValueError with the name of the violated rule.
+
+Each of ``changes`` is ("voter", "learner", "remove" or "update", member ID). ``last_index`` is the index of the last log entry, at which
+replication to a new member begins.
+
+Upstream: raft/tracker, raft/confchange.
 """
 
 from collections.abc import Iterable, Mapping
@@ -46,7 +51,10 @@ ProgressMap = dict[int, Progress]
 
 
 class Tracker:
-    """The configuration, the replication progress of each member (sorted by id), and the votes of the current election."""
+    """The configuration, the replication progress of each member (sorted by id), and the votes of the current election.
+
+    ``inflight_max`` limits the number of unacknowledged appends to each follower, and ``inflight_bytes_max`` their size (0 for no limit).
+    """
 
     __slots__ = ("config", "inflight_bytes_max", "inflight_max", "progress", "votes")
 
@@ -151,7 +159,7 @@ class _PendingConfig:
     def _add(self, member: int, learner: bool) -> None:
         (self.learners if learner else self.incoming).add(member)
         # Mark it as recently active, so that check-quorum gives a new member time to respond.
-        self.progress[member] = self.tracker.new_progress(0, max(self.last_index, 1), learner, recently_active=True)
+        self.progress[member] = self.tracker.new_progress(match=0, next_=max(self.last_index, 1), learner=learner, recently_active=True)
 
     def finish(self, auto_leave: bool = False) -> tuple[Config, ProgressMap]:
         config = Config(

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
-ENFORCE = "kubernetes.io/enforce-mountable-secrets"
+ENFORCE = "kubernetes.io/enforce-mountable-secrets"  # an annotation: Pods may use only the secrets that the account lists
 DEFAULT_NAME = "default"
 
 
 def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
-    """Fill in the account's name and the pull secrets of the account."""
+    """Fill in the account's name and its pull secrets. Refuse the Pod if the account is missing or forbids its secrets."""
     pod: Object = attributes.obj
     spec = pod.get("spec") or {}
     if "kubernetes.io/config.mirror" in (pod["metadata"].get("annotations") or ()):
@@ -59,4 +59,5 @@ def _secret_violations(spec: Object, account: Object) -> Iterator[str]:
             yield f'imagePullSecrets[{index}].name="{name}" {tail} imagePullSecret'
 
 
+# With ``cache_by_spec``, the plugin runs once for all Pods of a namespace that share one ``spec`` dict.
 PLUGIN = Plugin("ServiceAccount", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

@@ -30,6 +30,7 @@ REVIEW = "AdmissionReview"
 GROUP = "admission.k8s.io"
 VERSIONS = ("v1", "v1beta1")
 IGNORE, EXACT = "Ignore", "Exact"
+DEFAULT_TIMEOUT_SECONDS = 10
 CEL_VARIABLE_NAMES = ("object", "oldObject", "request", "authorizer", "params", "namespaceObject", "variables")
 STATUS_MESSAGES = {  # client-go's message for a status code, if the body is not a Status
     400: "the server rejected our request for an unknown reason",
@@ -67,7 +68,7 @@ class Hook(NamedTuple):
 
     @property
     def identity(self) -> tuple[str, ...]:
-        """The key under which it is tracked for reinvocation."""
+        """The key under which the webhook is tracked for reinvocation."""
         return self.configuration, str(self.position), self.name
 
 
@@ -108,7 +109,7 @@ def meets_conditions(hook: Hook, operation: Operation, bindings: Object) -> bool
 
 def http_request_of(hook: Hook, review: Object) -> OutboundRequest:
     """The HTTP request that posts a review to a webhook."""
-    client, timeout_seconds = hook.config["clientConfig"], hook.config.get("timeoutSeconds") or 10
+    client, timeout_seconds = hook.config["clientConfig"], hook.config.get("timeoutSeconds") or DEFAULT_TIMEOUT_SECONDS
     return webhook_request(client, review, timeout_seconds)
 
 
@@ -312,7 +313,10 @@ def call(hook: Hook, operation: Operation, version: str, uid: str) -> Generator[
 
 
 def call_all(matching: Sequence[tuple[Hook, str]], operation: Operation, draw_uid: Callable[[], str]) -> Generator[Any, Any, None]:
-    """Call webhooks in parallel and wait for all. Raises the first ApiError in configuration order."""
+    """Call webhooks in parallel and wait for all. Raises the first ApiError in configuration order.
+
+    ``matching`` pairs each webhook with the API version in which it matched. ``draw_uid`` returns a new uid for each AdmissionReview.
+    """
     calls: list[PreparedCall] = []
     errors: list[ApiError] = []
     for hook, version in matching:

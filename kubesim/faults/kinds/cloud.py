@@ -58,20 +58,23 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
         yield "count", "expected only one of node, count and share"
 
 
-POOL, ZONE = Parameter("pool", text, ""), Parameter("zone", text, "")
+# A ``Parameter`` has a name, and a function such as ``text`` that validates the value.
+POOL, ZONE = Parameter("pool", text, default=""), Parameter("zone", text, default="")
+CAPACITY_TYPE = Parameter("capacityType", text, default="")
+# A ``Kind`` has a name, a description, the function that begins the fault, and its parameters.
 FAULTS = (
-    Kind("stock-out", "the cloud has no more nodes of a kind", _stock_out, (POOL, ZONE, Parameter("capacityType", text, "")), check=_check),
+    Kind("stock-out", "the cloud has no more nodes of a kind", _stock_out, (POOL, ZONE, CAPACITY_TYPE), check=_check),
     Kind(
         "spot-interruption",
         "the cloud takes spot nodes away",
         _interrupt,
         (
-            Parameter("node", text, ""),
-            Parameter("count", number(1, 2**31), 0),
+            Parameter("node", text, default=""),
+            Parameter("count", number(1, 2**31), default=0),  # 0 means not given: one node, unless there is a share
             Parameter("share", percent),
             POOL,
             ZONE,
-            Parameter("notice", duration, 2 * MINUTE),
+            Parameter("notice", duration, default=2 * MINUTE),
         ),
         check=_check,
     ),

@@ -6,6 +6,11 @@ carries it out. Consecutive steps that need no image pull are computed in advanc
 
 Progress goes back to the state machine through ``worker.handle``, as the event (SYNC, is finished, Pod IP or None, results, sandbox error).
 Each result is a ``StartResult``: (container index, time_ns, container ID, image ID, ready delay, error reason, message, retry time).
+A failure has empty IDs and None as its ready delay. A success has an empty reason, and the message for its Pulled Event.
+
+``worker.behaviour`` has the user's settings for how the simulated containers act, and its ``is_default`` means that there are none. In a
+container's parsed spec, ``env_refs`` are the ConfigMaps and Secrets that its environment needs, and ``predicted_exit`` says when a simple
+command such as ``sleep 5`` exits.
 
 Upstream: pkg/kubelet/kuberuntime (SyncPod, startContainer), images/image_manager.go.
 """
@@ -29,6 +34,7 @@ from kubesim.kubelet.worker.context import PodContext
 INVALID_NAME, NEVER_PULLED, NOT_CONFIGURED = "InvalidImageName", "ErrImageNeverPull", "CreateContainerConfigError"
 CREATED, STARTED = ("Normal", "Created", "Container created"), ("Normal", "Started", "Container started")
 CONFIG_RETRY_NS = 10 * SECOND  # the retry interval after CreateContainerConfigError
+NO_RETRY_TIME = 0  # in a result whose retry time is not read: a success, or a failed pull, which has its own back-off
 
 
 def sync_pod(worker: PodContext, call: Call) -> None:
@@ -49,7 +55,7 @@ def sync_pod(worker: PodContext, call: Call) -> None:
 
 def _sandbox_failed(worker: PodContext, sync_id: int, error: str) -> None:
     if sync_id == worker.sync_id and worker.node.alive:
-        worker.handle((SYNC, True, None, (), error))
+        worker.handle((SYNC, True, None, (), error))  # finished, with no IP and no results
 
 
 def _start_from(
@@ -85,7 +91,7 @@ def _start_from(
             time_ns = now_ns + waited_ns + duration_ns
             if error:
                 text = f'failed to pull and unpack image "{image}": {error}'
-                results.append((index, time_ns, "", "", None, "ErrImagePull", text, 0))
+                results.append((index, time_ns, "", "", None, "ErrImagePull", text, NO_RETRY_TIME))
                 position += 1
                 continue
             message = _pulled_message(image, duration_ns, waited_ns, size_bytes)
@@ -98,7 +104,7 @@ def _start_from(
             results.append((index, time_ns, "", "", None, reason, error, time_ns + CONFIG_RETRY_NS))
         else:
             ready_ns = 0 if worker.behaviour.is_default else worker.behaviour.of(container.name).ready_after_ns
-            results.append((index, time_ns, container_id, node.images.image_ref(image), ready_ns, "", message, 0))
+            results.append((index, time_ns, container_id, node.images.image_ref(image), ready_ns, "", message, NO_RETRY_TIME))
         position += 1
     node.kernel.at(time_ns, _finish, worker, worker.sync_id, ip, results)
 
@@ -107,7 +113,7 @@ def _resume(worker: PodContext, sync_id: int, ip: str | None, indexes: tuple[int
     """Report the results so far, and continue starting containers at ``position``."""
     if sync_id == worker.sync_id and worker.node.alive:
         if results:
-            worker.handle((SYNC, False, ip, results, ""))
+            worker.handle((SYNC, False, ip, results, ""))  # not finished yet
             _after_start(worker, results)
             if sync_id != worker.sync_id:
                 return
@@ -121,7 +127,7 @@ def _finish(worker: PodContext, sync_id: int, ip: str | None, results: list[Star
         if try_fast_start(worker.state, ip, results):
             worker.queue_status()
         else:
-            worker.handle((SYNC, True, ip, results, ""))
+            worker.handle((SYNC, True, ip, results, ""))  # finished, with no sandbox error
         _after_start(worker, results)
 
 

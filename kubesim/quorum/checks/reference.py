@@ -21,7 +21,7 @@ SCALARS = frozenset((int, bool, bytes, str, type(None)))
 
 
 def comparable_record(record: KeyValue | None) -> tuple[Any, ...] | None:
-    """Return a record as a tuple that compares by content."""
+    """Return a record as a tuple that compares by content. ``sub`` is the index of the change within its transaction."""
     if record is None:
         return None
     return (record.key, record.value, record.create_revision, record.mod_revision, record.sub, record.version, record.lease)
@@ -76,11 +76,11 @@ class Reference:
         self.history = RevisionStore()
         self.log: list[AppliedEntry] = []
         self._start_index = 0
-        self._compared_every = full_comparison_interval
+        self._full_comparison_interval = full_comparison_interval
         self._saved_states: dict[int, tuple[Any, ...]] = {}  # entry index -> the comparable state after that entry
         if member is not None:
             dump = member.state.dump()
-            self.state.load(dump, 0)
+            self.state.load(dump, now_ns=0)
             self.history.load(dump.records, dump.revision, dump.compact_revision)
             self._start_index = member.applied_index
 
@@ -110,17 +110,18 @@ class Reference:
         if store.compact_revision != expected.compact_revision:
             text = f"{member.name} has compacted {store.compact_revision} after entry {entry.index}, not {expected.compact_revision}"
             raise Broken("K10", text)
-        if self._compared_every:
+        if self._full_comparison_interval:
             self.compare_saved(member)
 
     def _execute(self, entry: Entry) -> None:
         store = self.state.store
         before = store.revision
         request = response = None
+        # With "publish", a member announces its name and URLs. That is not a client's request.
         if entry.type == NORMAL and entry.data is not None and entry.data.request[0] != "publish":
             request = entry.data.request
             try:
-                response = execute(self.state, 0, request)
+                response = execute(self.state, now_ns=0, request=request)  # the reference has no clock
             except (EtcdError, Compacted, FutureRevision) as error:
                 response = error
         has_changed = store.revision != before
@@ -128,7 +129,7 @@ class Reference:
             self.history.replicate(store.changes(before))
         comparable = comparable_response(response)
         self.log.append(AppliedEntry(entry.term, request, comparable, store.revision, store.compact_revision, has_changed))
-        if self._compared_every and entry.index % self._compared_every == 0:
+        if self._full_comparison_interval and entry.index % self._full_comparison_interval == 0:
             self._saved_states[entry.index] = comparable_state(self.state)
 
     def compare_saved(self, member: Member) -> None:

@@ -30,10 +30,11 @@ SCORE_ERRORS = {
 class MissingState(Plugin):
     """Replaces the plugin of the same name at Filter or Score, and fails there with upstream's message."""
 
-    may_fail = True
-    score_scope = Scope.CLUSTER
+    may_fail = True  # its filter may reject with ERROR, which ends the scheduling cycle
+    score_scope = Scope.CLUSTER  # its score may depend on more than one node
 
     def filter(self, state: Any, rows: RowsOrAll) -> Ints:
+        """Reject each of ``rows`` (node indexes, which ``table.index`` turns into an array). Any nonzero code is a rejection."""
         return np.ones(len(self.table.index(rows)), np.int64)
 
     def rejection(self, state: Any, code: int) -> Rejection:
@@ -54,5 +55,6 @@ def with_missing_state_errors(plugins: list[Plugin], prepared: list[Plugin], err
 
 
 def _stand_in(plugin: Plugin) -> Plugin:
+    """Return a ``MissingState`` with the plugin's name. The name is a class attribute, so this needs a subclass."""
     named_class: type[Plugin] = type(plugin.name, (MissingState,), {"name": plugin.name})
-    return named_class({}, plugin.handle)
+    return named_class(arguments={}, handle=plugin.handle)

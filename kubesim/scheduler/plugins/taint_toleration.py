@@ -87,6 +87,7 @@ class TaintToleration(Plugin):
     normalization = Normalization.REVERSED
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Return what the plugin reads of a Pod. Pods with equal signatures share cached results."""
         return pod.facts.node_rules.tolerations
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
@@ -114,11 +115,12 @@ class TaintToleration(Plugin):
 
     def _evaluate_per_taint_set(self, evaluate: Callable[[tuple[Taint, ...]], int], rows: RowsOrAll) -> Ints:
         """Return ``evaluate(taints)`` for each row. Only the sets in use are evaluated: taints with timestamps leave many unused sets."""
-        sets, ids = self.table.taint_sets, self.table.take(self.table.taint_set_N, rows)
-        result_by_set = np.bincount(ids, minlength=1)  # at first the number of rows with each set; the results overwrite it
-        for number in result_by_set.nonzero()[0].tolist():
-            result_by_set[number] = evaluate(sets[number])
-        return result_by_set[ids]
+        # ``taint_sets`` lists the distinct sets, and ``taint_set_N`` has each node's index into that list.
+        sets, set_ids = self.table.taint_sets, self.table.take(self.table.taint_set_N, rows)
+        result_by_set = np.bincount(set_ids, minlength=1)  # at first the number of rows with each set; the results overwrite it
+        for set_id in result_by_set.nonzero()[0].tolist():
+            result_by_set[set_id] = evaluate(sets[set_id])
+        return result_by_set[set_ids]
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {NODE_ADD: _hint_for_node, NODE_TAINT: _hint_for_node, POD_TOLERATION: always}

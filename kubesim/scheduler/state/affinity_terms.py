@@ -42,10 +42,10 @@ def _terms(spec: ReadOnlyObject, kind: str, required_or_preferred: str) -> Seque
 
 def affinity_terms_of(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
     """Return a Pod's terms in the form that applies to later Pods."""
-    found = [_compile_term(term, namespace, REQUIRED_ANTI_AFFINITY, 0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
-    found += [_compile_term(term, namespace, REQUIRED_AFFINITY, 0) for term in _terms(spec, "podAffinity", REQUIRED)]
-    for kind, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
-        for weighted in _terms(spec, kind, PREFERRED):
+    found = [_compile_term(term, namespace, REQUIRED_ANTI_AFFINITY, weight=0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
+    found += [_compile_term(term, namespace, REQUIRED_AFFINITY, weight=0) for term in _terms(spec, "podAffinity", REQUIRED)]
+    for affinity_field, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
+        for weighted in _terms(spec, affinity_field, PREFERRED):
             found.append(_compile_term(weighted["podAffinityTerm"], namespace, PREFERRED_TERM, sign * weighted["weight"]))
     return tuple(found)
 
@@ -82,4 +82,5 @@ def as_incoming_term(term: AffinityTerm, objects: Objects) -> IncomingTerm:
 
 def required_incoming_terms(spec: ReadOnlyObject, namespace: str, kind: str, objects: Objects) -> tuple[IncomingTerm, ...]:
     """The incoming Pod's required terms of ``kind`` ("podAffinity" or "podAntiAffinity")."""
-    return tuple(as_incoming_term(_compile_term(term, namespace, kind, 0), objects) for term in _terms(spec, kind, REQUIRED))
+    # This ``kind`` is not a valid ``AffinityTerm.kind``, which is harmless because ``as_incoming_term`` drops that field.
+    return tuple(as_incoming_term(_compile_term(term, namespace, kind, weight=0), objects) for term in _terms(spec, kind, REQUIRED))

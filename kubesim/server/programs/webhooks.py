@@ -1,6 +1,9 @@
 """Sends the simulated apiserver's admission and conversion webhook calls to an external operator (the program).
 
-Calls go over loopback, and only to ports on which the program listens. All other calls are passed on to the previous webhook client.
+Calls go over loopback, and only to ports on which the program listens. The apiserver's webhook clients form a chain, and all other calls
+are passed on to ``next_client``. Its ``knows`` says whether a registered Python function handles a call.
+
+The program has its own clock (``operator.clock``), and its API requests are served on an asyncio loop (``operator.gateway.loop``).
 """
 
 import asyncio
@@ -35,7 +38,8 @@ def configured_webhooks(server: ApiServer) -> Iterator[OutboundRequest]:
     """Yield a request without a body for each admission and conversion webhook in the cluster that no Python function handles."""
     hooks = (hook for resource in WEBHOOK_CONFIGURATIONS for each in server.peek_all(resource) for hook in each.get("webhooks") or ())
     conversions = filter(None, map(webhook_client_config, server.peek_all("customresourcedefinitions.apiextensions.k8s.io")))
-    requests = (webhook_request(client, {}, 0) for client in (*(hook["clientConfig"] for hook in hooks), *conversions))
+    client_configs = (*(hook["clientConfig"] for hook in hooks), *conversions)
+    requests = (webhook_request(client, document={}, timeout_seconds=0) for client in client_configs)
     return (request for request in requests if not server.outbound_client.functions.knows(request))
 
 
@@ -74,10 +78,12 @@ class ProgramWebhooks(OutboundInterceptor):
         super().__init__(server)
         self.open_count = 0
         self._operator = operator
+        # Tell the apiserver which calls the program serves in place of simulated Pods, which cannot answer them.
         self.functions.simulated.programs.append(self.serves)
 
     def serves(self, request: OutboundRequest) -> bool:
         """Whether a call is for the program, also while that is down."""
+        # A request with a ``user`` is forwarded to an aggregated API, and is not a webhook call.
         port = None if request.user is not None or self.next_client.knows(request) else local_port(self._server, request)
         return port is not None and self._operator.listens_on(port)
 
@@ -95,14 +101,14 @@ class ProgramWebhooks(OutboundInterceptor):
         if not operator.is_up:
             return self._connection_refused(request)
         replies: list[Reply] = []
-        operator.clock.catch_up()
+        operator.clock.catch_up()  # set the program's clock to the cluster's time
         end_seconds = operator.clock.seconds() + request.timeout_ns / SECOND
         task = self._send(request, replies.append)
         operator.serve_until_idle()
         while not replies and operator.is_up and operator.clock.seconds() < end_seconds:
             operator.clock.wait(end_seconds)
         task.cancel()
-        operator.wakeup.set()
+        operator.wakeup.set()  # schedule the program's next turn to run
         return replies[0] if replies else Reply(failure=DEADLINE)
 
     def ask_later(self, request: OutboundRequest, done: Done) -> None:
@@ -157,7 +163,9 @@ class ProgramWebhooks(OutboundInterceptor):
             request = request._replace(is_insecure=True)
 
         async def call() -> None:
-            done(await post(request, lambda: prepare(request, ("", port), partial(_connect, port), checks_time=False)))
+            address = ("", port)  # for ``_connect``, the empty host stands for the program
+            # Without ``checks_time``, the validity period of the program's certificate is ignored.
+            done(await post(request, lambda: prepare(request, address, partial(_connect, port), checks_time=False)))
 
         task = self._operator.gateway.loop.create_task(call())
         self.open_count += 1
@@ -174,6 +182,7 @@ class ProgramWebhooks(OutboundInterceptor):
 
 
 async def _connect(own_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None) -> Connection:
+    """Connect to the program, whose address is an empty host and ``own_port``. Refuse any other address, which comes from a redirect."""
     if host or port != own_port:
         raise DialRefused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
     return await asyncio.open_connection(HOST, port, ssl=context, server_hostname=name)
