@@ -49,7 +49,13 @@ ConnectionKey = tuple[str, Any]  # (the host that a message came from, the conne
 
 
 class ApiProcess:
-    """The apiserver process on ``host``. At each start, ``make_server(replica, name)`` creates its ``ApiServer``."""
+    """The apiserver process on ``host``. At each start, ``make_server(replica, name)`` creates its ``ApiServer``.
+
+    ``on_serve(hops)`` is told the hosts that each request has passed through, from the client to this server.
+
+    Idle components skip their periodic messages, such as heartbeats. Before the process starts, stops or pauses, it calls
+    ``network.announce_fault`` so that they can account for the skipped messages.
+    """
 
     def __init__(
         self,
@@ -150,6 +156,7 @@ class ApiProcess:
         if error is not None:
             self.kernel.after(STARTUP_RETRY_NS, self._retry_load, epoch)
             return
+        # The replica forwards compactions to etcd through this function, which ignores the response.
         self._replica = Replica(lambda request: self.etcd.submit(request, lambda response, error: None))
         if response.kvs:
             self._replica.fill(response.kvs, response.revision)
@@ -351,6 +358,7 @@ class ApiProcess:
                 self.when_replica_reaches(response.revision, lambda: function(None))
 
         # Read a single key, only to learn etcd's current revision from the response.
+        # The request's fields are (kind, key, range end, revision or 0 for the current one, limit).
         self.etcd.submit(("range", b"\0", None, 0, 1), done)
 
     # -- watches

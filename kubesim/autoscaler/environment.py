@@ -22,7 +22,7 @@ class Environment(Protocol):
     """The actions of an autoscaler. Their effects are reported later as changes of nodes and Pods, never during the call."""
 
     kernel: Kernel
-    records_events: bool
+    records_events: bool  # whether Events are recorded; if not, the autoscaler need not build their messages
 
     def register_node(self, node: Object, template: NodeTemplate) -> None:
         """Start a machine: create its Node, and the static Pods and other objects that the template describes."""
@@ -34,7 +34,10 @@ class Environment(Protocol):
         """Stop a machine, and delete its Node and the Pods that remain on it."""
 
     def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], force_delete: bool = False) -> None:
-        """Evict a Pod, and call ``done`` with whether that was accepted. With ``force_delete``, delete it despite PodDisruptionBudgets."""
+        """Evict a Pod, and call ``done`` with whether that was accepted. With ``force_delete``, delete it despite PodDisruptionBudgets.
+
+        ``grace_seconds_max``, unless it is None, caps the Pod's termination grace period.
+        """
 
     def event(self, subject: Pod | Node | None, type_: str, reason: str, message: str) -> None:
         """Record an Event about a Pod or a Node, or about the autoscaler itself."""
@@ -75,6 +78,7 @@ class Alarm:
             if scheduled_ns <= time_ns:
                 return
             self._kernel.cancel(handle)
+        # ``priority`` is passed twice: as the argument of ``_fire``, and as the priority of the kernel's timer.
         self._timers[priority] = (time_ns, self._kernel.at(time_ns, self._fire, priority, priority=priority))
 
     def cancel(self) -> None:

@@ -56,7 +56,7 @@ def run(
       kubesim run --from dump.json --autoscaler karpenter --pools pools.yaml
     """
     started = time.perf_counter()
-    simulation = Simulation(**common)
+    simulation = Simulation(**common)  # the shared options: ``dumps`` is --from, ``demand`` the table of load over time, and so on
     _check_inputs((*manifests, *simulation.dumps), pods, flow)
     shared.check_output(output, table_format)
     # These imports are deferred, so that --help and usage errors are fast.
@@ -73,7 +73,7 @@ def run(
         cluster, flow_tracer = simulation.start(contents, needs_recording, follow=flow)
         if flow and not manifests and not pods:
             cluster.apply(deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"}))
-    if flow_tracer is not None and flow_tracer.name == "":
+    if flow_tracer is not None and flow_tracer.name == "":  # the tracer saw no Deployment being created
         raise BadInput("--flow follows a Deployment, and the manifests have none; add one, or pass no MANIFEST")
     if seeds is not None and cluster.autoscaler is None:
         raise BadInput("--seeds gives the range of an autoscaler's outcomes; add --autoscaler, or use --seed")
@@ -122,7 +122,7 @@ def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:
     if "faults" in vars(cluster):  # ``cluster.faults`` is created on first use
         summary["faults"] = cluster.faults.counts()
     return {
-        "digest": summary.pop("digest"),
+        "digest": summary.pop("digest"),  # a hash of the run's history and final state; equal runs have equal digests
         "wall_seconds": round(wall_seconds, 3),
         "pods_per_second": round(running / wall_seconds, 1) if wall_seconds else 0.0,
         "peak_memory_bytes": peak_memory_bytes(),

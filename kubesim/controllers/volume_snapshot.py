@@ -3,6 +3,9 @@
 It creates a VolumeSnapshotContent (a *content*) for each VolumeSnapshot, and marks both ready. It does nothing unless the snapshot CRDs are
 installed. Its work queue has two kinds of keys: ``"snapshot NAMESPACE/NAME"`` and ``"content NAME"``.
 
+The functions named ``x_to_y`` map a watch event to the keys to reconcile. ``view`` reads the informer caches, and
+``view.derived(Discovery).custom`` has the custom resources whose CRDs are established.
+
 Upstream: kubernetes-csi/external-snapshotter (pkg/common-controller, pkg/sidecar-controller). Not modelled: group snapshots, and the
 finalizer on the source PVC (a content needs only the volume's handle).
 """
@@ -72,7 +75,8 @@ class SnapshotController(ControllerBase):
     """Reconciles VolumeSnapshots and VolumeSnapshotContents."""
 
     name = "snapshot-controller"
-    resource = CLAIMS
+    resource = CLAIMS  # nominal: the keys name snapshots and contents, whose CRDs may not be installed
+    # ``enqueue_nothing`` marks a resource that is only read from the cache.
     watches: Mapping[str, Mapper] = {CLAIMS: claim_to_snapshots, VOLUMES: enqueue_nothing, DRIVERS: driver_to_contents}
 
     def __init__(self) -> None:

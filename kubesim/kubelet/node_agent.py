@@ -50,7 +50,7 @@ from kubesim.kubelet.worker.context import PodContext
 from kubesim.types import Object
 
 TERMINAL = ("Succeeded", "Failed")
-REGISTER_RETRY_MAX = 5
+REGISTER_RETRY_MAX = 5  # how often a write of the Node or its status is retried after a conflict
 
 
 def _has_unknown_readiness(conditions: Sequence[Object]) -> bool:
@@ -156,6 +156,7 @@ class NodeAgent:
         if rejection is not None:
             reason, message = rejection
             worker.handle((REJECT, reason, message))
+            # Stop the simulation if a controller keeps recreating rejected Pods, unless terminating Pods may yet free resources.
             self.kubelets.rejections.count(worker.pod, f"{reason}: {message}", self._has_terminating_pods)
             return
         self.resources.allocate(parsed)
@@ -222,7 +223,7 @@ class NodeAgent:
         if self.network.is_full:  # this frees an IP address, so Pods that found none may succeed at their next retry
             for other in self.workers.values():
                 if not other.state.sandbox:
-                    other.expect_retry()
+                    other.expect_retry()  # the cluster does not count as idle before that retry
         self.runtime.stop_pod_sandbox(worker.uid)
         for container in worker.state.parsed.containers:
             self.images.mark_used(container.image, self.kernel.now_ns)
@@ -474,7 +475,7 @@ class NodeAgent:
         for worker in self.workers.values():
             worker.sync_id += 1  # cancels a Pod sync in progress
             for container_index in range(len(worker.state.containers)):
-                worker.close_files(container_index, now_ns)
+                worker.close_files(container_index, now_ns)  # stops the container's periodic writes
         self.kubelets.reachability_changed(self.name)
 
     def restore(self) -> None:
@@ -534,7 +535,7 @@ class NodeAgent:
         status = with_ready_conditions(self.node["status"], now_ns)
         if self.monitor is None or not self.monitor.conditions:
             return status
-        pressure = {name: condition_of(name, True, now_ns) for name in self.monitor.conditions}
+        pressure = {name: condition_of(name, is_true=True, now_ns=now_ns) for name in self.monitor.conditions}
         return {**status, "conditions": [pressure.get(each["type"], each) for each in status["conditions"]]}
 
     def _handle_inbox(self, inbox: dict[str, Object | None]) -> None:

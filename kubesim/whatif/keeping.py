@@ -20,6 +20,7 @@ from kubesim.types import Object
 from kubesim.whatif.pods import is_replaceable
 
 DO_NOT_EVICT = "karpenter.sh/do-not-evict"  # the earlier name of do-not-disrupt
+# Unlike Cluster Autoscaler's defaults, these rules keep no node just for system Pods, local storage or custom controllers.
 DRAIN_RULES = DrainOptions(
     skip_nodes_with_system_pods=False, skip_nodes_with_local_storage=False, skip_nodes_with_custom_controller_pods=False
 )
@@ -36,7 +37,7 @@ def reasons_to_keep_nodes(cluster: Cluster, movable: Mapping[str, Sequence[Objec
         view.set_object(BUDGETS, {**budget, "status": {"disruptionsAllowed": int(not never_allows_eviction)}})
     for node in cluster.objects("nodes"):
         blockers = [KeepReason("NotAutoscaled", "it is a control plane node")] if is_control_plane(node) else []
-        blockers += filter(None, (node_blocker(node, annotation) for annotation in NODE_REASONS))
+        blockers += filter(None, (node_blocker(node, annotation) for annotation in NODE_REASONS))  # scale-down-disabled and do-not-disrupt
         for pod in map(view.make_pod, movable[name_of(node)]):
             blockers += filter(
                 None, (drain_blocker(view, pod, DRAIN_RULES, now_ns), disruption_blocker(view, pod, now_ns), _lost_work_blocker(pod))
@@ -52,6 +53,7 @@ def _lost_work_blocker(pod: Pod) -> KeepReason | None:
         return KeepReason("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_EVICT}: "true"')
     has_controller = any(pod.owner)  # ``owner`` is the controller's (kind, name)
     is_safe_to_evict = has_controller and pod.annotations.get(SAFE_TO_EVICT) == "true"
+    # A Pod is replaceable if it has a controller and restartPolicy Always.
     return None if is_safe_to_evict or is_replaceable(pod.obj) else KeepReason("LosesWork", f"Pod {pod.info.key} would lose its work")
 
 

@@ -79,6 +79,7 @@ cdef class WorkQueue:
             if pending[0] <= ready_ns:
                 return
             self.kernel.cancel(pending[1])
+        # 0 is the normal priority of a timer.
         handle = self.kernel.at(ready_ns, self.on_delay_elapsed, key, priority=PRIORITY_BACKGROUND if is_background else 0)
         self.delays[key] = (ready_ns, handle)
 
@@ -94,7 +95,7 @@ cdef class WorkQueue:
         """Add a key after its back-off: 5 ms, doubled by each call until ``forget``, at most 1000 s."""
         failures = self.failures.get(key, 0)
         self.failures[key] = failures + 1
-        self.add_after(key, min(RETRY_NS_MIN << min(failures, 40), RETRY_NS_MAX))
+        self.add_after(key, min(RETRY_NS_MIN << min(failures, 40), RETRY_NS_MAX))  # 40 only keeps the shifted number small
 
     def forget(self, key):
         """Reset the back-off of a key."""

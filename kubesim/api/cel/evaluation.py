@@ -5,7 +5,7 @@ one-item list so that nested scopes share it. Each closure adds to it by cel-go'
 are folded and free, and a macro costs as much as its expansion.
 
 The operands of a syntax tree node are in ``node.parts``; ``parser.Node`` lists them for each kind. Operators are calls, and the conditional
-operator is named ``_?_:_``. ``NONE`` is CEL's empty optional value.
+operator is named ``_?_:_``. An ``Optional`` has zero or one ``values``, and ``NONE`` is the empty one.
 
 ``&&``, ``||``, ``all`` and ``exists`` ignore an error if another operand determines the result. An unknown variable or function is a
 CompileError; types are checked at run time.
@@ -152,7 +152,8 @@ class _Compiler:
         if is_optional:
             return _optional_access(*self._attribute(operand, names, base_cost), lambda scope: field)
         fields = [field]
-        while operand.kind == "select" and not operand.parts[2]:  # merge a chain of non-optional selections into one closure
+        # Merge a chain of non-optional selections into one closure. ``parts[2]`` is a selection's ``is_optional``.
+        while operand.kind == "select" and not operand.parts[2]:
             operand, field, _ = operand.parts
             fields.insert(0, field)
         get, base_cost = self._attribute(operand, names, base_cost)
@@ -173,7 +174,7 @@ class _Compiler:
 
     def _has(self, node: Node, names: frozenset[str]) -> Closure:
         operand, field = node.parts
-        get, cost = self._attribute(operand, names, 1)
+        get, cost = self._attribute(operand, names, base_cost=1)
 
         def has(scope: Scope) -> bool:
             value = get(scope)
@@ -189,7 +190,7 @@ class _Compiler:
     def _index(self, node: Node, names: frozenset[str], base_cost: int = 1) -> Closure:
         operand, key, is_optional = node.parts
         get, cost = self._attribute(operand, names, base_cost)
-        get_key, _ = self._attribute(key, names, 0)
+        get_key, _ = self._attribute(key, names, base_cost=0)
         if is_optional:
             return _optional_access(get, cost, get_key)
 
@@ -277,7 +278,7 @@ class _Compiler:
         function, receiver, arguments = node.parts
         if function == "_?_:_":
             condition = self.compile(arguments[0], names)
-            branches = [self._attribute(branch, names, 0)[0] for branch in arguments[1:]]  # the closures, without the attribute cost
+            branches = [self._attribute(branch, names, base_cost=0)[0] for branch in arguments[1:]]  # only the closures
             return _conditional(condition, *branches)
         if function in ("&&", "||"):
             return _logical_operator(function == "||", [self.compile(argument, names) for argument in arguments])

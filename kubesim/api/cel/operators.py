@@ -1,5 +1,8 @@
 """CEL's arithmetic, comparison and membership operators. ``-_`` and ``!_`` are the names of the unary operators.
 
+``require_types(condition)`` raises CEL's "no such overload" if the condition is false. ``check_overflow(result, operand)`` converts an
+integer result to the operand's type, int or uint, and raises CelError if it is out of range.
+
 Upstream: cel-spec langdef.md.
 """
 

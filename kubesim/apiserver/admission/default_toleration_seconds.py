@@ -30,4 +30,5 @@ def _tolerates(tolerations: list[Object], key: str) -> bool:
     return any(each.get("key") in (key, None, "") and each.get("effect") in ("NoExecute", None, "") for each in tolerations)
 
 
+# ``cache_by_spec``: on create, the plugin runs only once for all Pods of a namespace that share a spec.
 PLUGIN = Plugin("DefaultTolerationSeconds", (CREATE, UPDATE), ("pods",), mutate=mutate, cache_by_spec=True)

@@ -37,7 +37,7 @@ class Claim:
         self.pods: list[Pod] = []
         self.row = -1
         self._trial_choice = -1  # the choice whose labels the row has
-        self._gpus = catalogue.shared_gpus
+        self._gpus = catalogue.shared_gpus  # the scheduler's record of GPU shares; None unless Pods can share GPUs
         self._gpu_free: list[int] = []  # the free thousandths of each GPU that the Pods use
         self._used: dict[int, int] = {}  # the Pods' total requests, by column
         self._free_max: dict[int, int] = {}  # by column: an upper bound on the free resources of any choice
@@ -96,7 +96,11 @@ class Claim:
             trial.place(pod, self.row)
 
     def add_to_trial(self, trial: Trial, choices_C: Any) -> None:
-        """Ensure that the trial has a node for this claim, with the labels of one of these choices."""
+        """Ensure that the trial has a node for this claim, with the labels of one of these choices.
+
+        Choices are sorted by price, so ``argmax`` of the mask finds the cheapest. The node's size is undecided, so ``largest_template``
+        gives it the largest resources of all choices.
+        """
         if self.row < 0:
             self._trial_choice = int(choices_C.argmax())
             self.row = trial.add_node(self.catalogue.largest_template(self._trial_choice))

@@ -21,8 +21,8 @@ class Client:
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._apiserver = connection.plane.apiserver
-        self._intern = Interner()
+        self._apiserver = connection.plane.apiserver  # ``plane`` is the simulated control plane
+        self._intern = Interner()  # copies a request body, so that equal parts become one shared read-only object
 
     def __repr__(self) -> str:
         return f"<Client at {self.now}>"

@@ -191,7 +191,7 @@ def _create_new(rollout: Rollout, view: View) -> Result:
     deployment = rollout.deployment
     revision = next_revision(rollout.old)
     replica_set = new_replica_set(deployment, revision)
-    size = rolling.new_size(deployment, total_replicas(rollout.old), 0)
+    size = rolling.new_size(deployment, all_replicas=total_replicas(rollout.old), new_replicas=0)
     replica_set["spec"]["replicas"] = size
     name = replica_set["metadata"]["name"]
 
@@ -216,7 +216,7 @@ def _create_new(rollout: Rollout, view: View) -> Result:
         return [_revision_update(deployment, str(revision), progressing)]
 
     request = create(REPLICA_SETS, deployment["metadata"]["namespace"], replica_set)
-    return Result([RequestBatch([request], on_created, on_failure, record_revision)])
+    return Result([RequestBatch([request], on_success=on_created, on_failure=on_failure, after=record_revision)])
 
 
 def _handle_name_collision(deployment: Object, existing: Object | None) -> Sequence[Action]:
@@ -300,4 +300,4 @@ def _reject_empty_selector(deployment: Object) -> Result:
     return Result(actions)
 
 
-CONTROLLER = DeploymentController
+CONTROLLER = DeploymentController  # controllers are discovered by this name

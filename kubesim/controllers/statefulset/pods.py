@@ -48,9 +48,9 @@ class PodState:
     def __init__(self, pod: Object) -> None:
         metadata = pod["metadata"]
         labels = metadata.get("labels") or {}
-        self.parent, self.ordinal = split_pod_name(metadata["name"])
+        self.parent, self.ordinal = split_pod_name(metadata["name"])  # ``parent`` is the StatefulSet's name
         self.revision: str = labels.get(REVISION_HASH_LABEL, "")
-        self.has_identity = bool(labels.get(NAME_LABEL) == metadata["name"])
+        self.has_identity = bool(labels.get(NAME_LABEL) == metadata["name"])  # whether the pod-name label is right
         self.phase: str = (pod.get("status") or {}).get("phase", "")
         self.is_terminating = bool(metadata.get("deletionTimestamp"))
         self.is_running_and_ready = self.phase == "Running" and is_ready(pod)
@@ -113,6 +113,7 @@ def available_in_ns(pod: Object, min_ready_seconds: int, now_ns: int) -> int | N
     if not min_ready_seconds:
         return 0
     since_ns = ready_since_ns(pod)
+    # The 1 ns is added because a Pod must be ready for strictly longer than minReadySeconds.
     return max(since_ns + min_ready_seconds * SECOND - now_ns + 1, 0) if since_ns else None
 
 

@@ -31,7 +31,7 @@ def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> Undo:
 
     def undo() -> None:
         del errors[pattern]
-        target.kubelets.expect_retries()
+        target.kubelets.expect_retries()  # the cluster does not count as converged until the Pods in back-off have retried
 
     # Several faults may name the same pattern. ``hold_level`` applies one of their errors, and calls ``undo`` when the last has ended.
     return target.effects.hold_level(("image", pattern), parameters["error"], partial(errors.__setitem__, pattern), undo)
@@ -117,6 +117,7 @@ def _kill_pods(target: Target, parameters: Parameters, stream: Stream) -> None:
         target.delete_pod(worker.namespace, worker.name)
 
 
+# A ``Parameter`` is (name, parser, default), and a ``Kind`` is (name, description, start function, parameters).
 PODS = (Parameter("selector", selector, required=True), Parameter("namespace", text, "default"))
 CONTAINER = Parameter("container", text)
 CODE = Parameter("code", number(1, 255), 1)

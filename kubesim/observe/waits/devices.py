@@ -103,7 +103,8 @@ class DeviceCauses:
         for (driver, pool), specs in pools.items():
             current = current_slices(specs)
             self._pool_problems[f"{driver}/{pool}"] = _pool_problem(f"{driver}/{pool}", current)
-            found += [Device(driver, pool, obj["name"], obj, spec, {}) for spec in current for obj in spec.get("devices") or ()]
+            for spec in current:
+                found += [Device(driver, pool, obj["name"], obj, slice_=spec, matches={}) for obj in spec.get("devices") or ()]
         return found
 
     @cached_property
@@ -136,9 +137,10 @@ def _pool_problem(pool: str, specs: list[Mapping[str, Any]]) -> str:
 
 
 def _matching(devices: list[Device], body: Object) -> list[Device]:
+    """Return the devices that satisfy the CEL selectors of ``body``, which may also be the spec of a DeviceClass."""
     def matches(device: Device) -> bool:
         try:
-            return matches_selectors(device, None, body.get("selectors") or (), "")
+            return matches_selectors(device, cel_value=None, selectors=body.get("selectors") or (), owner="")
         except DeviceError:  # a selector may fail on a device that the scheduler never evaluated
             return False
 

@@ -5,7 +5,8 @@ Only changed nodes are evaluated again, and adding or removing a node costs no p
 results against the plugins.
 
 A row is a node's index in the node table. Arrays with the suffix ``_N`` have one entry per row, up to the table's capacity. A node's
-*verdict* is an integer that encodes whether it passes these filters, and if not, why.
+*verdict* is an integer that encodes whether it passes these filters, and if not, why. ``plugin.filter``, ``plugin.score`` and
+``table.index`` take a selection of rows, where None means all rows.
 """
 
 from collections import Counter
@@ -44,6 +45,7 @@ class _RawScores:
         self._raw_N[: table.row_count] = plugin.score(state, None)
         self.nonzero_count = int(np.count_nonzero(self._raw_N))
         # The step of the compiled scheduling cycle that normalizes these scores by their maximum and adds them to the totals.
+        # With reversed normalization a higher raw score is worse, so the weight is negated.
         self.step = Score(self._raw_N, -weight if plugin.normalization is Normalization.REVERSED else weight, by_maximum=True)
 
     def update(self, row: int) -> None:
@@ -75,7 +77,7 @@ class NodeVerdicts(Mask):
     def refresh(self) -> None:
         """Evaluate the nodes that changed."""
         table = self._table
-        rows = table.node_log.since(self.position)
+        rows = table.node_log.since(self.position)  # None if the log no longer reaches back that far
         self.position = table.node_log.end
         if rows is None or len(rows) > CHANGED_ROWS_MAX or len(self._verdicts) != table.capacity:
             self._evaluate_all()

@@ -23,6 +23,10 @@ class ClockReport(NamedTuple):
 class ClockSocket:
     """Sets the clock of one process at a time, until ``close``.
 
+    Args:
+        timeout: The real seconds to wait for each response.
+        api_port: The apiserver's port, by which the program tells its API requests from calls to other servers.
+
     Attributes:
         environment: The environment variable that holds the socket's address.
         fallback_reason: Why a program that was built with the virtual clock stays on the real one, or "".

@@ -18,6 +18,7 @@ from kubesim.studies.replay.batch.quotas import Quotas, compile_quotas, read_quo
 from kubesim.studies.replay.decisions import Policy
 from kubesim.studies.replay.player import Player
 
+# The names of the options that only a replay has. ``overcommit`` changes the nodes, so it is no field of ``ReplayConfig``.
 OPTIONS = ("queue", "quotas", "borrowing", "policy", "overcommit")
 
 
@@ -35,7 +36,7 @@ class ReplayConfig(ClusterConfig):
 
     queue: BatchQueue | None = None
     quotas: Quotas | None = None
-    borrowing: bool = False
+    borrowing: bool = False  # whether a user or team may exceed its quota by what the others leave idle
     policy: Policy | None = None
 
     @classmethod
@@ -56,7 +57,7 @@ class ReplayConfig(ClusterConfig):
         if policy is not None:
             check_sync_function("policy", policy)  # rejects async and generator functions
         values = {each.name: getattr(config, each.name) for each in fields(config)}
-        queue = read_queue(options.get("queue", KUBERNETES))
+        queue = read_queue(options.get("queue", KUBERNETES))  # None for the default, "kubernetes", which has no batch queue
         if queue is not None and "watch_latency" not in options:
             values["watch_latency_ns"] = 0
         return cls(**values, queue=queue, quotas=None if quotas is None else read_quotas(quotas), borrowing=borrowing, policy=policy)

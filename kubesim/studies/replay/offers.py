@@ -25,7 +25,7 @@ class PodOffers:
     Args:
         scheduler: The scheduler to pause.
         pod_of: Returns a Pod's index in the trace, or None if it is not part of the trace.
-        unit_pods: Returns the Pods that start together with a given Pod.
+        gang_pods: Returns the Pods of a given Pod's unit.
 
     Attributes:
         dead_end_count: How often the rest of a gang did not fit after nodes had been chosen for its first Pods.
@@ -63,7 +63,7 @@ class PodOffers:
         """
         while (paused := self._scheduler.paused_pod) is not None:
             pod = self._trace_index_of(paused.info)
-            is_in_gang = bool(paused.info.facts.group)
+            is_in_gang = bool(paused.info.facts.group)  # ``facts`` is the parsed Pod spec, and ``group`` names its gang
             if pod is not None and self._placement is None and (is_in_gang or self._node_limits):
                 self._placement = self._begin_placement(pod)
             if self._placement is not None:
@@ -84,6 +84,7 @@ class PodOffers:
             self._resume(None if row is None else [str(names[row])])
             return
         self._overrides_scheduler |= row is not None
+        # ``choose`` places the unit's next Pod, and returns whether that worked.
         if placement.choose(row) and not placement.is_complete:
             return  # the gang has more Pods to place
         placement.close()
@@ -103,7 +104,7 @@ class PodOffers:
             return None
         if self._is_offering and len(pods) > 1:
             with TrialPlacement(self._engine, infos, limit_N) as placement:
-                if not placement.complete():
+                if not placement.complete():  # a dry run, in which the scheduler tries to place the whole gang
                     return None
         return TrialPlacement(self._engine, infos, limit_N)
 

@@ -2,6 +2,9 @@
 
 A plan is the tuple of faults for one run. The scenario is the user's test function, and a step is one of its ``run_*`` calls. A fault point
 is a request or a watch event of a controller in the trace.
+
+A fault is an ``Injection``. It begins ``after`` a number of matching requests or events or, if it has no verb, after a number of steps. It
+lasts for ``seconds``, or ``through`` the given step. ``lag`` is how many revisions the apiserver is behind when the controller restarts.
 """
 
 from collections.abc import Iterator, Mapping
@@ -32,9 +35,10 @@ def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan
     plans += [plan for point in writes for plan in _plans_with_stale_own_write(trace, point)]
     for name, controller in controllers.items():
         controller_points = [point for point in writes if point.request.user == name]
+        # The steps after the last fault in which the scenario wrote something and the controller had already started.
         later_steps = [step for step in writes_by_step if step > trace.last_fault_step and step >= trace.first_steps.get(name, trace.step)]
         plans += [(Injection("crash", name, after=step, seconds=LONG_FAULT_SECONDS),) for step in later_steps]
-        if name in trace.stale_readers:
+        if name in trace.stale_readers:  # it lists or watches with resourceVersion=0, and so accepts stale data
             plans += [
                 plan
                 for step in later_steps
@@ -58,6 +62,7 @@ def _plans_at_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
     yield (_injection_at(point, api.LOST_ANSWER),)
     for kind, last_handled_request in ((api.CRASH_BEFORE, point.number - 1), (api.CRASH_AFTER, point.number)):
         # Do not crash kopf between its patch of an object and that of the status. It would lose the status, which the user cannot fix.
+        # Each span is the range of request numbers between two such patches.
         if not any(last_handled_request in span for span in trace.split_patches.spans):
             yield (_injection_at(point, kind, SHORT_FAULT_SECONDS),)
     if point.request.verb == "update":  # cause the 409 with a concurrent write, since a real conflict also produces a watch event
@@ -72,7 +77,7 @@ def _plans_at_event(point: FaultPoint) -> Iterator[Plan]:
 def _plans_with_stale_own_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
     """Yield plans in which the controller retries or restarts with a cache that does not show its own write yet."""
     user, resource = point.request.user, point.request.resource
-    if trace.counts[user, "event", resource] > point.events:
+    if trace.counts[user, "event", resource] > point.events:  # the controller got an event of this resource after the write
         yield _injection_at(point, api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_FAULT_SECONDS)
     if user in trace.stale_readers:
         yield (_injection_at(point, api.CRASH_AFTER)._replace(lag=1),)
@@ -127,7 +132,7 @@ def _plans_with_unseen_create(trace: Trace, name: str, writes_by_step: dict[int,
     for creation in trace.controller_writes:
         deleting_step = next((step for step in deleting_steps if step > creation.step), 0)
         if deleting_step and creation.user == name and creation.verb == "create":
-            # The verb, resource, namespace, name and user of the watch event that shows the create.
+            # The verb, resource, namespace, name and user of the watch event that shows the create: a request's first five fields.
             event = "event", creation.resource, meta.namespace_of(creation.obj), meta.name_of(creation.obj), name
             if first := next((each for each in trace.points if each.request[:5] == event and each.revision >= creation.revision), None):
                 yield (_injection_at(first, api.COALESCE, LONG_FAULT_SECONDS)._replace(through=deleting_step),)

@@ -55,11 +55,11 @@ class HealthCheck:
         cluster.supervisor.response_observers.append(self._on_response)
 
     def _on_response(self, request: RequestInfo, error: ApiError | None) -> None:
-        if request.verb not in WRITES or request.resource in NOISY_RESOURCES:
+        if request.verb not in WRITES or request.resource in NOISY_RESOURCES:  # the noisy resources are Events and Leases
             return
         if error is None:
             self._refused.pop(request, None)
-            if not frameworks.is_kopf(request):
+            if not frameworks.is_kopf(request):  # kopf, the Python operator framework, also sends requests of its own
                 self._writers.add(request.user)
         elif not self._is_expected_error(request, error):
             now_ns = self._cluster.kernel.now_ns
@@ -70,6 +70,7 @@ class HealthCheck:
         server = self._cluster.apiserver
         if error.code == 404 and request.verb != "create" and request.resource in server.registry.by_name:
             return server.peek(request.resource, request.namespace, request.name) is None
+        # The two messages mean that the namespace is being deleted, and that the ``test`` operation of a JSON patch failed.
         return error.code in (409, 410, 429) or any(text in str(error) for text in ("is being terminated", "testing value"))
 
     def findings(self) -> Iterator[tuple[Finding, bool]]:

@@ -50,14 +50,22 @@ def _format_log(entries: Iterable[Entry]) -> Iterator[Entry]:
 
 
 def _distinct_lines(entries: Iterable[Entry]) -> Iterator[Entry]:
+    """Yield the lines of the messages, without consecutive repeats, blank lines and the ``^~`` markers of tracebacks."""
     for text, repeats in groupby(entries, key=itemgetter(1)):  # a timer logs the same line repeatedly
         time_ns = next(repeats)[0]
         yield from ((time_ns, line[:LOG_CHARS_MAX]) for line in text.splitlines() if line.strip(" \t^~"))
 
 
 def _innermost_user_frames(frames: list[list[Entry]]) -> Iterator[Entry]:
-    for frame in [each for each in frames if not _LIBRARY_PATH.search(each[0][1].split('"')[1])][-FRAMES_MAX:]:
+    user_frames = [frame for frame in frames if not _LIBRARY_PATH.search(_path_of(frame))]
+    for frame in user_frames[-FRAMES_MAX:]:
         yield from frame
+
+
+def _path_of(frame: list[Entry]) -> str:
+    """Return the path in the first line of a traceback frame, which reads ``File "PATH", line N``."""
+    _, first_line = frame[0]
+    return first_line.split('"')[1]
 
 
 def _with_timestamps(entries: Iterable[Entry], start_ns: int) -> list[str]:
@@ -65,6 +73,7 @@ def _with_timestamps(entries: Iterable[Entry], start_ns: int) -> list[str]:
 
 
 def _shortened(lines: list[str], start: int) -> list[str]:
+    """Cut the lines down to about ``LINES_MAX``: first drop those before the index ``start``, and then those in the middle."""
     half = LINES_MAX // 2
     if len(lines) > LINES_MAX and start > 0:
         lines[:start] = [f"     ... {start} earlier"]

@@ -91,14 +91,15 @@ def allocate_claims(testbed: Testbed, operation: Object) -> None:
     profile, framework = next(iter(engine.frameworks.items()))
     for claim in testbed.list("resourceclaims.resource.k8s.io", operation.get("namespace", "")):
         uses = [{"name": "claim", "resourceClaimName": claim["metadata"]["name"]}]
+        # Parse the dummy Pod into the scheduler's form.
         pod = engine.memo.info(
             {"metadata": claim["metadata"], "spec": {"schedulerName": profile, "containers": [], "resourceClaims": uses}}
         )
         decision = engine.decide(pod)
-        row = engine.table.find(decision.node_name)
-        if row < 0 or framework.run_reserve(pod, row) is not None:
+        row = engine.table.find(decision.node_name)  # the node's index in the node table; negative if no node was chosen
+        if row < 0 or framework.run_reserve(pod, row) is not None:  # ``run_reserve`` returns a rejection, or None
             raise ValueError(f"claim {pod.key} cannot be allocated: {decision.message}")
         allocated = engine.objects.get("resourceclaims", pod.key) or claim
         framework.run_unreserve(pod, row)
         testbed.update(allocated, subresource="status")
-        testbed.sleep()
+        testbed.sleep()  # just long enough for the scheduler to see the update

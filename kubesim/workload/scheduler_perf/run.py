@@ -156,7 +156,7 @@ class _Run:
     def _namespace(self, operation: Object) -> str:
         return operation.get("namespace") or f"namespace-{self._operation_index}"
 
-    def _with_unique_name(self, obj: Object, namespace: str = "") -> Object:
+    def _prepared_for_create(self, obj: Object, namespace: str = "") -> Object:
         """Return ``obj``, with a number appended to its name if that was used before. A Node also gets its defaults and a missing name."""
         name = obj["metadata"].get("name")
         if name and (number := self._next_number(namespace, f"{obj['kind']}/{name}")):
@@ -167,13 +167,14 @@ class _Run:
         return fixtures.node_of(obj, obj["metadata"].get("name") or f"{prefix}{self._next_number('', prefix)}")
 
     def _next_number(self, namespace: str, name: str) -> int:
+        """Count a use of a name, and return how often it was used before."""
         self._name_counts[namespace, name] += 1
         return self._name_counts[namespace, name] - 1
 
     def _create_nodes(self, operation: Object) -> None:
         template = operation.get("nodeTemplate", fixtures.DEFAULT_NODE)
         for index, node in enumerate(template.objects(operation["count"], operation["templateParams"])):
-            fixtures.create_node(self._testbed, self._with_unique_name(node), index, operation)
+            fixtures.create_node(self._testbed, self._prepared_for_create(node), index, operation)
 
     def _create_namespaces(self, operation: Object) -> None:
         for index, namespace in enumerate(operation.get("namespaceTemplate", fixtures.DEFAULT_NAMESPACE).objects(operation["count"])):
@@ -210,6 +211,7 @@ class _Run:
         testbed, namespace = self._testbed, self._namespace(operation)
         recreates = operation["mode"] == "recreate"
         tick_count = operation.get("number") or (1 if recreates else COUNT_MAX)
+        # ``intervalPods`` counts as milliseconds, since one Pod is created per virtual millisecond.
         interval_ns = (operation.get("intervalMilliseconds") or operation.get("intervalPods") or CHURN_INTERVAL_MILLISECONDS) * MILLISECOND
         sources = [template.objects(COUNT_MAX) for template in operation["templates"]]
         alive: dict[int, list[Object]] = {}  # the objects that exist, by the number of the tick that created them, modulo ``tick_count``
@@ -220,7 +222,7 @@ class _Run:
                 for obj in alive.pop(slot):
                     testbed.delete(obj)
             else:
-                alive[slot] = [testbed.create(self._with_unique_name(next(source), namespace), namespace) for source in sources]
+                alive[slot] = [testbed.create(self._prepared_for_create(next(source), namespace), namespace) for source in sources]
             if tick_index + 1 < (COUNT_MAX if recreates else tick_count):
                 testbed.kernel.after(interval_ns, tick, tick_index + 1)
 
@@ -250,9 +252,10 @@ class _Run:
             self._collector.stop()
 
     def _submit(self, operation: Object, namespace: str) -> Iterator[Object]:
+        """Create and yield the Pods of a createPods operation, letting virtual time pass after each burst."""
         testbed, count = self._testbed, operation["count"]
         for index, template in enumerate((operation["podTemplate"] or fixtures.DEFAULT_POD).objects(count, operation["templateParams"])):
-            pod = self._with_unique_name(template, namespace)
+            pod = self._prepared_for_create(template, namespace)
             if operation.get("signatureBatchSize"):
                 pod = fixtures.labelled(pod, {"signature": f"signature-label-{index // operation['signatureBatchSize']}"})
             if "persistentVolumeTemplate" in operation:

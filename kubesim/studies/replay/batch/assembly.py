@@ -57,7 +57,8 @@ class Timing(NamedTuple):
 
 def attach_gate(player: Player, columns: JobColumns, quota: Quota) -> None:
     """Delay jobs only until they fit their owner's quota. They are released by priority, and then by arrival."""
-    job_filter = JobFilter(np.zeros((player.trace.job_count, 0), np.int64), 0, quota)
+    no_sizes_JX = np.zeros((player.trace.job_count, 0), np.int64)  # only the quota counts, not whether a job fits the nodes
+    job_filter = JobFilter(no_sizes_JX, resource_count=0, quota=quota)
     rank_J = SortKeys(BatchQueue(), columns).rank_J  # each job's position in the default order
     assert rank_J is not None
     jobs_by_owner = np.lexsort((rank_J, player.trace.owner_J))
@@ -73,21 +74,24 @@ def attach_queue(
     # If resource amounts alone do not determine whether a job fits, the queue must dry-run the scheduler. That is called a trial.
     needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
     may_change = any(interference) or config.autoscaler is not None
+    # The queue's own record of the nodes' free resources. If only amounts matter, it may treat several nodes as one pool.
     nodes = QueueNodes(
         player, columns, may_change=may_change, has_other_pods=interference.has_other_pods, may_merge_nodes=not needs_scheduler
     )
     keys = SortKeys(queue, columns)
     # Without ``needs_scheduler``, only a gang whose Pods have different requests may need a trial. The other jobs get 0, for never.
+    # TRIAL_IF_TIGHT asks for a trial only if the gang would not fit with every Pod as large as its largest.
     is_uneven_gang_J = nodes.has_unequal_pods_J & player.trace.gang_J
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
     resource_count = nodes.smallest_pod_JR.shape[1]
     order = _build_order(queue, keys, _job_sizes(queue, columns, nodes), resource_count, quota, player.trace.owner_J)
     node_resources = nodes.node_resources
+    # With ``queue.blocking``, a job that does not fit blocks the later ones.
     strategy: Strategy
     if queue.suspend:
         strategy = SuspendingStrategy(node_resources, order, SchedulerTrials(player), trial_J, queue.blocking, quota)
     else:
-        timeline = nodes.add_timeline() if queue.backfill else None
+        timeline = nodes.add_timeline() if queue.backfill else None  # tracks when the running Pods are expected to end
         reserves_for_all = queue.backfill == CONSERVATIVE
         strategy = InOrderStrategy(
             node_resources, order, SchedulerTrials(player), trial_J, queue.blocking, timeline, reserves_for_all, _may_preempt(player)
@@ -177,7 +181,7 @@ def _watch_nodes(player: Player, nodes: QueueNodes, dispatcher: Dispatcher, late
         nonlocal due_ns
         due_ns = -1
         if nodes.refresh():
-            dispatcher.wake(0)
+            dispatcher.wake(0)  # without delay
 
     def changed() -> None:
         nonlocal due_ns
