@@ -28,7 +28,7 @@ def renewed(lease: Object, now_ns: int) -> Object:
     if now_ns < last_written_ns + period_ns:
         return lease
     last_due_ns = last_written_ns + (now_ns - last_written_ns) // period_ns * period_ns
-    metadata = {**lease["metadata"], "resourceVersion": ""}
+    metadata = {**lease["metadata"], "resourceVersion": ""}  # a fresh dict, into which the storage writes the new version
     return {**lease, "metadata": metadata, "spec": {**lease["spec"], "renewTime": format_micro_time(last_due_ns)}}
 
 
@@ -44,4 +44,4 @@ def renew(storage: Storage, resource: Resource, record: Any) -> Generator[Any, A
     request = update(resource.name, lease)
     request.user = lease["spec"].get("holderIdentity") or ""
     stored = yield from storage.put(request, resource, record.key, lease, record.mod_revision, record.lease)
-    return stored or old
+    return stored or old  # ``stored`` is None if another write came first

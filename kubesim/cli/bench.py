@@ -1,7 +1,7 @@
 """``kubesim bench scheduling``: measure the scheduler on workloads in the format of Kubernetes' scheduler_perf benchmark.
 
-As in scheduler_perf, a test *case* has several workloads, which differ in their *size*. If several workloads are selected, each runs in a
-subprocess, so that its peak memory is measured separately.
+As in scheduler_perf, a test *case* has several workloads, such as "SchedulingBasic/500Nodes"; the help text calls them its sizes. If
+several workloads are selected, each runs in a subprocess, so that its peak memory is measured separately.
 """
 
 import gc
@@ -66,7 +66,7 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
     if settings["batch"] < 1:
         raise BadInput(f"--batch is {settings['batch']}; expected 1 or more")
     cases = _read_cases(path, workload)
-    names = [f"{case.name}/{size.name}" for case in cases for size in case.workloads]
+    names = [f"{case.name}/{each.name}" for case in cases for each in case.workloads]
     if not names or len(set(names)) < len(names):
         raise BadInput(f"{path}: expected at least one workload, and a different name for each")
     if only_list:
@@ -78,16 +78,16 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
         raise BadInput(f"there is no workload {wanted}; expected one of {', '.join(names)}")
     with click.progressbar(chosen, label="workloads", file=sys.stderr) if sys.stderr.isatty() else nullcontext(chosen) as pairs:
         if len(chosen) == 1:
-            rows = [_measure(case, size, **settings) for case, size in pairs]
+            rows = [_measure(case, each, **settings) for case, each in pairs]
         else:
-            rows = [_measure_in_subprocess(case, size, path, **settings) for case, size in pairs]
+            rows = [_measure_in_subprocess(case, each, path, **settings) for case, each in pairs]
     if not any(rows):
         raise BadInput("none of the workloads can run")
     _print_results([row for row in rows if row], as_json)
 
 
-def _read_cases(path: str | None, workload: str) -> list[Any]:
-    """Read the valid test cases. An invalid case is an error if ``workload`` names it, and otherwise a warning."""
+def _read_cases(path: str | None, selection: str) -> list[Any]:
+    """Read the valid test cases. An invalid case is an error if ``selection`` names it, and otherwise a warning."""
     from kubesim.workload.scheduler_perf.cases import bundled_files, read_cases
 
     problems_by_case: dict[str, list[Any]] = {}
@@ -95,9 +95,9 @@ def _read_cases(path: str | None, workload: str) -> list[Any]:
         files = [Path(path)] if path is not None else bundled_files()
         cases = [case for file in files for case in read_cases(file, problems_by_case)]
     for name, problems in problems_by_case.items():
-        if workload == name or workload.startswith(f"{name}/"):
+        if selection == name or selection.startswith(f"{name}/"):
             raise BadInput("\n".join(map(str, problems)))
-        print_warnings([] if workload else [f"skipped {name}: {problem}" for problem in problems])
+        print_warnings([] if selection else [f"skipped {name}: {problem}" for problem in problems])
     return cases
 
 
@@ -118,9 +118,9 @@ def _print_results(rows: list[Row], as_json: bool) -> None:
         raise click.ClickException("\n".join(problems))
 
 
-def _measure_in_subprocess(case: Any, size: Any, path: str | None, is_cpu: bool, **numbers: float) -> Row:
+def _measure_in_subprocess(case: Any, workload: Any, path: str | None, is_cpu: bool, **numbers: float) -> Row:
     """Run one workload in a new process, to measure its memory alone. If it cannot run, warn and return an empty result."""
-    name = f"{case.name}/{size.name}"
+    name = f"{case.name}/{workload.name}"
     options = [f"--{option}={value}" for option, value in {**numbers, "file": path}.items() if value is not None]
     if is_cpu:
         options.append("--cpu")
@@ -136,15 +136,15 @@ def _measure_in_subprocess(case: Any, size: Any, path: str | None, is_cpu: bool,
     return row
 
 
-def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: bool) -> Row:
-    """Run the workload ``size`` of the test case ``case`` in this process, and return its measurements."""
+def _measure(case: Any, workload: Any, scale: float, batch: int, seed: int, is_cpu: bool) -> Row:
+    """Run one workload of a test case in this process, and return its measurements."""
     from kubesim.scheduler import SchedulerConfig
     from kubesim.workload.scheduler_perf.run import FEATURE_GATES, run
 
     gc.disable()  # a garbage collection would scan the whole cluster and free nothing
     clock_ns = time.process_time_ns if is_cpu else time.perf_counter_ns
     try:
-        outcome = run(case, size, clock_ns, seed=seed, scale=scale, config=SchedulerConfig(batch_max=batch))
+        outcome = run(case, workload, clock_ns, seed=seed, scale=scale, config=SchedulerConfig(batch_max=batch))
     except ValueError as error:
         raise BadInput(str(error)) from error
     finally:
@@ -162,13 +162,13 @@ def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: 
         "pods_per_second_with_api": outcome.pod_count / max(outcome.total_ns, 1) * 1e9,
         "microseconds_per_pod": outcome.duration_ns / max(outcome.pod_count, 1) / 1e3,
         "latency_microseconds": {name: latency_ns / 1e3 for name, latency_ns in outcome.percentiles().items()},
-        "threshold": size.threshold,
-        "upstream": dict(size.upstream),
+        "threshold": workload.threshold,  # the file's throughput threshold, which is reported but not enforced
+        "upstream": dict(workload.upstream),  # reference figures from upstream, also not enforced
         "peak_memory_bytes": peak_memory_bytes(),
         "digest": outcome.digest,
         "seed": seed,
         "scale": scale,
-        "ignored_feature_gates": [gate for gate in size.feature_gates if gate not in FEATURE_GATES],
+        "ignored_feature_gates": [gate for gate in workload.feature_gates if gate not in FEATURE_GATES],
         "problems": outcome.problems,
     }
 

@@ -50,7 +50,7 @@ class Server(Protocol):
     def watch_list(
         self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "", on_ready: Callable[[], object]
     ) -> tuple[Sequence[Object], int, Watch]:
-        """List, and open a watch from the list's revision."""
+        """List, and open a watch from the list's revision. ``on_ready`` is called when the watch has events to take."""
 
     def defer_watches(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
         """Postpone the watches of those ``resources`` that have no objects yet, and return their names.
@@ -177,7 +177,7 @@ class _Subscription:
 
     def start_deferred(self) -> None:
         link = self._link
-        self._subscriber.on_list((), 0)
+        self._subscriber.on_list((), 0)  # no objects, at revision 0
         self._watch = link._apiserver.watch_deferred(self._resource, partial(link.kernel.after, link.watch_latency_ns, self._deliver))
 
     def _deliver(self) -> None:

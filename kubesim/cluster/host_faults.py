@@ -2,6 +2,7 @@
 
 They wrap the control plane's ``Host`` and ``Hosts`` so that every failure goes through the cluster's fault injector and appears in its log.
 Names such as ``fail-host`` are the injector's kinds of faults. ``@recorded`` adds a call to the journal that ``Cluster.fork`` replays.
+``cluster.parts.hosts`` is the unwrapped ``Hosts``, and its ``states`` carries out the repairs.
 """
 
 from collections.abc import Iterable
@@ -32,6 +33,7 @@ class InjectingHost(_Proxy, Host):
     """A ``Host`` whose failures are in the cluster's fault log."""
 
     def _inject(self, kind: str, **parameters: Any) -> None:
+        """Start a fault of ``kind`` on this host. The host's name also serves as the fault's ``name`` in the log."""
         self._cluster._begin(kind, host=self.name, name=self.name, **parameters)
 
     def kill(self, process: str | None = None) -> None:

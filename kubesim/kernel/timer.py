@@ -36,7 +36,7 @@ class Timer:
     def __init__(self, kernel: Kernel) -> None:
         self.due_ns = 0
         self._kernel = kernel
-        self._handle = 0
+        self._handle = 0  # the kernel's handle of the scheduled call; 0 until the first ``start``
         self._is_suspended = False
 
     def start(self, delay_ns: int, function: Callable[..., object], *arguments: Any, priority: int = PRIORITY_BACKGROUND) -> None:

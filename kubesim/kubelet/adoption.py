@@ -3,6 +3,9 @@
 These Pods are adopted without admission, restart or status update. The caller can mark Pods as frozen: a frozen Pod gets no timers, so it
 stays exactly as it was dumped until something changes it. To keep large dumps cheap, the ``PodWorker`` of a frozen Pod is created only when
 something first happens on its node.
+
+A ``PodWorker`` runs the state machine of one Pod. ``worker.handle`` takes a message, which is a tuple: (UPDATE, Pod, parsed spec) when the
+Pod object has changed, or (RESUME, each container's readiness delay) to set the timers of a state that was rebuilt from the Pod's status.
 """
 
 from collections.abc import Container, Iterable
@@ -32,7 +35,7 @@ class AdoptingAgent(NodeAgent):
     def adopt(self, pods: Iterable[Object], frozen_uids: Container[str] = ()) -> None:
         """Take over the Pods that are bound to the node. Those in ``frozen_uids`` stay as they are until they are changed."""
         self._frozen_pods: list[Object] = []
-        del self.workers  # see __getattr__
+        del self.workers  # so that the first access to it calls ``__getattr__``, which adopts the frozen Pods
         resumed: list[Object] = []  # Pods that continue in the state that their status reports
         new: list[Object] = []  # Pods that are handled as if they had just been bound to the node
         for pod in pods:
@@ -51,7 +54,7 @@ class AdoptingAgent(NodeAgent):
         for worker in [self._adopt_pod(pod, is_frozen=False) for pod in resumed]:
             self._resume(worker)
         for pod in new:
-            self.observe(uid_of(pod), pod)
+            self.observe(uid_of(pod), pod)  # handle it like a watch event
 
     def __getattr__(self, name: str) -> Any:
         """Create ``workers`` on first access, and adopt the node's images and frozen Pods at that point."""
@@ -89,7 +92,7 @@ class AdoptingAgent(NodeAgent):
         self.network.reserve(worker.uid, worker.state.ip)
         for container in worker.state.containers:
             if container.attempt:  # it has been started before, so its image is on the node
-                self.images.preload(container.parsed.image, 0)
+                self.images.preload(container.parsed.image, size_bytes=0)
         return worker
 
     def _adopt_volumes(self, pod: Object) -> None:

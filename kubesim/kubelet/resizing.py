@@ -5,7 +5,8 @@ resources. The containers apply an allocation within one PLEG relist period, or 
 
 ``worker`` is the kubelet's context for one Pod. ``worker.allocated`` is the parsed spec whose resources the node has allocated,
 ``worker.state.resizes`` has the Pod's resize conditions by type, and ``worker.state.dirty`` requests a status update. ``node.resizes`` has
-the workers whose resize is deferred.
+the workers whose resize is deferred. ``worker.record`` records an Event, about the Pod itself if the container ``index`` is None.
+``worker.handle((UPDATE, pod, parsed_spec))`` passes a changed spec to the Pod's state machine.
 
 Upstream: pkg/kubelet/allocation/allocation_manager.go, pkg/kubelet/events/event.go, kuberuntime_manager.go (computePodResizeAction).
 """
@@ -59,9 +60,9 @@ def allocate(worker: PodContext, wanted: ParsedPodSpec) -> ParsedPodSpec:
     worker.allocated = wanted
     node.resizes.pop(worker.uid, None)
     generation = worker.pod["metadata"].get("generation", 0)
-    worker.state.resizes = {IN_PROGRESS: _condition(worker, IN_PROGRESS, "", "")}
+    worker.state.resizes = {IN_PROGRESS: _condition(worker, IN_PROGRESS, reason="", message="")}
     worker.state.dirty = True
-    worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(wanted, generation)}", None)
+    worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(wanted, generation)}", index=None)
     node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
     return _with_old_resources_in_status(wanted, current, are_allocated=True)
 
@@ -95,7 +96,7 @@ def _defer(worker: PodContext, wanted: ParsedPodSpec, reason: str, message: str)
     worker.state.resizes = {**worker.state.resizes, PENDING: _condition(worker, PENDING, "Deferred", message)}
     worker.state.dirty = True
     if previous is None or previous["observedGeneration"] != generation:
-        worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(wanted, generation, message)}", None)
+        worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(wanted, generation, message)}", index=None)
 
 
 def _complete(worker: PodContext, wanted: ParsedPodSpec, generation: int) -> None:
@@ -108,7 +109,7 @@ def _complete(worker: PodContext, wanted: ParsedPodSpec, generation: int) -> Non
         return
     state.resizes = {type_: each for type_, each in state.resizes.items() if type_ != IN_PROGRESS}
     state.dirty = True
-    worker.record("Normal", "ResizeCompleted", f"Pod resize completed: {_summary(wanted, generation)}", None)
+    worker.record("Normal", "ResizeCompleted", f"Pod resize completed: {_summary(wanted, generation)}", index=None)
     worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
 
 
@@ -137,7 +138,7 @@ def _with_old_resources_in_status(wanted: ParsedPodSpec, current: ParsedPodSpec,
         for field in ("initContainers", "containers"):
             if field in spec:
                 spec[field] = [{**each, "resources": old_resources[each["name"]] or {}} for each in spec[field]]
-    parsed = ParsedPodSpec(spec, [each.name for each in wanted.containers])
+    parsed = ParsedPodSpec(spec, [each.name for each in wanted.containers])  # the names keep the order of the ephemeral containers
     if are_allocated:
         for container, before in zip(parsed.containers, current.containers):
             # ``running_status_template`` has the fields of the container's status while it runs.

@@ -11,6 +11,10 @@ from kubesim.report.charts import Chart, label
 TILES_MAX = 10_000  # a larger cluster shows every n-th node of each block
 ZONES_MAX, POOLS_MAX = 6, 12
 WIDTH_PX, LABEL_PX = 960, 16
+TILE_PX_MAX = 44
+GRID_COLUMNS_MIN = 20
+GRID_HEIGHT_PX_MIN = 70
+MARGINS_PX = 90  # above and below the grid, together
 COLOURS = [[0, "#e6ebf2"], [0.001, "#d6e6f7"], [0.5, "#5b9bdc"], [1, "#0b2f6b"]]
 Blocks = dict[tuple[str, str], list[int]]  # (zone, pool) -> node indices
 
@@ -58,9 +62,9 @@ def _arrange(blocks: Blocks) -> tuple[list[list[int | None]], dict[str, Any]]:
     zones, pools = (sorted(set(part)) for part in zip(*blocks))
     # Sizes and positions are in tiles, unless they end in ``_px``. All blocks have the same width, and one empty tile separates them.
     largest = [max(len(blocks.get((zone, pool), ())) for zone in zones) for pool in pools]  # the size of each pool's largest block
-    columns = max(20, sqrt(4 * sum(largest) * len(zones)))  # makes the whole map about four times as wide as high
+    columns = max(GRID_COLUMNS_MIN, sqrt(4 * sum(largest) * len(zones)))  # makes the whole map about four times as wide as high
     width = min(ceil(columns / len(zones)), max(largest))  # of one block
-    tile_px = min(WIDTH_PX / (len(zones) * (width + 1)), 44)
+    tile_px = min(WIDTH_PX / (len(zones) * (width + 1)), TILE_PX_MAX)
     heights = [ceil(count / width) for count in largest]
     # The first grid row of each pool. A pool gets at least the height of its label.
     tops = [0, *accumulate(max(height + 1, ceil(LABEL_PX / tile_px)) for height in heights)]
@@ -72,7 +76,7 @@ def _arrange(blocks: Blocks) -> tuple[list[list[int | None]], dict[str, Any]]:
     layout = {
         "xaxis": {**_axis(zones, [index * (width + 1) + (width - 1) / 2 for index in range(len(zones))]), "side": "top"},
         "yaxis": {**_axis(pools, [top + (height - 1) / 2 for top, height in zip(tops, heights)]), "autorange": "reversed"},
-        "height": round(max(len(grid) * tile_px, 70)) + 90,
+        "height": round(max(len(grid) * tile_px, GRID_HEIGHT_PX_MIN)) + MARGINS_PX,
         "margin": {"b": 60},
         "showlegend": False,
     }

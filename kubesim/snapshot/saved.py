@@ -20,14 +20,15 @@ from kubesim.version import VERSION
 
 FORMAT = 1
 DUMP, CLUSTER = "dump", "cluster"
-# The fields of ``Snapshot`` in the header of a saved cluster. Sets are written as sorted lists.
+# The fields of ``Snapshot`` in the header of a saved cluster. ``Snapshot`` documents each of them. Sets are written as sorted
+# lists; ``held`` has the uids of the objects that stay as they were dumped until a change affects them.
 VALUE_FIELDS = ("now_ns", "revision", "service_cidr", "options", "unsaved_options", "expected_pods", "warnings")
 SET_FIELDS = ("held", "absent_owners", "replaced_owners", "down_nodes")
 
 
 def write_cluster(path: str | Path, snapshot: Snapshot) -> None:
     """Write the snapshot of a simulated cluster. Raises SnapshotError."""
-    objects = snapshot.all(*snapshot.objects)
+    objects = snapshot.all(*snapshot.objects)  # ``snapshot.objects`` is keyed by resource, so this gets every object
     header = {"type": CLUSTER, "count": len(objects), "kinds": None if snapshot.kinds is None else sorted(snapshot.kinds)}
     header |= {name: getattr(snapshot, name) for name in VALUE_FIELDS}
     header |= {name: sorted(getattr(snapshot, name)) for name in SET_FIELDS}
@@ -59,7 +60,7 @@ def read_headers(snapshot: Snapshot, headers: Sequence[Any], kinds: set[str]) ->
 
     Return True for a saved cluster, which is complete, and False for a dump, whose gaps the caller must fill. Raises SnapshotError.
     """
-    snapshot.kinds = kinds - {""}
+    snapshot.kinds = kinds - {""}  # a generic List adds "" as the kind of its items
     for header in headers:
         if header.get("format") != FORMAT:
             found = f"format {header.get('format')} of kubesim {header.get('version')}"

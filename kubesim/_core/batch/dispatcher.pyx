@@ -31,8 +31,9 @@ import numpy as np
 
 cdef enum:
     # The priority of a decision's steps in the event loop. They run after the other events of the same time, including deadlines.
-    # The value is in the range of background timers, but the loop runs these events like any others.
+    # Priorities from 1000 up mark background events, which do not keep a simulation from counting as idle. They still run as usual.
     LAST = 2000
+    NORMAL_PRIORITY = 0
     NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
 
 PRIORITY_LAST = LAST
@@ -183,7 +184,7 @@ cdef class Dispatcher:
                 self.resources.remove_pod(pod)
                 self.jobs.bound_P[unit] -= 1
             if not self.jobs.bound_P[unit]:
-                self.set_state(unit, ABSENT)
+                self.set_state(unit, ABSENT)  # the unit has ended
         self.ended_pods.clear()
         return 0
 
@@ -199,7 +200,7 @@ cdef class Dispatcher:
             return self.schedule_step()
         if time_ns != self.alarm_ns:
             self.alarm_ns = time_ns
-            self.kernel.insert(self.origin_ns + time_ns, 0, self.alarm_call, (True,))
+            self.kernel.insert(self.origin_ns + time_ns, NORMAL_PRIORITY, self.alarm_call, (True,))  # is_new_decision=True
         return 0
 
     def _alarm(self, bint is_new_decision):
@@ -222,7 +223,7 @@ cdef class Dispatcher:
         if not delay_ns:
             return self.schedule_step()
         self.is_step_scheduled = True
-        self.kernel.insert(self.kernel.now_ns + delay_ns, 0, self.alarm_call, (False,))
+        self.kernel.insert(self.kernel.now_ns + delay_ns, NORMAL_PRIORITY, self.alarm_call, (False,))  # is_new_decision=False
         return 0
 
     # ---- deciding ------------------------------------------------------------------------------------------------------------
@@ -310,7 +311,7 @@ cdef class Dispatcher:
         # If the order of the queue changes with time (``reorders_each_pass``), decide again at the next interval, as long as some unit will
         # end.
         if self.interval_ns and self.timing.reorders_each_pass and self.jobs.queued_count and self.jobs.ending_count:
-            self.wake(1)
+            self.wake(1)  # 1 ns is rounded up to the next interval
         return 0
 
     cdef int handle_blocked(self, Py_ssize_t unit) except -1:
@@ -344,7 +345,7 @@ cdef class Dispatcher:
 
     cdef bint can_start(self, Py_ssize_t job) except -1:
         """Return whether a job's quota admits it, and its first queued unit fits now."""
-        cdef Py_ssize_t unit = self.jobs.next_queued(job, 0)
+        cdef Py_ssize_t unit = self.jobs.next_queued(job, start=0)
         if self.quota is not None and not self.quota.admits(job, self.quota.borrowing):
             return False
         return self.jobs.state_P[unit] == WAITING and self.strategy.fits_now(unit)
@@ -352,7 +353,7 @@ cdef class Dispatcher:
     cdef bint has_choice(self) except -1:
         """Return whether any queued job can start now."""
         cdef Py_ssize_t job
-        self.order.job_filter.reset(False, False)  # visit every queued job
+        self.order.job_filter.reset(checks_quota=False, may_borrow=False)  # visit every queued job
         job = self.order.take()
         while job >= 0 and not self.can_start(job):
             job = self.order.take()
@@ -363,7 +364,7 @@ cdef class Dispatcher:
         """While paused, return two arrays: the queued jobs in the queue's order, and whether each can start."""
         cdef Py_ssize_t job
         cdef list jobs = []
-        self.order.job_filter.reset(False, False)
+        self.order.job_filter.reset(checks_quota=False, may_borrow=False)
         while (job := self.order.take()) >= 0:
             jobs.append(job)
         self.in_order.start_over(-1)
@@ -379,4 +380,4 @@ cdef class Dispatcher:
         """Start nothing until the next decision."""
         self.is_paused = False
         if self.interval_ns:
-            self.wake(1)
+            self.wake(1)  # 1 ns is rounded up to the next interval

@@ -72,6 +72,7 @@ cdef class Scan:
         """
         if demand is None:
             raise TypeError("demand: expected a Demand, got None")
+        # The last argument receives the result if these requests have no cached totals. With None, a column of ``resources`` does.
         if not self.resources.prepare(demand, fit_demand, None if repeats else self.totals):
             return False
         self.copy_resource_totals()
@@ -111,7 +112,7 @@ cdef class Scan:
         cdef ResourceScores resources = self.resources
         if demand is None:
             raise TypeError("demand: expected a Demand, got None")
-        if not resources.set_query(demand, demand, self.totals):
+        if not resources.set_query(demand, fit_demand=demand, fallback=self.totals):
             return UNDECIDED
         cdef bint has_cached_totals = resources.current is not self.totals
         # First shortcut: use upper bounds to score only the rows that may win.
@@ -214,7 +215,7 @@ cdef class Scan:
             # A step is static if placing a Pod does not affect it. If all are, only the total of the previous Pod's row has changed.
             if row != NO_ROW and is_static and update_row(self, row, demand, fit_demand, is_normalized=len(scores) > 0):
                 row = self.pick_best_row()
-            elif self.start(demand, fit_demand, True):
+            elif self.start(demand, fit_demand, repeats=True):
                 self.apply(steps)
                 row = self.select()
             else:
@@ -277,7 +278,7 @@ cdef bint update_row(Scan scan, Py_ssize_t row, Demand demand, Demand fit_demand
     """
     cdef Py_ssize_t block = row // BLOCK_ROWS
     cdef double before = scan.resources.current.values[row]
-    if not scan.resources.prepare(demand, fit_demand, None):
+    if not scan.resources.prepare(demand, fit_demand, fallback=None):
         return False
     cdef double after = scan.resources.current.values[row]
     if is_normalized and after == -INFINITY:

@@ -2,6 +2,8 @@
 
 Custom resources can have it too. For them, ``resource.kind.scale`` has the JSON paths that the CRD declares; for built-in kinds it is None.
 Like all request handlers, the functions here are generators that yield their etcd and webhook calls to the apiserver.
+``api`` has the apiserver's request-handling services, of which ``api.fields`` maintains ``managedFields``. ``SCALE`` describes the
+Scale kind as a resource.
 
 Upstream: pkg/registry/apps/*/storage and pkg/registry/core/replicationcontroller/storage.
 """
@@ -57,6 +59,7 @@ def _write_scale(api: Pipeline, resource: Resource, request: Request, change: Ca
     """Apply ``change`` to the object's Scale, write the resulting replica count to the object, and return the new Scale."""
 
     def apply_change(old: Object) -> Object:
+        # ``scale`` is the changed Scale, and ``managers`` the new ``managedFields`` of the object.
         scale, managers = api.fields.track_scale(request, old, _scale_to_change(old, resource.kind.scale), change)
         _check_preconditions(resource, request, scale, old)
         metadata = {**old["metadata"], "resourceVersion": scale["metadata"].get("resourceVersion", "")}
@@ -75,6 +78,7 @@ def _write_scale(api: Pipeline, resource: Resource, request: Request, change: Ca
 
     # The write updates the object itself, but admission webhooks see its Scale. The ``View`` converts between the two.
     strategy = Strategy(main_resource_update, is_main_resource=True, view=View(to_scale, with_replicas))
+    # Even an update of the Scale is a patch of the object: a conflict is retried unless the client sent a resourceVersion.
     stored = yield from transform(api, resource, request, apply_change, strategy, is_patch=True)
     return to_scale(stored)
 

@@ -34,7 +34,9 @@ async def authenticate(context: Context, call: Call, message: Fields) -> Fields:
         stored_hash, revision = auth.password_hash_of(name), auth.revision
         if not matches(password, stored_hash):
             raise LoginFailed
+        # The token is these random letters, followed by the ID of the login request.
         prefix = "".join(LETTERS[context.random.below(len(LETTERS))] for _ in range(PREFIX_LENGTH))
+        # The caller is not logged in yet, so the proposal carries no user.
         response = await context.propose(call, "authenticate", {"name": name, "simple_token": prefix}, as_user=False)
         if context.state.auth.revision == revision:
             return context.with_header(response)

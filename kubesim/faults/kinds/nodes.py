@@ -1,7 +1,8 @@
 """Faults of worker nodes: power loss, network partitions, missed heartbeats, and full or slow disks and memory.
 
 Each fault function returns a function that ends the fault. A ``NodeAgent`` is the simulated kubelet of one node. Most faults choose their
-nodes with the ``NODE_SET_PARAMETERS`` parameters: by name, zone or label selector.
+nodes with the ``NODE_SET_PARAMETERS`` parameters: by name, zone or label selector. ``target`` is the cluster into which the fault is
+injected, and ``stream`` is the fault's seeded random generator.
 """
 
 from collections.abc import Callable, Iterator
@@ -29,6 +30,7 @@ def _on_each_node(name: str, summary: str, apply: NodeFault, *extra_parameters: 
 
 
 def _power_off(kind: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> Undo:
+    """Power off the selected nodes. ``kind`` is the name of the fault, and ``level`` is ABRUPT or GRACEFUL."""
     power_on = apply_to_nodes(kind, target, parameters, partial(target.nodes.power_off, level=level))
     return combine_undos([power_on, *_stop_launches(target, parameters)])
 
@@ -108,6 +110,7 @@ def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> Undo |
         return None
     set_latency = partial(target.links.set_latency, *pair)
     restore = partial(set_latency, target.links.latency_ns(*pair))
+    # ``set_latency`` is called with the highest latency among the faults on this link, and ``restore`` when the last of them ends.
     return target.effects.hold_level(("slow-link", *pair), parameters["latency"], set_latency, restore)
 
 

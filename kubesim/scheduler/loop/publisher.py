@@ -56,6 +56,7 @@ class ApiPublisher(Publisher):
         old = get_condition(info.obj, "PodScheduled")
         if old is None or (old["status"], old.get("reason"), old.get("message")) != (FALSE, failure.reason, failure.message):
             status["conditions"] = [self._condition(info, old, failure)]
+        # ``failure.nominated`` is the new nominated node; "" clears the nomination, and None leaves it unchanged.
         if failure.nominated is not None and failure.nominated != info.nominated_node:
             status["nominatedNodeName"] = failure.nominated or None
         if status:

@@ -132,8 +132,8 @@ class Process:
         """The served cluster as a ``Cluster``. Raises RuntimeError if some of its components do not run here."""
         if self._config_and_plane is None:
             raise RuntimeError("--components omits a component; the Cluster API needs all of them")
-        config, parts = self._config_and_plane
-        cluster = Cluster(config=config, parts=parts)
+        config, plane = self._config_and_plane
+        cluster = Cluster(config=config, parts=plane)
         cluster.supervisor = self.supervisor
         return cluster
 
@@ -142,7 +142,8 @@ class Process:
         """The supervisor that runs the user's controllers. If the cluster lacks components, it has access only to the apiserver."""
         server = self.app.server
         apiserver_only: Any = SimpleNamespace(kernel=server.kernel, apiserver=server, controller_names=(), hosts=None)
-        return Supervisor(self._config_and_plane[1] if self._config_and_plane else apiserver_only, self.app.faults)
+        control_plane = self._config_and_plane[1] if self._config_and_plane else apiserver_only
+        return Supervisor(control_plane, self.app.faults)
 
     def listen(self) -> None:
         """Bind the port. This is the first step of startup, so that a port in use is reported early. Raises CannotStart."""
@@ -226,7 +227,7 @@ class Process:
             seed ^= saved.last_revision << 1
             start_ns = max(saved.time_ns, EPOCH_NS if is_stepped else time.time_ns() - RESUME_NS)
         elif self._remote is not None:
-            seed ^= self._remote.identity << 1
+            seed ^= self._remote.identity << 1  # ``identity`` is the revision that this server wrote at startup
             start_ns = time.time_ns()
         else:  # in real time, start in the past, so that the cluster has booted by now
             start_ns = EPOCH_NS if is_stepped else time.time_ns() - BOOT_NS_MAX - READY_DELAY_NS
@@ -249,8 +250,8 @@ class Process:
         }  # fmt: skip
         server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
         server.admission.disabled = flags.disabled_plugins()
-        server.dynamic.mark_stale()
-        if "kubelet" in flags.chosen_components():  # print the warnings about simulated webhooks
+        server.dynamic.mark_stale()  # compile the stored admission webhooks and policies before the next request
+        if "kubelet" in flags.chosen_components():  # a webhook that has only simulated Pods may be skipped, with a warning
             server.outbound_client.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
         if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
             _warn(bootstrap(server, self._served_bootstrap_requests(server)))
@@ -333,7 +334,7 @@ class Process:
         issuer = self._issuer
         authenticator = Authenticator(tokens, issuer.user_of, flags.anonymous_auth)
         server.api_services.start()
-        server.dynamic.decide = cel_authorizer(authorizer)
+        server.dynamic.decide = cel_authorizer(authorizer)  # for the variable ``authorizer`` in admission policies
         app = self.app = App(server, self.driver.wake, routes, authenticator, authorizer)
         app.journal = self._files.journal
         app.remote = self._remote

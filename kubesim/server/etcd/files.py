@@ -16,7 +16,7 @@ class DataDir(Directory):
     """A member's data directory."""
 
     def open(self) -> None:
-        """Create what is missing and lock it. Raises BadDataDir."""
+        """Create the directory if it is missing, and lock it. Raises BadDataDir."""
         if (self.path / "member" / "snap" / "db").exists():
             raise BadDataDir(f"{self.path} holds the data of a real etcd, which kubesim cannot read; choose another --data-dir")
         super().open()

@@ -32,9 +32,9 @@ class FunctionApi:
         self._process = process
         self._gateway: Gateway | None = None
         self._resources = ExitStack()
-        self._resources.enter_context(cluster_dns.patched())
+        self._resources.enter_context(cluster_dns.patched())  # resolves the names of the ``kubernetes`` Service to the loopback address
         self._endpoint = self._resources.enter_context(reused_endpoint())
-        self._login = Login(self._endpoint, {})
+        self._login = Login(self._endpoint, variables={})
 
     @contextmanager
     def activated(self) -> Iterator[None]:
@@ -60,13 +60,14 @@ class FunctionApi:
 
     def _start(self) -> "Gateway":
         name = self._process.name
-        if self._supervisor.plane.hosts is not None:
+        if self._supervisor.plane.hosts is not None:  # the control plane runs on several simulated hosts
             raise ProcessError(f"{name}: HTTP clients need a Cluster without control_planes or etcd_members; use the cluster's methods")
         try:
             from kubesim.server.operators.gateway import Gateway, application
         except ModuleNotFoundError as error:
             raise ProcessError(f"{name}: HTTP clients need {error.name}; install kubesim's extra `server`") from None
         loop = ServerLoop(self._supervisor.kernel, self._process.wake)
+        # ``is_open`` makes it serve requests at once
         gateway = Gateway(application(self._supervisor), self._endpoint, name, loop, is_open=True)
         self._resources.callback(gateway.close)
         self._process.servers.append(loop)

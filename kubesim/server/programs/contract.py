@@ -67,7 +67,10 @@ class Program(Protocol):
         """The ids of the program's process and its descendants, as of the last time that it was idle."""
 
     def set_timer(self, time_ns: int | None, function: Callable[[], object] = bool) -> None:
-        """Schedule ``function`` in the simulation, and cancel what an earlier call has scheduled. None only cancels."""
+        """Schedule ``function`` in the simulation, and cancel what an earlier call has scheduled. A ``time_ns`` of None only cancels.
+
+        The default, ``bool``, serves as a function that does nothing.
+        """
 
     def serve_for(self, seconds: float) -> None:
         """Serve requests for ``seconds`` of real time, or until the cluster changes."""

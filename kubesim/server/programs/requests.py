@@ -16,12 +16,17 @@ from kubesim.cluster.custom.progress import Progress
 from kubesim.server.apiserver.app import Receive, Scope, Send
 from kubesim.server.operators.gateway import Gateway
 
-SELECT_DESCRIPTORS_MAX = 1024
+SELECT_DESCRIPTORS_MAX = 1024  # FD_SETSIZE: select() accepts only file descriptors below this
 Callbacks = list[Callable[[], object]]
 
 
 class RequestMiddleware:
     """Installs itself as the request handler of ``gateway``.
+
+    Args:
+        gateway: The HTTP server to which the program connects.
+        progress: Counts the changes of the cluster.
+        is_in_webhook: Returns whether the apiserver is waiting for one of the program's webhooks.
 
     Attributes:
         count: The number of requests so far.
@@ -141,7 +146,10 @@ class RequestMiddleware:
 
 
 def wait_for_traffic(loop: asyncio.AbstractEventLoop, seconds: float) -> bool:
-    """Sleep until a socket of a loop is ready, at most for ``seconds``. The loop's own selector cannot wait for less than 1 ms."""
+    """Sleep until a socket of ``loop`` is ready, at most for ``seconds``, and return whether one is.
+
+    This bypasses the loop's own selector, which cannot wait for less than 1 ms.
+    """
     descriptor = vars(loop)["_selector"].fileno()
     if descriptor >= SELECT_DESCRIPTORS_MAX:
         poll = select.poll()

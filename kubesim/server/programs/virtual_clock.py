@@ -18,7 +18,11 @@ HORIZON_NS = 100 * 365 * 24 * HOUR  # a later timer is never scheduled
 
 
 class VirtualClock(Clock):
-    """Sets the program's clock before each turn, and reads its pending timers afterwards."""
+    """Sets the program's clock before each turn, and reads its pending timers afterwards. ``Clock`` documents the public methods.
+
+    ``operator`` runs the program and serves its requests. ``clock_socket`` sends the time to the program, which replies with its timers.
+    Timers fire with a resolution of one millisecond, so a time that must be past a timer has ``MILLISECOND`` added.
+    """
 
     def __init__(self, operator: Program, clock_socket: ClockSocket) -> None:
         self._operator = operator
@@ -48,10 +52,12 @@ class VirtualClock(Clock):
 
     def turn(self) -> None:
         if self._operator.requests.is_paused:
-            self._operator.serve_for(0)
+            self._operator.serve_for(0)  # serve what is pending, such as Lease renewals, without waiting
             return
         self.catch_up()
         self._serve_until_settled()
+        # The program counts as active if it made a new request, or if a fault may still be holding back its watch events. Activity resets
+        # the idle time, with which ``PendingTimers`` postpones timers that repeat without an effect.
         if (
             self._last_distinct_count != self._operator.requests.distinct_count
             or self._kernel.now_ns <= self._operator.supervisor.faults.watch_delay_until_ns
@@ -110,6 +116,7 @@ class VirtualClock(Clock):
         if operator.requests.has_open_request:  # the clock must not jump past the deadline of a request
             wake_ns = due_ns + MILLISECOND
         else:
+            # A Lease renewal may be postponed only while no other client wants that Lease.
             wake_ns = self._timers.next_stop_ns(operator.leases.is_contended)
         if due_ns <= self._run_end_ns:  # at the end of a run, every timer that is due has fired
             wake_ns = min(wake_ns, self._run_end_ns)
@@ -118,6 +125,7 @@ class VirtualClock(Clock):
 
     def busy_until_ns(self) -> int:
         supervisor = self._operator.supervisor
+        # After the last change or delayed watch event, allow for the longest timer that convergence waits for.
         return max(supervisor.progress.time_ns, supervisor.faults.watch_delay_until_ns) + AWAITED_TIMER_NS_MAX
 
     def caveats(self) -> dict[str, str]:

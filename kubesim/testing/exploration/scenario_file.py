@@ -21,6 +21,7 @@ from kubesim.workload import manifests
 
 KIND = "Exploration"
 # A ``Record`` is the schema of a mapping: the type or check of each field, followed by the names of the required fields.
+# ``satisfying(bool, description)`` accepts any value that is not empty.
 DELETE_SCHEMA = Record({"apiVersion": str, "kind": str, "name": str, "namespace": str}, ("kind", "name"))
 PATCH_SCHEMA = Record({**DELETE_SCHEMA.fields, "body": satisfying(bool, "a merge patch or a JSON patch")}, ("kind", "name", "body"))
 LIST_ARGUMENTS = {"ignore": "ignore", "accept": "accept", "faults": "faults", "skipFaults": "skip_faults"}  # field -> argument of explore
@@ -35,10 +36,10 @@ class ScenarioFile:
 
     setup: list[Action] = field(default_factory=list)
     steps: list[Action] = field(default_factory=list)
-    ignore: list[str] = field(default_factory=list)
+    ignore: list[str] = field(default_factory=list)  # the fields and objects that the checks leave out
     nodes: Any = 3
-    accept: list[str] = field(default_factory=list)
-    faults: list[str] = field(default_factory=list)
+    accept: list[str] = field(default_factory=list)  # the names of known findings, which are counted but not raised
+    faults: list[str] = field(default_factory=list)  # if given, only these faults are tried
     skip_faults: list[str] = field(default_factory=list)
 
     def play(self, start_operator: Action, cluster: Cluster) -> None:

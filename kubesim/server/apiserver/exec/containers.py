@@ -52,7 +52,7 @@ class Containers:
             raise bad_request(f"pod {pod['metadata']['name']} does not have a host assigned")
         node = self._server.peek("nodes", "", name)
         if node is None:
-            raise not_found("pods", name)
+            raise not_found("pods", name)  # the error names the Node, but under the resource of the request
         check_addresses(node)
         return node
 
@@ -106,7 +106,7 @@ class Containers:
             raise bad_request(f'previous terminated container "{container_name}" in pod "{name}" not found')
         try:
             lines = self._kubelets.logs(namespace, name, container_name)
-        except ValueError:
+        except ValueError:  # no simulated kubelet has this container
             return []
         if last_termination is None:
             return lines

@@ -39,6 +39,7 @@ class DirectEnvironment:
         self._latency_ns = config.watch_latency_ns
         self._nodes = {name_of(node): node for node in nodes}
         warnings: list[Problem] = []
+        # The simulated cloud provider. It reads the cluster's objects by resource, and a direct replay has only nodes.
         cloud = config.autoscaler.cloud(lambda resource: nodes if resource == "nodes" else (), warnings)
         self.autoscaler = config.autoscaler.make(cloud, self, warnings, config.scheduler, config.scheduler_plugins)
         view = self.autoscaler.view
@@ -46,7 +47,7 @@ class DirectEnvironment:
         # Pairs of a resource's column in the trace and its column in the autoscaler's node table.
         columns = [(index, view.table.column(resources[index])) for index in range(len(resources))]
         info_factory = PodInfoFactory(
-            player.trace, columns, lambda pod: view.engine.memo.info(player.pods.stored_object(pod, "")), player.pods
+            player.trace, columns, lambda pod: view.engine.memo.info(player.pods.stored_object(pod, uid="")), player.pods
         )
         copy_gpus = self._copy_gpu_assignment if config.scheduler_plugins else None
         watcher = AutoscalerWatcher(self.kernel, self.autoscaler, info_factory, self._latency_ns, Pod, copy_gpus)
@@ -76,6 +77,7 @@ class DirectEnvironment:
         """Add a node. As in a cluster, it starts with the not-ready taint, whose removal makes the scheduler retry Pods."""
         self._nodes[name_of(node)] = node
         self._change_node(name_of(node), add=[NOT_READY_TAINT], remove=(), cordoned=None)
+        # The autoscaler registers a node cordoned, so the cordon taint replaces the not-ready one. None leaves the node cordoned.
         self.kernel.after(self._latency_ns, self._change_node, name_of(node), [CORDON_TAINT], [NOT_READY_TAINT["key"]], None)
 
     def update_node(self, node: Node, add: Sequence[Object] = (), remove: Sequence[str] = (), cordoned: bool | None = None) -> None:
@@ -84,7 +86,7 @@ class DirectEnvironment:
         added = [{**taint, "value": ""} for taint in add]
         removed = [*remove, CORDON_TAINT["key"]] if cordoned is False else remove
         self._change_node(node.name, added, removed, cordoned)
-        if cordoned:
+        if cordoned:  # as in a cluster, the cordon taint follows later; the arguments are (name, add, remove, cordoned)
             self.kernel.after(self._latency_ns, self._change_node, node.name, [CORDON_TAINT], (), None)
 
     def _change_node(self, name: str, add: Sequence[Object], remove: Sequence[str], cordoned: bool | None) -> None:

@@ -21,6 +21,7 @@ FILES, NODE_FILES = ("cluster_log",), ("cluster_gpu_number",)  # the usual file 
 DEFAULT_GPUS_PER_NODE = 8
 OUTCOME_COLUMNS = ("state", "queue", "gpu_time", "fail_time", "stop_time")  # columns about how a job fared in the real cluster
 # Maps each known header to its field. ``headers_for(field, *headers)`` gives the entries for one field.
+# ``PODS`` is the layout of kubesim's generic table of Pods, which this format extends.
 COLUMNS = {
     **PODS.columns,
     **headers_for("nodes", "node_num"),
@@ -32,7 +33,7 @@ COLUMNS = {
 LAYOUT = Layout(
     COLUMNS, PODS.required, {**headers_for("owner", "vc"), **PODS.fallbacks, **headers_for("name", "job_id"), **headers_for("user")}
 )
-# Helios's table of how many GPUs its virtual clusters have. Only the column "total" is read.
+# Helios's table of how many GPUs its virtual clusters have. Only the column "total" is read, and ``--column`` cannot remap it.
 GPU_TOTALS_LAYOUT = Layout(headers_for("total"), (("total",),), can_map=False)
 
 
@@ -49,7 +50,7 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     if "start" in frame and "end" in frame:
         start, end = values.seconds(frame, "start"), values.seconds(frame, "end")
         # Prefer end minus start, because the duration column of Acme's cluster Kalos includes the wait.
-        if "duration" not in {column.field for _, column in context.mapping.columns}:
+        if "duration" not in {column.field for _, column in context.mapping.columns}:  # the user has not chosen a column for it
             frame.set("duration", np.where(end >= start, end - start, values.seconds(frame, "duration")))
         frame.skip(np.isnan(start), "jobs that never started", context.warn)
     if "nodes" in frame:
@@ -72,7 +73,7 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
 def _split_over_nodes(frame: Frame, context: ReadContext) -> None:
     """Set each job's number of nodes to the fewest that have enough GPUs for it."""
     gpus = np.nan_to_num(frame.numbers("gpu"))
-    sizes = context.sizes("gpu")
+    sizes = context.sizes("gpu")  # the GPUs per node, ascending: from --machine, or else from the nodes of the replay
     per_node = sizes[-1] if sizes else DEFAULT_GPUS_PER_NODE
     if "gpu" not in context.machine:
         frame.warn_about_rows(
