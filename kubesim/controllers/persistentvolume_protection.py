@@ -18,7 +18,7 @@ class VolumeProtectionController(ControllerBase):
 
     name = "persistentvolume-protection-controller"
     resource = VOLUMES
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until a PersistentVolume exists
     watches: Mapping[str, Mapper] = {VOLUMES: enqueue_own_key}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

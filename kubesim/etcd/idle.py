@@ -104,7 +104,7 @@ class IdleSkipper:
     def _idle_peers(self, machine: Machine) -> list[Peer] | None:
         """Return the peers of the leader on ``machine``, or None if a future heartbeat could change anything."""
         leader, raft = machine.member, machine.member.node.raft
-        if not (leader.is_idle and leader.is_leadership_fresh):
+        if not (leader.is_idle and leader.is_leadership_fresh):  # fresh: it has ticked regularly, so ``is_leader`` can be trusted
             return None
         if not (machine.service.lease_manager.is_primary and raft.tracker.quorum_active()):
             return None
@@ -147,7 +147,7 @@ class IdleSkipper:
     def _sleep(self, leader: Machine, peers: list[Peer], expires_in_ns: int | None) -> None:
         self._leader = leader
         self._peers = peers
-        leader.member.suspend_ticks(self.wake)
+        leader.member.suspend_ticks(self.wake)  # the member calls ``wake`` before Raft's next input
         leader.service.lease_manager.suspend()
         for peer in peers:
             # Other messages on these links draw from the same random streams as the heartbeats.

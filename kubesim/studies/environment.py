@@ -19,7 +19,7 @@ from kubesim.workload.node_sources import Nodes
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.trace import Trace
 
-require("gymnasium", "gym")
+require("gymnasium", extra="gym")  # if the module is missing, the ImportError names the extra that installs it
 
 import gymnasium  # noqa: E402
 from gymnasium import spaces  # noqa: E402
@@ -106,7 +106,11 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         raise ValueError("the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until")
 
     def reset(self, *, seed: int | None = None, options: dict[str, Any] | None = None) -> tuple[Observation, dict[str, Any]]:
-        """Start an episode. The seed decides its jobs (``info["jobs"]``), the scheduler's ties, and the order of Pods with ``saturate``."""
+        """Start an episode. The seed decides its jobs (``info["jobs"]``) and the scheduler's ties.
+
+        It also decides the order of Pods if the option ``saturate`` is set, which ignores the trace's times and submits Pods in random
+        order.
+        """
         if options:
             warnings.warn(f"the options of reset have no effect: {', '.join(options)}; pass them to SchedulingEnv", stacklevel=2)
         if seed is None:

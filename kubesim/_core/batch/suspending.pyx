@@ -30,7 +30,16 @@ import numpy as np
 
 @cython.final
 cdef class SuspendingStrategy(Strategy):
-    """Plans starts and suspensions. ``order`` includes the running jobs. ``quota`` limits each job owner's usage, or is None."""
+    """Plans starts and suspensions. It inherits ``victims``, and ``first_blocked``: the first unit that could not start, or -1.
+
+    Args:
+        resources: The free resources of each node.
+        order: The order of the jobs, including the running ones.
+        trials: Runs *trials*, which are dry runs of the scheduler.
+        needs_trial_J: For each job, a ``TRIAL_`` constant that says when it needs a trial.
+        blocking: Whether a unit that cannot start blocks all units behind it.
+        quota: Limits each job owner's usage, or is None.
+    """
 
     cdef Quota quota
     cdef int64_t[::1] ordered_units    # the units of this decision, in order
@@ -194,7 +203,7 @@ cdef class SuspendingStrategy(Strategy):
             return False
         cdef UnitRequest request = resources.upper_request(unit)  # treats all its Pods as equal, normally to the largest
         if resources.count(self.unclaimed_NC, &request) < request.count:  # not all its Pods fit
-            resources.record_no_fit(job, 0)  # skip the later jobs that have the same requests
+            resources.record_no_fit(job, 0)  # skip the later jobs that have the same requests and run for at least 0 ns, so all of them
             return False
         if self.needs_trial_J[job] == TRIAL_ALWAYS:  # only the scheduler can tell on which nodes the job may run
             allowed_N = self.trials.possible_rows(unit, resources.row_count).view(np.uint8)
@@ -241,7 +250,8 @@ cdef class SuspendingStrategy(Strategy):
             if not request.allowed_N[row]:
                 continue
             while len(rows) < request.count and resources.count_on_node(&self.free_NC[row, 0], request):
-                # The last two arguments make it choose the GPUs that the scheduler would choose for a Pod that starts now.
+                # Subtract the Pod from both arrays. The third argument (what is free now) and the fourth (``starts_later``) make both
+                # calls choose the GPUs that the scheduler would choose for a Pod that starts now.
                 resources.subtract_pod(&self.unclaimed_NC[row, 0], request, &self.free_NC[row, 0], False)
                 resources.subtract_pod(&self.free_NC[row, 0], request, &self.free_NC[row, 0], False)
                 rows.append(row)

@@ -36,7 +36,7 @@ cdef class SchedulerWatcher:
         self.gangs_by_name = scheduler.engine.gangs.by_name
 
     cdef PodInfo on_created(self, Py_ssize_t pod, uid):
-        """Add a new Pod of the trace to the scheduling queue and to its gang, and return its record."""
+        """Add the Pod with the index ``pod`` in the trace to the scheduling queue and to its gang, and return its record."""
         cdef PodInfo info = self.scheduler.info_of_object(pod, uid) if self.info_factory is None else self.info_factory.info(pod, uid)
         if info.facts.group:
             gang = self.gangs_by_name.get((info.namespace, info.facts.group)) or self.gangs.of(info)
@@ -51,7 +51,7 @@ cdef class SchedulerWatcher:
         if nominated != (info.nominated_name() or "") and info.uid in self.queue.pods:
             info = info.nominated_to(nominated)
             self.outcomes.adopt_nomination(info)
-            self.queue.update(info, (), None, self.kernel.now_ns)
+            self.queue.update(info, (), None, self.kernel.now_ns)  # no cluster events describe this update, so no old object is needed
         elif nominated:
             self.outcomes.adopt_nomination(info)
         self.wakeup.set()

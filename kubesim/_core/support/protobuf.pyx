@@ -76,7 +76,7 @@ cdef int reserve(Writer* writer, Py_ssize_t more) except -1:
 
 
 cdef int put_varint(Writer* writer, uint64_t number) except -1:
-    reserve(writer, 10)
+    reserve(writer, 10)  # the longest varint: 64 bits, at 7 bits per byte
     cdef unsigned char* at = writer.data + writer.size
     while number > 0x7F:
         at[0] = <unsigned char> (number & 0x7F) | 0x80
@@ -116,6 +116,7 @@ cdef int put_size_before(Writer* writer, Py_ssize_t start) except -1:
 
 
 cdef uint64_t number_of(Field field, object item) except? 0xFFFFFFFFFFFFFFFF:
+    """Return the varint value of an integer, a bool or an enum's name. A negative number becomes its two's complement."""
     cdef int64_t negative
     if type(item) is str:
         item = field.enum_numbers[item]
@@ -304,7 +305,7 @@ cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth
             store_field(value, field, PyUnicode_DecodeUTF8(<const char*> reader.data + reader.at, end - reader.at, errors))
             reader.at = end
         elif field.kind == MESSAGE:
-            nested = read_message(reader, field.message, end, depth + (not field.is_map))
+            nested = read_message(reader, field.message, end, depth + (not field.is_map))  # a map entry does not count as a level
             if not field.is_repeated and field.from_wire is None and not field.is_inline and field.name in value:
                 nested = {**<dict> value[field.name], **nested}  # protobuf merges repeated occurrences of a message field
             store_field(value, field, nested)

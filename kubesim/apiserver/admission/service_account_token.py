@@ -40,7 +40,7 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
 
 
 def _suffix(attributes: Attributes, spec: Object) -> str:
-    """Five characters from the alphabet of generated names. Pods that share a template get the same ones."""
+    """Return five characters from the alphabet of generated names, as a hash of the request's namespace, name and Pod spec."""
     number = crc32(orjson.dumps([attributes.namespace, attributes.name, spec], option=orjson.OPT_SORT_KEYS))
     letters = []
     for _ in range(5):
@@ -68,7 +68,8 @@ def _token_projection() -> Object:
     token = {"serviceAccountToken": {"expirationSeconds": EXPIRATION_SECONDS, "path": "token"}}
     root_ca = {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}}
     namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
-    return {"sources": [token, root_ca, {"downwardAPI": {"items": [namespace]}}], "defaultMode": 420}
+    return {"sources": [token, root_ca, {"downwardAPI": {"items": [namespace]}}], "defaultMode": 0o644}
 
 
+# With ``cache_by_spec``, the plugin runs for the first Pod of a template, and the other Pods get the same admitted spec.
 PLUGIN = Plugin("ServiceAccountToken", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

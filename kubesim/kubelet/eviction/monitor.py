@@ -52,7 +52,7 @@ class NodeMonitor:
     # Changes of usage
 
     def begin(self, worker: Worker, index: int, started_ns: int, curves: dict[str, Curve], volumes: dict[str, Curve]) -> None:
-        """Track a container that has started, with its usage curves."""
+        """Track the Pod's container at ``index``, which has started. ``curves`` is its usage by resource, and ``volumes`` by emptyDir."""
         self.usage.running[worker.uid, index] = TrackedContainer(worker, index, started_ns, curves, volumes)
         self.reschedule()
 
@@ -218,7 +218,7 @@ class NodeMonitor:
                 message = ranking.message(resource, candidate, self._due_thresholds, observations)
                 is_soft = bool(threshold.grace_ns)
                 grace_ns = self.config.eviction_pod_grace_ns_max if is_soft else HARD_GRACE_NS
-                worker.evict(message, grace_ns, message)
+                worker.evict(message, grace_ns, disruption=message)  # also the message of the DisruptionTarget condition
                 return worker
         return None
 
@@ -248,7 +248,7 @@ class NodeMonitor:
             worker = running[0].worker
             text = "" if worker.state.terminating or worker.is_static else exceeded_limit_message(worker, running, now_ns)
             if text:
-                worker.evict(text, HARD_GRACE_NS, "")
+                worker.evict(text, HARD_GRACE_NS, disruption="")  # without a DisruptionTarget condition
                 return worker
         return None
 

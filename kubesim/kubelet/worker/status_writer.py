@@ -2,6 +2,8 @@
 
 The fields come from ``PodContext``. ``node`` is the kubelet and ``node.link`` its API client, which passes the resulting object or an
 ``ApiError`` to a callback. ``state.dirty`` means that the status has changed since it was last sent; ``queue_status`` schedules ``write``.
+``state.gone`` means that the API object no longer exists, and ``state.rejected`` that the kubelet has refused to admit the Pod. ``api_uid``
+is the uid of the API object, which differs from ``uid`` only for a static Pod, whose API object is its mirror Pod.
 
 Upstream: pkg/kubelet/status/status_manager.go.
 """
@@ -82,7 +84,7 @@ class StatusWriter(PodContext):
             self.state.dirty = True
 
     def _delete(self, call: Call) -> None:
-        """Delete the Pod from the API as soon as its final status has been written."""
+        """Delete the Pod from the API once its final status is written. ``call``, the state machine's command, has no data for this."""
         self.is_delete_pending = True
         if not self.state.dirty and not self.is_status_in_flight:
             self._send_delete()

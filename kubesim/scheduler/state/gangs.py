@@ -78,7 +78,7 @@ class Gangs:
             gang.members[pod.uid] = gang.placed[pod.uid] = None
 
     def unplace(self, pod: PodInfo) -> None:
-        """Undo ``place``."""
+        """Record that a Pod no longer has a node. It stays a member of its gang."""
         if pod.facts.group:
             self.of(pod).placed.pop(pod.uid, None)
 

@@ -1,7 +1,7 @@
 """Check the invariants of leases during the randomized tests of the simulated etcd.
 
 The checks assume that no member's clock drifts by more than ``SKEW_PPM_MAX`` parts per million. A violation raises an error with the code
-of the rule:
+of the rule. This module checks two rules:
 
 - L1: revoking a lease advances the revision by one, or not at all if the lease has no keys, and leaves no key behind.
 - L3: a lease expires no sooner than its TTL after the last acknowledged renewal, or the last change of leader.
@@ -61,11 +61,11 @@ class LeaseChecks(StepChecks):
 
     def _keys_with_lease(self, lease_id: int) -> list[bytes]:
         """Return the keys that have this lease. It scans the store, since the lease's own list of keys may be wrong."""
-        records = self.reference.state.store.range(b"\0", b"\0").kvs
+        records = self.reference.state.store.range(b"\0", b"\0").kvs  # in etcd, this range means all keys
         return [record.key for record in records if lease_id and record.lease == lease_id]
 
     def _check_expiry(self, lease_id: int, now_ns: int) -> None:
-        _, ttl_seconds = self.reference.state.leases.time_to_live(lease_id, 0)
+        _, ttl_seconds = self.reference.state.leases.time_to_live(lease_id, now_ns=0)  # the granted TTL does not depend on the time
         if ttl_seconds and lease_id in self._renewed_ns:
             lived_ns = now_ns - self._renewed_ns[lease_id]
             # The TTL as measured by the fastest allowed clock.

@@ -126,12 +126,15 @@ def _dangling_patch(name: str, level: str, exists: bool, now: str, user: str) ->
 
 
 class FlowSchemaStatus:
-    """Maintains the Dangling condition of every FlowSchema, which is True if its priority level does not exist."""
+    """Maintains the Dangling condition of every FlowSchema, which is True if its priority level does not exist.
+
+    ``server`` is the apiserver's in-process interface for its own controllers, and ``user`` is the name under which the patches are sent.
+    """
 
     def __init__(self, server: Loopback, user: str) -> None:
         self._server, self._user = server, user
-        self._levels = Reflector(server, LEVELS, self._update_all, self._update_all)
-        self._schemas = Reflector(server, SCHEMAS, self._update, lambda schema: None)
+        self._levels = Reflector(server, LEVELS, on_update=self._update_all, on_delete=self._update_all)
+        self._schemas = Reflector(server, SCHEMAS, on_update=self._update, on_delete=lambda schema: None)
         self._levels.start()
         self._schemas.start()
 

@@ -47,7 +47,8 @@ def timeout_ns_of(text: str) -> int:
 class GrpcCall:
     """Connects an HTTP/2 stream to an ``Exchange``, the transport-independent side of a call.
 
-    It decodes the stream's bytes into request messages for the exchange, and encodes the responses that the exchange sends.
+    It decodes the stream's bytes into request messages for the exchange, and encodes the responses that the exchange sends. ``context`` is
+    the etcd member that serves the call. ``monitor`` ends the streams that require a leader once the member has long had none.
     """
 
     __slots__ = ("_context", "_exchange", "_has_sent_headers", "_is_over", "_messages", "_method", "_monitor", "_stream", "_timer")
@@ -63,7 +64,7 @@ class GrpcCall:
         timeout = stream.headers.get("grpc-timeout")
         timeout_ns = timeout_ns_of(timeout) if timeout else 0
         self._timer = context.member.after(timeout_ns, self._timed_out) if timeout_ns else 0
-        self._exchange: Exchange | None = None
+        self._exchange: Exchange | None = None  # None while ``open_exchange``, which gets this object, runs, and after ``_close``
         self._exchange = open_exchange(context, call, method, self)
         if call.needs_leader and method.has_response_stream:
             monitor.add(self)

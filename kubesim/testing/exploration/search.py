@@ -29,7 +29,15 @@ DETERMINISM_CHECKS = 3  # how often the fault-free run is repeated before a viol
 
 
 class Search:
-    """One exploration. Raises Violation at the first finding, or with ``keep_going`` from ``result``."""
+    """One exploration. A *finding* is a failed check, which is raised as a Violation.
+
+    Args:
+        checker: Has made the run without faults. Its ``trace`` lists that run's requests and watch events (``points``), and its
+            ``reference`` is what the other runs are compared with.
+        accepted: Patterns for the names of known findings, which are only counted.
+        keep_going: Whether to collect the findings and raise them from ``result``, instead of raising the first one at once.
+        progress: Called after each run with the numbers of finished and of planned runs.
+    """
 
     def __init__(
         self, checker: RunChecker, accepted: Sequence[str], keep_going: bool, progress: Callable[[int, int], object] | None
@@ -66,7 +74,7 @@ class Search:
         self._try_plans(runner, [plan])
 
     def try_all_plans(self, runner: Runner, max_runs: int, budget: int | None) -> None:
-        """Try the systematic plans, then ``budget`` combinations."""
+        """Try at most ``max_runs`` systematic plans, then ``budget`` combinations; by default, the lowest of the controllers' defaults."""
         plans, coverage = self._systematic_plans(max_runs), self._coverage
         if budget is None:
             budget = min(each.combinations for each in self._checker.reference.controllers.values())
@@ -77,7 +85,7 @@ class Search:
             self._try_plans(runner, plans)
         if programs.has_virtual_clock(self._checker.reference.controllers.values()):
             coverage.warnings.update(programs.late_timer_warnings(self._checker.setup, self._checker.trace))
-        if self._checker.trace.split_patches.spans:
+        if self._checker.trace.split_patches.spans:  # the operator framework kopf has patched an object and its status separately
             coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]
         for pattern in self._accepted if not coverage.skipped and not coverage.excluded else ():
             if not any(matches_finding(pattern, name) for name in coverage.accepted):
@@ -124,6 +132,13 @@ class Search:
                 self._progress(self._coverage.runs, self._planned_run_count)
 
     def _add_to_coverage(self, outcome: Outcome) -> None:
+        """Count a run. If it neither passed nor failed, ``no_verdict_reason`` says why.
+
+        - "unreached": the run never came to the request at which a fault was placed.
+        - "uncompared": its state after a step differed from the reference in a way that could not be checked.
+        - "inconclusive": a fault made the scenario itself take another course.
+        - "unrepeated": a finding did not recur when the run was repeated.
+        """
         coverage = self._coverage
         coverage.runs += 1
         coverage.faults.update(each.kind for each in outcome.plan)

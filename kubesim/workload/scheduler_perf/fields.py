@@ -77,7 +77,7 @@ OPERATIONS = {
             "mode": ("create", "recreate"),
             "number": COUNT,
             "intervalMilliseconds": COUNT,
-            "intervalPods": COUNT,
+            "intervalPods": COUNT,  # read as milliseconds if intervalMilliseconds is absent
             "namespace": str,
             "templatePaths": list[str],
             "templates": list[dict],
@@ -110,8 +110,8 @@ WORKLOAD = Record(
         "featureGates": dict[str, bool],
         "threshold": object,
         "thresholdMetricSelector": dict,
-        "upstream": dict,
-        "expect": Record({"scheduled": COUNT, "unschedulable": COUNT}),
+        "upstream": dict,  # reference figures from upstream, which are reported but not enforced
+        "expect": Record({"scheduled": COUNT, "unschedulable": COUNT}),  # the required outcome; by default all measured Pods are scheduled
     },
     ("name",),
 )

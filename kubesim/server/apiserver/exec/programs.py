@@ -13,7 +13,7 @@ from typing import NamedTuple
 from kubesim.api.go_regexp import BadPattern, compile_pattern
 from kubesim.server.apiserver.exec.container_files import ContainerFiles
 
-FAILED, USAGE_ERROR, NOT_FOUND = 1, 2, 127  # exit statuses; MISUSED is for invalid arguments or syntax
+FAILED, USAGE_ERROR, NOT_FOUND = 1, 2, 127  # exit statuses; USAGE_ERROR is for invalid arguments or syntax
 DEFAULT_LINE_COUNT = 10  # for head and tail
 
 

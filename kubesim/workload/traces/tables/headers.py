@@ -154,6 +154,7 @@ def _reject_unknown_request(title: str, cells: Cells, found: Mapping[str, Any], 
 
     Ignoring such a column would give results that are wrong but look plausible.
     """
+    # ``pattern.format(words)`` inserts the words for one field between the filler words.
     pattern = f"{_FILLER_WORDS}*(?:{{}}){_FILLER_WORDS}*(?:per(?:node|instance|worker))?"
     field = next((field for field, words in _REQUEST_HEADERS.items() if re.fullmatch(pattern.format(words), header_key(title))), None)
     if field is None or field in found or header_key(title) in _IDENTIFIER_HEADERS:
@@ -180,10 +181,12 @@ def _decimal_mark(cells: Mapping[str, Cells], separator: str) -> str:
     may_use_commas = separator == ";" or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in columns)
     if not may_use_commas:
         return "."
-    return decimal_mark({text for column in columns if column.has(".") or column.has(",") for text in column.factorized[1]})
+    factorized_columns = (column.factorized for column in columns if column.has(".") or column.has(","))
+    return decimal_mark({text for _, distinct_texts in factorized_columns for text in distinct_texts})
 
 
 def _has_dots_as_thousands_separators(column: Cells) -> bool:
+    """Whether a cell looks like 1.234.567. ``as_floats`` is None unless all cells are plain numbers; a chunk is many cells joined."""
     return column.has(".") and column.as_floats is None and any(re.search(r"\.\d{3}\.", chunk) for chunk in column.chunks)
 
 
