@@ -62,5 +62,5 @@ class Storage:
         revision = yield ("put_if", key, obj, mod_revision, lease)
         if not revision:
             return None
-        self.log.committed(request, resource, key, obj, revision, False)
+        self.log.committed(request, resource, key, obj, revision, is_deleted=False)
         return obj

@@ -35,6 +35,7 @@ from kubesim.types import Object
 
 CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 PRIORITY_CONFIG_MAP = "cluster-autoscaler-priority-expander"
+EVENT_MESSAGE_LENGTH_MAX = 1024
 CONTROLLERS = {
     "ReplicaSet": "replicasets.apps",
     "ReplicationController": "replicationcontrollers",
@@ -59,7 +60,10 @@ RESOURCES_WATCHED_IN_FULL = (
 
 
 class ApiEnvironment:
-    """Carries out an autoscaler's actions in a cluster. ``link`` is the API client. Implements ``environment.Environment``."""
+    """Carries out an autoscaler's actions in a cluster. Implements ``environment.Environment``.
+
+    ``link`` is the API client, and ``component`` is the autoscaler's name, which is the source of its Events.
+    """
 
     records_events = True
 
@@ -115,9 +119,10 @@ class ApiEnvironment:
             self._link.send(patch("nodes", "", node.name, body))
         self._link.send(delete("nodes", "", node.name))
         for pod in [pod for pod in node.pods.values() if pod.obj["spec"].get("nodeName")]:
-            self._delete(pod, 0)
+            self._delete(pod, grace_seconds=0)
 
     def _delete(self, pod: Pod, grace_seconds: int | None, done: Callable[[Any], None] | None = None) -> None:
+        """Delete a Pod. If ``grace_seconds`` is None, the Pod's own grace period applies."""
         namespace, name = namespace_of(pod.obj), name_of(pod.obj)
         if pod.is_movable:  # the Pod will need another node, unlike a DaemonSet Pod or a static Pod
             condition = {"type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC"}
@@ -134,7 +139,7 @@ class ApiEnvironment:
             done(not isinstance(outcome, ApiError))
 
         if force_delete:
-            self._delete(pod, None, on_response)
+            self._delete(pod, grace_seconds=None, done=on_response)
             return
         metadata, options = {"name": name_of(pod.obj), "namespace": namespace_of(pod.obj)}, {"preconditions": {"uid": pod.uid}}
         is_capped = grace_seconds_max is not None and pod.obj["spec"].get("terminationGracePeriodSeconds", 30) > grace_seconds_max
@@ -144,7 +149,7 @@ class ApiEnvironment:
 
     def event(self, subject: Pod | Node | None, type_: str, reason: str, message: str) -> None:
         """Record an Event. Without a subject it refers to the autoscaler's status ConfigMap, as upstream's Events do."""
-        self._recorder.event(subject.obj if subject else self._status_config_map, type_, reason, message[:1024])
+        self._recorder.event(subject.obj if subject else self._status_config_map, type_, reason, message[:EVENT_MESSAGE_LENGTH_MAX])
 
 
 def start_autoscaler(

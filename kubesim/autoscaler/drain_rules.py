@@ -25,6 +25,7 @@ from kubesim.types import Object
 
 SAFE_VOLUMES_ANNOTATION = f"{CA_PREFIX}safe-to-evict-local-volumes"
 CUSTOM_PODS_FLAG = "skip-nodes-with-custom-controller-pods"
+TERMINATION_MARGIN_NS = 30 * SECOND  # how long after its grace period a terminating Pod counts as stuck
 REPLICATING_KINDS = frozenset(("ReplicaSet", "ReplicationController", "StatefulSet", "Job"))
 Reason = Literal[
     "NotAutoscaled", "Starting", "CurrentlyBeingDeleted", "Removed", "Flapping", "NotEnoughPdb", "SeveralPdbs", "LosesWork",
@@ -68,7 +69,7 @@ def is_stuck_terminating(pod: Pod, node: Node, now_ns: int) -> bool:
     if pod.is_freely_evictable or not pod.info.is_terminating:
         return False
     grace_ns = pod.obj["spec"].get("terminationGracePeriodSeconds", 30) * SECOND
-    return not node.is_ready or now_ns > parse_time(pod.obj["metadata"]["deletionTimestamp"]) + grace_ns + 30 * SECOND
+    return not node.is_ready or now_ns > parse_time(pod.obj["metadata"]["deletionTimestamp"]) + grace_ns + TERMINATION_MARGIN_NS
 
 
 def first_blocker(
@@ -102,7 +103,7 @@ def drain_blocker(
         return KeepReason(
             "BlockedByOnCompletionPod", f"{pod_label} has {SAFE_TO_EVICT}: on-completion and is still running", setting=SAFE_TO_EVICT
         )
-    if not kind and not view.replaces_bare_pods:
+    if not kind and not view.replaces_bare_pods:  # the replay of a workload trace recreates even Pods without a controller
         return KeepReason("NotReplicated", f"{pod_label} has no controller that would replace it", setting=SAFE_TO_EVICT)
     if kind and kind not in REPLICATING_KINDS and options.skip_nodes_with_custom_controller_pods:
         return KeepReason("NotReplicated", f"{pod_label} belongs to a custom controller, {kind} {owner}", setting=CUSTOM_PODS_FLAG)
@@ -119,11 +120,12 @@ def drain_blocker(
     return _exhausted_budget_blocker(pod_label, disruptions_left)
 
 
-def _system_pod_blocker(pod: Pod, age_ns: int, now_ns: int) -> KeepReason | None:
-    if now_ns > pod.created_ns + age_ns:
+def _system_pod_blocker(pod: Pod, timeout_ns: int, now_ns: int) -> KeepReason | None:
+    """Return a blocker for a kube-system Pod without a budget, unless the Pod is older than ``timeout_ns``."""
+    if now_ns > pod.created_ns + timeout_ns:
         return None
-    message = f"Pod {pod.info.key} is a system Pod without a PodDisruptionBudget, and younger than {format_duration(age_ns)}"
-    return KeepReason("UnmovableKubeSystemPod", message, pod.created_ns + age_ns + 1, "skip-nodes-with-system-pods")
+    message = f"Pod {pod.info.key} is a system Pod without a PodDisruptionBudget, and younger than {format_duration(timeout_ns)}"
+    return KeepReason("UnmovableKubeSystemPod", message, pod.created_ns + timeout_ns + 1, "skip-nodes-with-system-pods")
 
 
 def local_volume(pod: Object) -> str:

@@ -22,8 +22,8 @@ simulation_options = shared.option_group(from_option(), shared.manifest_options,
 class Simulation:
     """The values of ``simulation_options`` that are not arguments of ``Cluster``. The methods raise ValueError for bad input."""
 
-    recursive: bool
-    create_namespaces: bool
+    recursive: bool  # also read the manifests in subfolders
+    create_namespaces: bool  # create the missing namespaces that the manifests use
     faults: str | None  # the scenario of faults to inject
     demand: str | None  # the table of load over time
     until: str | None  # how long to run; None runs until the cluster converges
@@ -43,7 +43,10 @@ class Simulation:
         return contents
 
     def start(self, contents: "ClusterContents", record: bool, follow: bool = False) -> tuple["Cluster", "Flow | None"]:
-        """Build the cluster and apply ``contents``. With ``follow``, also return a ``Flow`` that traces the first Deployment."""
+        """Build the cluster and apply ``contents``. Its timeline (the log of writes) is turned off.
+
+        ``record`` collects the data for ``Cluster.results``. With ``follow``, also return a ``Flow`` that traces the first Deployment.
+        """
         from kubesim.api.problems import Problem
 
         arguments = shared.cluster_arguments()

@@ -64,7 +64,7 @@ def install_bundled_crds(apiserver: ApiClient, objects: Sequence[Object]) -> Non
         if _version_of(crd.definition) in used_versions and name not in given_crd_names and name not in apiserver.registry.by_name:
             if apiserver.peek(DEFINITIONS, "", name) is None:
                 apiserver.call(create(DEFINITIONS, "", crd.definition))
-            await_served(apiserver, name, None)
+            await_served(apiserver, name, before=None)
 
 
 def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> None:
@@ -75,6 +75,7 @@ def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> No
     """
     kernel = apiserver.kernel
     deadline_ns = kernel.now_ns + MINUTE
+    # ``next_time`` is the time of the simulation's next event, and negative if there is none.
     while apiserver.registry.by_name.get(name) is before and 0 <= kernel.next_time() <= deadline_ns:
         conditions = value_at(apiserver.peek(DEFINITIONS, "", name), "status.conditions") or ()
         if any(each["type"] == "NamesAccepted" and each["status"] == "False" for each in conditions):

@@ -54,7 +54,7 @@ class TxnRequest(NamedTuple):
 
 
 class TxnResponse(NamedTuple):
-    """The result of a transaction. ``responses`` has one response for each operation of the branch that ran."""
+    """The result of a transaction. ``responses`` has one for each operation of the branch that ran. If nested, ``revision`` is 0."""
 
     revision: int
     succeeded: bool
@@ -75,6 +75,7 @@ class Branch(NamedTuple):
 def check_txn(request: TxnRequest, operations_max: int = OPERATIONS_MAX) -> None:
     """Validate a transaction, in the order of etcd's checks. Raises TooManyOperations, KeyNotProvided, DuplicateKey and others."""
     _check_operations(request, operations_max)
+    # These two calls only check for duplicate keys.
     _written_keys(request.success)
     _written_keys(request.failure)
 
@@ -152,7 +153,7 @@ def _choose_branch(store: RevisionStore, request: TxnRequest) -> Branch:
 def _evaluate(store: RevisionStore, compare: Compare) -> bool:
     """Whether a compare is true for every key in its range. A range without keys is treated like a missing key."""
     records = store.range(compare.key, compare.range_end).kvs
-    if not records:
+    if not records:  # a missing key has no value, and its version, revisions and lease are 0
         return compare.target != "VALUE" and _satisfies(0, compare)
     return all(_satisfies(_target_value(record, compare), compare) for record in records)
 
@@ -216,5 +217,5 @@ def _apply_branch(state: State, branch: Branch) -> list[Response]:
                 responses.append(execute_delete(state, operation))
             case TxnRequest():
                 inner = next(nested)
-                responses.append(TxnResponse(0, inner.succeeded, _apply_branch(state, inner)))
+                responses.append(TxnResponse(revision=0, succeeded=inner.succeeded, responses=_apply_branch(state, inner)))
     return responses

@@ -106,7 +106,7 @@ class SchedulingEngine(EngineState):
             for problem in self.warnings:
                 warn(str(problem), stacklevel=2)
 
-        # The base class stores the nodes, Pods and other objects.
+        # The base class stores the nodes, Pods and other objects. Its ``recorder`` saves what is needed to undo a ``trial``.
         percentages = {  # each profile's percentageOfNodesToScore
             profile.scheduler_name: self.config.percentage if profile.percentage is None else profile.percentage
             for profile in self.config.profiles
@@ -162,7 +162,7 @@ class SchedulingEngine(EngineState):
 
         It has new plugin instances. Their state is rebuilt by running Reserve for the Pods that this engine has scheduled.
         """
-        stream = Stream(0, "scheduler") if self._stream else None
+        stream = Stream(0, "scheduler") if self._stream else None  # any seed will do; the random state is copied below
         other = SchedulingEngine(
             self.config, scheduler_plugins=self._plugins, extender_transport=self._transport, stream=stream, copies_input=False
         )
@@ -237,7 +237,7 @@ class SchedulingEngine(EngineState):
     def _permit(self, framework: Framework, decision: ScheduleResult) -> ScheduleResult:
         """Run Permit for a reserved Pod. A Pod that must wait stays assumed on its node, and joins ``self.waiting``."""
         info = decision.pod
-        outcome = framework.run_permit(info, info.row, 0)
+        outcome = framework.run_permit(info, info.row, now_ns=0)  # the engine has no clock
         if isinstance(outcome, tuple):  # (plugin, rejection)
             framework.run_unreserve(info, info.row)
             self.cache.forget(info)
@@ -398,7 +398,7 @@ class SchedulingEngine(EngineState):
         cached = self.cache.get(info.uid)
         if cached is None or self.table.find(cached.node_name) < 0:
             return Explanation(info, self.state(pod), "")
-        unbound_info = self.memo.info(_unbound(info.obj))
+        unbound_info = self.memo.info(_unbound(info.obj))  # ``memo`` builds a ``PodInfo``, and caches parsed specs
         with self.table.trial(cached.row):  # takes the Pod off its node only for this block
             self.table.remove_pod(cached)
             state = SignatureState(self._framework(unbound_info), unbound_info, bypasses_caches=True)

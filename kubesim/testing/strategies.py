@@ -45,7 +45,7 @@ PAUSES = ("0s", "1ms", "7ms", "50ms", "1s", "3s", "20s", "50s", "6m")
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One step of a history: wait for ``pause``, then perform ``operation`` with ``arguments``."""
+    """One step of a history: wait for ``pause``, then perform ``operation`` with ``arguments``. Nodes are numbered from 1."""
 
     pause: str
     operation: str
@@ -72,7 +72,7 @@ def histories(node_count: int, steps_max: int = 12) -> st.SearchStrategy[list[St
 
 
 def play(cluster: Cluster, step: Step) -> None:
-    """Run the cluster for the step's pause, then perform its operation. A request that the apiserver refuses is ignored."""
+    """Run the cluster for the step's pause, then perform its operation. NotFound, AlreadyExists and Conflict errors are ignored."""
     cluster.run_for(step.pause)
     try:
         _OPERATIONS[step.operation](cluster, *step.arguments)
@@ -99,12 +99,12 @@ def _delete(cluster: Cluster, name: str) -> None:
     cluster.delete("Deployment", name)
 
 
-def _fail(cluster: Cluster, index: int) -> None:
-    cluster.fail_node(cluster.config.nodes[index - 1]["metadata"]["name"])
+def _fail(cluster: Cluster, node_number: int) -> None:
+    cluster.fail_node(cluster.config.nodes[node_number - 1]["metadata"]["name"])
 
 
-def _restore(cluster: Cluster, index: int) -> None:
-    cluster.restore_node(cluster.config.nodes[index - 1]["metadata"]["name"])
+def _restore(cluster: Cluster, node_number: int) -> None:
+    cluster.restore_node(cluster.config.nodes[node_number - 1]["metadata"]["name"])
 
 
 _OPERATIONS: dict[str, Any] = {

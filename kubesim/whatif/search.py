@@ -36,7 +36,9 @@ class Need(NamedTuple):
 
 def prediction_budget(pod_count: int, failure_count: int) -> int:
     """Return how many predictions a search may make, if each places ``pod_count`` Pods and tests ``failure_count`` failures."""
-    work = pod_count + (pod_count + PLACEMENTS_PER_FAILURE * failure_count if failure_count else 0)
+    work = pod_count  # the cost of one prediction, in Pod placements
+    if failure_count:  # the failures move the Pods once more, and each has a fixed cost
+        work += pod_count + PLACEMENTS_PER_FAILURE * failure_count
     return min(max(PREDICTED_PLACEMENTS_MAX // max(work, 1), PREDICTION_COUNT_RANGE[0]), PREDICTION_COUNT_RANGE[-1])
 
 
@@ -44,7 +46,7 @@ class Search:
     """Starts from a choice that passes the test and looks for a cheaper one, with at most ``budget`` tests. The result is ``best``.
 
     Option ``i`` belongs to ``pools[i]`` and can be chosen up to ``limits[i]`` times. ``fixed`` counts, by pool name, the nodes that
-    exist whatever the choice.
+    exist whatever the choice. ``passes_test`` is the expensive test, which is called only for choices that meet all ``needs``.
     """
 
     def __init__(

@@ -32,7 +32,7 @@ cdef class PodBase:
     cdef public NodeBase node
     cdef public object uid, created_ns
     cdef public double cost        # Karpenter's cost of evicting it
-    cdef public bint is_movable         # it is movable
+    cdef public bint is_movable         # it would need another node after a drain, unlike a DaemonSet Pod
     cdef public bint has_simple_constraints     # only resources, node selectors, simple node affinity and taints decide where it fits
     cdef public bint is_freely_evictable  # nothing but a PodDisruptionBudget could block its eviction
     cdef Py_ssize_t tentative_row  # the row on which a ``RemovalPrecheck`` has tentatively placed it

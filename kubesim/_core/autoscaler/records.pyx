@@ -48,9 +48,9 @@ cdef class PodBase:
         self.cpu, self.memory = demand.amount_of(CPU_COLUMN), demand.amount_of(MEMORY_COLUMN)
         self.order = (-self.cpu, -self.memory, created_ns, number)  # the largest first, then the oldest, then by sequence number
         self.last_fit_row = -1
-        self.is_movable = True  # it is movable
+        self.is_movable = True
         self.is_freely_evictable = True  # nothing but a PodDisruptionBudget could block its eviction
-        self.cost = eviction_cost(info.facts.priority, 0)
+        self.cost = eviction_cost(info.facts.priority, deletion_cost=0)
 
 
 cpdef double eviction_cost(double priority, double deletion_cost) noexcept:

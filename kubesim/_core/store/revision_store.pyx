@@ -187,7 +187,7 @@ cdef class RevisionStore:
     def put(self, bytes key not None, object value, int64_t lease=0):
         """Store ``value`` and return the new revision, even if the value is unchanged. Raises ValueError for an empty key."""
         cdef KeyValue record = KeyValue.__new__(KeyValue)
-        return self.write(record, self.index.find(key), key, value, lease, False)
+        return self.write(record, self.index.find(key), key, value, lease, is_delete=False)
 
     def put_if(self, bytes key not None, object value, int64_t mod_revision, int64_t lease=0):
         """Store ``value`` if the key's mod revision is ``mod_revision`` (0: the key must not exist).
@@ -201,20 +201,20 @@ cdef class RevisionStore:
         cdef Entry* entry = self.index.find(key)
         if mod_revision_of(entry) != mod_revision:
             return 0
-        return self.write(record, entry, key, value, lease, False)
+        return self.write(record, entry, key, value, lease, is_delete=False)
 
     def delete(self, bytes key not None):
         """Delete one key and return the revision; 0 when it does not exist."""
         cdef KeyValue record = KeyValue.__new__(KeyValue)
         cdef Entry* entry = self.index.find(key)
-        return self.write(record, entry, key, None, 0, True) if mod_revision_of(entry) else 0
+        return self.write(record, entry, key, value=None, lease=0, is_delete=True) if mod_revision_of(entry) else 0
 
     def delete_if(self, bytes key not None, int64_t mod_revision):
         """Delete the key if it exists and its mod revision is ``mod_revision``. Return the new revision, or else 0."""
         cdef KeyValue record = KeyValue.__new__(KeyValue)
         cdef Entry* entry = self.index.find(key)
         cdef int64_t found = mod_revision_of(entry)
-        return self.write(record, entry, key, None, 0, True) if found and found == mod_revision else 0
+        return self.write(record, entry, key, value=None, lease=0, is_delete=True) if found and found == mod_revision else 0
 
     def delete_range(self, bytes key not None, bytes range_end=None):
         """Delete the keys of the range (as in ``range``) as one revision. O(log n per key)."""
@@ -226,7 +226,7 @@ cdef class RevisionStore:
         self.in_transaction = True
         for previous in result.previous:
             record = KeyValue.__new__(KeyValue)
-            self.write(record, self.index.find(previous.key), previous.key, None, 0, True)
+            self.write(record, self.index.find(previous.key), previous.key, value=None, lease=0, is_delete=True)
         self.in_transaction = was_in_transaction
         if was_in_transaction:
             result.revision = self.revision + (self.sub > 0)  # the revision that the caller's transaction will commit

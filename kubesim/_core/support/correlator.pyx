@@ -29,8 +29,8 @@ cdef enum:
 cdef enum:  # the positions in ``LazyEvent.values`` for a core/v1 Event
     INVOLVED_OBJECT, REASON, MESSAGE, FIRST_TIMESTAMP, LAST_TIMESTAMP, TYPE
 
-cdef int64_t SIMILAR_INTERVAL_NS = 600_000_000_000
-cdef int64_t SERIES_INTERVAL_NS = 360_000_000_000
+cdef int64_t SIMILAR_INTERVAL_NS = 600_000_000_000  # after a longer gap, the count of similar Events restarts
+cdef int64_t SERIES_INTERVAL_NS = 360_000_000_000  # after a longer gap, an equal Event starts a new series
 cdef int64_t REFILL_NS = 300_000_000_000  # the spam filter gains one token in this time
 cdef int64_t IDLE_NS = 21_600_000_000_000  # after six idle hours an object's Events have expired, and its spam filter has refilled
 
@@ -40,7 +40,8 @@ COMBINED = "(combined from similar events): "
 cdef class Recorder:
     """The base class of the correlators: it names, builds and sends the Events of the component ``source``.
 
-    ``link`` is the component's API client. ``prototype`` is an Event with every field, and ``fields`` names the fields that vary.
+    ``link`` is the component's API client, and ``user`` is the API user that creates the Events. ``prototype`` is an Event with every
+    field, and ``fields`` names the fields that vary.
     """
 
     cdef readonly object link
@@ -65,7 +66,7 @@ cdef class Recorder:
         self.cache = {}
         self.templates = {}
         # Upstream makes Event names unique with a nanosecond timestamp. In virtual time two sources can report on one object in the same
-        # nanosecond, so each source adds its own offset.
+        # nanosecond, so each source adds its own offset: a hash of its name, reduced to less than a microsecond.
         self.name_offset_ns = fnv32a(source.encode()) % 997
 
     cdef int64_t begin_event(self) except -1:

@@ -72,7 +72,7 @@ def _list_extension_cost(call: Call) -> Estimate | None:
     size = call.target.size_bounds if call.target is not None else exactly(0)
     factor = 1.0
     if call.function == "lists.range":
-        size = exactly(call.int_literal(0, default=UINT64_MAX))  # LIMIT means unbounded
+        size = exactly(call.int_literal(0, default=UINT64_MAX))  # unbounded, unless the argument is a literal
     elif call.function == "slice":
         start = call.int_literal(0, default=0)
         end = call.int_literal(1, default=size.most)

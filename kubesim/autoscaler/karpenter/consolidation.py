@@ -7,6 +7,8 @@ nodes plus at most one new node, which must be cheaper than the old ones. ``disr
 The new node is a ``Claim``. Its ``choices_C`` is a mask over the *choices* of its NodePool (instance type, zone and capacity type, cheapest
 first). ``_N`` arrays have an entry per *row*, a node's index in the node table. ``offering.pool`` is an instance type, not a NodePool.
 
+A *budget* is the number of a NodePool's nodes that may still be disrupted. Only ``view.budgets`` means PodDisruptionBudgets.
+
 Upstream: pkg/controllers/disruption.
 """
 
@@ -132,6 +134,7 @@ class Consolidation:
                 if not any(budgets):
                     return
                 continue
+            # ``is_protected`` means that the node has an annotation against its removal.
             may_be_blocked = pods_may_block or node.is_protected or node.offering is None
             keep_reason = self.blocker(node, reason) if may_be_blocked else None
             if keep_reason:
@@ -238,7 +241,7 @@ class Consolidation:
             return command._replace(nodes=nodes) if nodes else None
         if len(nodes) < len(command.nodes):
             return None
-        outcome = self._simulate(nodes, lambda claims: len(claims) > 1)
+        outcome = self._simulate(nodes, should_abort=lambda claims: len(claims) > 1)
         if isinstance(outcome, KeepReason):
             return None
         planned, needed = command.replacement, outcome.replacement
@@ -288,7 +291,7 @@ class Consolidation:
                 everywhere.set_open(row, False)
                 for_moved_pods.set_open(row, False)
             batch.solve(lambda pod: for_moved_pods if pod.node and pod.node.row in leaving else everywhere, should_abort)
-            if problem := self._failure_message(batch, leaving, should_abort is None):
+            if problem := self._failure_message(batch, leaving, explains=should_abort is None):
                 return KeepReason("Unconsolidatable", problem)
         replacement = next(iter(batch.claims), None)
         return Command(UNDERUTILIZED, nodes, replacement, destinations=sorted(set(batch.placed.values())))

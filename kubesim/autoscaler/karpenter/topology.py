@@ -57,8 +57,9 @@ class Topology:
     Create it before any Pod is moved in the node table.
 
     Args:
-        view: The autoscaler's copy of the cluster.
+        view: The autoscaler's copy of the cluster. Its ``table`` is the node table, and ``at`` maps a row to its node.
         pods: The batch's Pods. Bound ones are not counted on their current nodes.
+        relaxations: Gives the variants of each Pod, the strictest first.
         catalogues: What each NodePool can launch. They contribute the domains that have no node yet.
         leaving: The rows of the nodes that would be removed. They contribute no domains.
         make_stream: Returns the random stream that breaks ties between domains.
@@ -110,6 +111,7 @@ class Topology:
             namespace, labels = pod.info.namespace, pod.info.labels
             own_groups = [self._group(rule, variant.tolerations) for rule in self._rules(pod, variant)]
             inverse_groups = [group for group in self._inverse_groups.values() if group.rule.selector.matches(namespace, labels)]
+            # ``variant.strict`` has the node labels that the Pod requires, without those that it only prefers.
             self._constraints[key] = [
                 Constraint(group, IncomingPod(is_selected=group.rule.selector.matches(namespace, labels), strict=variant.strict))
                 for group in own_groups + inverse_groups
@@ -211,7 +213,7 @@ class Topology:
         """Return a mask of the nodes whose Pods count for a rule."""
         is_counted_N = np.ones(self._row_count, bool)
         if rule.node_filter is not None:
-            is_counted_N &= rule.node_filter.match_rows(self._view.table, None)[: self._row_count]
+            is_counted_N &= rule.node_filter.match_rows(self._view.table, rows=None)[: self._row_count]  # None means all rows
         if rule.tolerations is not None:
             for row, node in self._view.at.items():
                 is_counted_N[row] &= tolerates_all(rule.tolerations, taints_of((node.obj.get("spec") or {}).get("taints")))

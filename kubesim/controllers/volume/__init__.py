@@ -34,7 +34,7 @@ def class_of(obj: Object) -> str:
 
 
 def waits_for_consumer(claim: Object, storage_class: Object | None) -> bool:
-    """Whether a claim is bound only once a Pod that uses it has a node."""
+    """Whether a claim is bound only once a Pod that uses it has a node. This depends only on its ``storage_class``."""
     return storage_class is not None and storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
 
 

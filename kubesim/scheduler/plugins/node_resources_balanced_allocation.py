@@ -23,17 +23,18 @@ class NodeResourcesBalancedAllocation(Plugin):
 
     name = "NodeResourcesBalancedAllocation"
     extends = frozenset({"preScore", "score"})
-    score_scope = Scope.ROW
+    score_scope = Scope.ROW  # a cached score is valid until the node or its Pods change
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         self.resources = weighted_resources(arguments.get("resources"))
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Return the cache key of the Pod's scores: its declared (``real``) requests, without defaults for missing ones."""
         return tuple(pod.facts.requests.real.get(name, 0) for name, _ in self.resources)
 
     def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> ResourceColumns | Skip:
-        state = columns_for(pod, self.resources, self.table, uses_nonzero=False)
+        state = columns_for(pod, self.resources, self.table, uses_nonzero=False)  # no defaults for missing cpu and memory requests
         return state if any(state.requests) else SKIP
 
     def score(self, state: ResourceColumns, rows: RowsOrAll) -> Ints:

@@ -58,7 +58,7 @@ class NodeRules(NamedTuple):
     selects_by_name: bool
 
 
-NO_RULES = NodeRules((), Required((), None), (), False)
+NO_RULES = NodeRules(tolerations=(), required=Required(labels=(), terms=None), preferred=(), selects_by_name=False)
 
 
 def rules_of(tolerations: Any, node_selector: Mapping[str, str] | None, node_affinity: Mapping[str, Any] | None) -> NodeRules:
@@ -66,7 +66,8 @@ def rules_of(tolerations: Any, node_selector: Mapping[str, str] | None, node_aff
     terms = compile_terms((node_affinity or {}).get(REQUIRED))
     selects_by_name = any(requirement.is_field for term in terms or () for requirement in term)
     required = Required(compile_labels(node_selector), terms)
-    return NodeRules(as_signature(tolerations or ()), required, preferred_of(node_affinity or {}), selects_by_name)
+    hashable_tolerations = as_signature(tolerations or ())
+    return NodeRules(hashable_tolerations, required, preferred_of(node_affinity or {}), selects_by_name)
 
 
 def preferred_of(node_affinity: Mapping[str, Any]) -> Preferred:

@@ -37,8 +37,8 @@ def ports(run: Run) -> set[int]:
 
 def has_virtual_clock(controllers: Iterable[Controller]) -> bool:
     """Return whether there is at least one program, and all programs use the cluster's virtual clock."""
-    clocks = [each.wall_clock_ns for each in controllers if isinstance(each, ExternalProgram)]
-    return bool(clocks) and not any(clocks)
+    wall_clocks = [each.wall_clock_ns for each in controllers if isinstance(each, ExternalProgram)]  # None if on the virtual clock
+    return bool(wall_clocks) and not any(wall_clocks)
 
 
 def is_fault_misplaced(run: Run, reference: Trace) -> bool:
@@ -46,6 +46,7 @@ def is_fault_misplaced(run: Run, reference: Trace) -> bool:
     fault = run.plan[0] if run.plan else None
     if fault is None or not fault.verb:
         return False
+    # ``after`` is the number of matching requests that precede the targeted one.
     target = fault.user, "event" if fault.verb == "watch" else fault.verb, fault.resource, fault.after
     points = reference.points  # the requests and watch events of the run without faults
     planned = next((each for each in points if (each.request.user, each.request.verb, each.request.resource, each.after) == target), None)
@@ -80,10 +81,13 @@ def _find_late_write(run: Run) -> tuple[Write, int] | None:
     """Find the first write triggered by a timer that is longer than the scenario's wait after its own last write."""
     cluster, trace = run.cluster, run.trace
     waited_ns = cluster.kernel.now_ns - max((write.time_ns for write in trace.scenario_writes), default=cluster.start_ns)
-    change_ns, write_count = cluster.supervisor.progress.time_ns, len(trace.writes)
+    change_ns = cluster.supervisor.progress.time_ns  # when an object last changed, not counting Events and Leases
+    write_count = len(trace.writes)
     with suppress(NotConverged):
         Cluster.run_until(cluster, lambda _: len(trace.writes) > write_count, Nanoseconds(EXTRA_RUN_NS))
     if len(trace.writes) == write_count:
         return None
     delay_ns = trace.writes[write_count].time_ns - change_ns
-    return (trace.writes[write_count], delay_ns) if delay_ns > max(waited_ns - AWAITED_TIMER_NS_MAX, AWAITED_TIMER_NS_MAX) else None
+    # Convergence waits for timers of up to AWAITED_TIMER_NS_MAX. The scenario's own wait, less that margin, may cover longer ones.
+    covered_delay_ns = max(waited_ns - AWAITED_TIMER_NS_MAX, AWAITED_TIMER_NS_MAX)
+    return (trace.writes[write_count], delay_ns) if delay_ns > covered_delay_ns else None

@@ -64,7 +64,8 @@ def read_cases(path: Path, refused: dict[str, list[Problem]] | None = None) -> l
     cases: list[Case] = []
     invalid: dict[str, list[Problem]] = {}
     for document in load_documents(path):
-        for index, entry in enumerate(check(strict(document, str(path)).value, LIST_OF_CASES, str(path), document)):
+        content = strict(document, str(path)).value  # ``strict`` rejects duplicate keys
+        for index, entry in enumerate(check(content, LIST_OF_CASES, str(path), document)):
             reader = _Reader(path, document)
             case = reader.case(f"[{index}]", entry)
             if case is None or reader.problems:
@@ -117,34 +118,35 @@ class _Reader(Checker):
         entry = self.record(at, value, CASE)
         if entry is None:
             return None
-        default = self._template(at, entry, "defaultPodTemplate", "Pod")
+        default_pod = self._template(at, entry, "defaultPodTemplate", "Pod")
         workloads: dict[str, Workload] = {}  # by their path in the file
         for index, each in enumerate(entry["workloads"]):
             where = f"{at}.workloads[{index}]"
             if fields := self.record(where, each, WORKLOAD):
                 workloads[where] = _workload(fields, entry)
         numbered = enumerate(entry["workloadTemplate"])
-        operations = [self._operation(f"{at}.workloadTemplate[{index}]", each, default, workloads) for index, each in numbered]
+        operations = [self._operation(f"{at}.workloadTemplate[{index}]", each, default_pod, workloads) for index, each in numbered]
         config = self._resolve_path(entry["schedulerConfigPath"]) if entry.get("schedulerConfigPath") else None
         return Case(entry["name"], tuple(filter(None, operations)), tuple(workloads.values()), config)
 
     def _operation(self, at: str, value: Any, default: ObjectTemplate | None, workloads: Mapping[str, Workload]) -> Object | None:
+        """Check an operation and load its templates. ``default`` is the case's Pod template, for a createPods that has none."""
         opcode = next((item for key, item in value.items() if key.lower() == "opcode"), None) if isinstance(value, dict) else None
         if not isinstance(opcode, str) or opcode not in OPERATIONS:
             self.invalid(f"{at}.opcode", opcode, f"expected one of {', '.join(OPERATIONS)}")
             return None
         fields, required = OPERATIONS[opcode]
         # A scalar field ``x`` may be given as ``xParam: $name`` instead, and then ``x`` is not required.
-        scalars = {f"{name}Param": kind for name, kind in fields.items() if kind in (COUNT, bool, duration)}
+        scalars = {f"{name}Param": field_type for name, field_type in fields.items() if field_type in (COUNT, bool, duration)}
         required = tuple(name for name in required if f"{name}param".lower() not in map(str.lower, value))
         entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(scalars, str)}, required))
         if entry is None:
             return None
         # Check each reference to a workload parameter. The tuples are (field, "$name", expected type).
-        used = [(name, entry[name], kind) for name, kind in scalars.items() if name in entry]
+        used = [(name, entry[name], field_type) for name, field_type in scalars.items() if name in entry]
         used += [(f"templateParams.{name}", item, object) for name, item in entry.get("templateParams", {}).items() if is_parameter(item)]
-        for name, parameter, kind in used:
-            self._check_parameter(f"{at}.{name}", parameter, kind, workloads)
+        for name, parameter, field_type in used:
+            self._check_parameter(f"{at}.{name}", parameter, field_type, workloads)
         self._read_templates(at, entry)
         if opcode == "createPods":
             entry.setdefault("podTemplate", default)
@@ -153,14 +155,14 @@ class _Reader(Checker):
             entry["createPodsOp"] = self._operation(f"{at}.createPodsOp", inner, default, workloads)
         return entry
 
-    def _check_parameter(self, at: str, parameter: str, kind: Any, workloads: Mapping[str, Workload]) -> None:
-        """Check that every workload defines the parameter, with a value of type ``kind``."""
+    def _check_parameter(self, at: str, parameter: str, field_type: Any, workloads: Mapping[str, Workload]) -> None:
+        """Check that every workload defines the parameter, with a value of type ``field_type``."""
         name, has_default = parameter.removeprefix("$"), ""
-        if kind is object:  # a value of ``templateParams``, which may have the form ``$name|default``
+        if field_type is object:  # a value of ``templateParams``, which may have the form ``$name|default``
             name, has_default, _ = name.partition("|")
         for where, workload in workloads.items():
             if name in workload.params:
-                self.value(f"{where}.params.{name}", workload.params[name], kind)
+                self.value(f"{where}.params.{name}", workload.params[name], field_type)
             elif not has_default:
                 self.invalid(at, parameter, f'expected a parameter of every workload; "{workload.name}" lacks it')
 
@@ -171,7 +173,7 @@ class _Reader(Checker):
             self.complain(at, "expected both persistentVolumeTemplatePath and persistentVolumeClaimTemplatePath, or neither")
         if entry["opcode"] == "churn":
             given = [(f"{at}.{name}[{i}]", each) for name in ("templatePaths", "templates") for i, each in enumerate(entry.get(name, ()))]
-            entry["templates"] = [self._load(where, each, "") for where, each in given]
+            entry["templates"] = [self._load(where, each, kind="") for where, each in given]  # "" allows any kind
             if not given:
                 self.complain(f"{at}.templatePaths", "missing")
 

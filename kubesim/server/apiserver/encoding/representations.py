@@ -52,10 +52,11 @@ def partial_response(result: Object, kind: Kind, fmt: ResponseFormat, is_list: b
     """An object or list as PartialObjectMetadata(List). Raises 406 if a list is requested as a single object, or the reverse."""
     if fmt.transform == PARTIAL:
         if is_list:
-            raise _not_acceptable(f"you requested PartialObjectMetadata, but the requested object is a list ({_go_type(kind, True)})")
+            raise _not_acceptable(f"you requested PartialObjectMetadata, but the requested object is a list ({_go_type(kind, is_list)})")
         return partial(result, fmt.version, kind)
     if not is_list:
-        raise _not_acceptable(f"you requested PartialObjectMetadataList, but the requested object is not a list ({_go_type(kind, False)})")
+        go_type = _go_type(kind, is_list)
+        raise _not_acceptable(f"you requested PartialObjectMetadataList, but the requested object is not a list ({go_type})")
     items = [partial(item, fmt.version, kind) for item in result["items"]] or None
     return {"kind": PARTIAL_LIST, "apiVersion": f"meta.k8s.io/{fmt.version}", "metadata": result["metadata"], "items": items}
 
