@@ -3,8 +3,9 @@
 It stands in front of the apiservers of a highly available control plane. Several balancers elect, by VRRP, the one that holds the virtual
 IP. Messages are tuples whose first item is their kind; "c" marks data from a client, and "s" data from a server.
 
-A client sends ``("c", connection, payload)`` to the holder of the virtual IP. The first message opens the connection and picks a backend,
-which receives ``("c", (client, connection), payload)`` and replies ``("s", (client, connection), payload)``.
+A client sends ``("c", connection, payload)`` to the holder of the virtual IP. A payload that starts with "open" opens the connection and
+picks a backend, which receives ``("c", (client, connection), payload)`` and replies ``("s", (client, connection), payload)``. The client
+ends the connection with ``("close", connection)``.
 
 The client gets ``("closed", connection)`` if this balancer does not know the connection (it was opened on a peer), or if the backend is
 down or closed it. It gets ``("refused", connection)`` if no backend is healthy, which guarantees that the request had no effect.
@@ -40,7 +41,19 @@ class VirtualAddress:
 
 
 class LoadBalancer:
-    """One balancer on ``host``; ``peers`` are the other hosts that may hold the address."""
+    """One load balancer.
+
+    Args:
+        kernel: The simulation's event loop.
+        network: The simulated network.
+        host: The host that it runs on.
+        backends: The hosts of the servers.
+        address: The virtual IP.
+        peers: The other hosts that may hold the virtual IP.
+        vrrp: Its priority and timing in the election, or None for the defaults.
+        algorithm: How it picks a backend; one of ``ALGORITHMS``.
+        check: The settings of the health checks, or None for the defaults.
+    """
 
     def __init__(
         self,
@@ -182,7 +195,9 @@ class LoadBalancer:
 
     def _on_advertisement(self, source: str, priority: int) -> None:
         was_master = self._vrrp.is_master
-        if self._vrrp.on_advertisement(priority, source > self.host, self._kernel.now_ns):
+        sender_has_greater_address = source > self.host  # breaks a tie of priorities; host names stand in for IP addresses
+        should_reply = self._vrrp.on_advertisement(priority, sender_has_greater_address, self._kernel.now_ns)
+        if should_reply:
             self._advertise()
         if self._vrrp.is_master and self._vrrp.is_master == was_master:
             self._claim()  # keepalived repeats its ARP after a lower-priority advertisement
@@ -206,11 +221,12 @@ class LoadBalancer:
     def _on_check_timeout(self, number: int) -> None:
         """Count health check ``number`` as failed for every backend that has not responded to it."""
         for backend in [backend for backend, pending in self._pending_checks.items() if pending == number]:
-            self._record_check(backend, False)
+            self._record_check(backend, is_good=False)
 
     def _record_check(self, backend: str, is_good: bool) -> None:
         self._pending_checks.pop(backend, None)
-        if self.health[backend].record(is_good) and not is_good:
+        has_flipped = self.health[backend].record(is_good)
+        if has_flipped and not is_good:  # the backend has just been marked as down
             for connection in [each for each, chosen in self.connections.items() if chosen == backend]:
                 self._close(connection)
 

@@ -54,6 +54,7 @@ class CopyMixin(Branching):
 
     @classmethod
     def _of(cls, config: ClusterConfig) -> Self:
+        """Create a new cluster of this class from a configuration."""
         make: Callable[..., Self] = cls
         return make(config=config)
 
@@ -172,7 +173,9 @@ class CopyMixin(Branching):
 
     @classmethod
     def load(cls, path: str | Path, **options: Unpack[ClusterOptions]) -> Self:
-        """Open a saved cluster. It has the same objects and goes on as after a restart of its components, with a new digest.
+        """Open a saved cluster. It has the same objects and goes on as after a restart of its components.
+
+        Its digest, the hash that identifies a run, differs from that of the original.
 
         Args:
             path: A file that ``save`` of this or an earlier release wrote.
@@ -182,7 +185,7 @@ class CopyMixin(Branching):
             SnapshotError: The file is damaged, is not a saved cluster, is from a later release, or needs an option.
         """
         snapshot = read_snapshot(path)
-        if not snapshot.revision:
+        if not snapshot.revision:  # only ``save`` records the etcd revision; it is 0 in a dump
             raise SnapshotError(f"{path}: not a saved cluster; open a dump with Cluster.from_snapshot")
         if missing := _missing_options(snapshot, options):
             raise SnapshotError(f"{path}: the file cannot hold the cluster's {' and '.join(missing)}; pass it to Cluster.load again")

@@ -26,6 +26,7 @@ async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | Non
         if not 0 <= next_ns <= end_ns:  # next_ns is negative if there are no events
             kernel.run_due(max(end_ns, kernel.now_ns))
             return until is not None and until()
+        # ``drain`` runs the events up to a time as ``run_due`` does, but leaves the clock at the last event instead of at that time.
         if until is not None or is_watched():
             kernel.drain(next_ns)
         else:
@@ -40,7 +41,7 @@ class SteppedDriver:
     ``is_watched()`` returns whether an API client has a watch open (see ``run_ahead``). The default always returns False.
     """
 
-    def __init__(self, kernel: Kernel, loop: AbstractEventLoop, is_watched: Callable[[], bool] = bool) -> None:
+    def __init__(self, kernel: Kernel, loop: AbstractEventLoop, is_watched: Callable[[], bool] = lambda: False) -> None:
         self.kernel = kernel
         self.is_watched = is_watched
         self._loop = loop

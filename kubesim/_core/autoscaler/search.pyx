@@ -73,7 +73,10 @@ cdef class Search:
         return was_open
 
     def find(self, PodBase pod not None, Mask mask not None, bint checks_amounts=True):
-        """Return the first row that ``mask`` allows and on which the Pod fits, or -1. The Pod is not added to that row."""
+        """Return the first row that ``mask`` allows and on which the Pod fits, or -1. The Pod is not added to that row.
+
+        Without ``checks_amounts``, free resources and GPUs are not checked.
+        """
         if pod.demand is None:
             raise ValueError("pod: it has no demand")
         return self.first(pod, mask, pod.demand if checks_amounts else None)
@@ -82,7 +85,7 @@ cdef class Search:
         """Return whether any included row has enough free resources for a Pod, ignoring all other filters."""
         cdef Py_ssize_t index
         for index in range(self.count):
-            if self.fits(self.order_K[index], None, pod.demand):
+            if self.fits(self.order_K[index], None, pod.demand):  # None: there is no mask
                 return True
         return False
 
@@ -94,7 +97,7 @@ cdef class Search:
                 index = self.cursor
             row = pod.last_fit_row  # the row on which the Pod last fitted
             if 0 <= row < self.row_count and self.fits(row, mask, demand):
-                if demand is None or self.has_gpus(row, pod, None):
+                if demand is None or self.has_gpus(row, pod, None):  # None: no other Pods are tentatively placed on the node
                     return row
 
         # Most rows lack the cpu, so test that first, through raw pointers to the two matrices. It is column 0 of each row.

@@ -109,8 +109,9 @@ cdef class Timeline:
     cdef int fits_around(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns) noexcept:
         """Return where a unit can run from now for ``length_ns`` without delaying a reservation: NOWHERE, ANYWHERE or WITHIN_LIMITS.
 
-        ``lower`` and ``upper`` are the bounds of its request, whose Pods may differ. This sets ``resources.limits`` to the number of its
-        Pods that each node can take. WITHIN_LIMITS means that on some node a reservation makes that number less than what fits now.
+        The unit's Pods may differ in size: ``lower`` treats them all as the smallest, and ``upper`` normally as the largest. This sets
+        ``resources.limits`` to the number of the unit's Pods that each node can take. WITHIN_LIMITS means that on some node a reservation
+        makes that number less than what fits now.
         """
         cdef NodeResources resources = self.resources
         cdef Py_ssize_t row
@@ -193,7 +194,7 @@ cdef class Timeline:
             # Assign GPUs to the Pods one by one. The reserved amounts are what was free before, minus what is left in ``min_free_C``.
             memcpy(amounts, min_free_during(self, row, start_ns, end_ns), self.width * sizeof(int64_t))
             for _ in range(pod_count):
-                self.resources.subtract_pod(&self.min_free_C[0], request, &self.resources.free_NC[row, 0], True)
+                self.resources.subtract_pod(&self.min_free_C[0], request, &self.resources.free_NC[row, 0], True)  # True: it starts later
             add_scaled(amounts, &self.min_free_C[0], -1, self.width)
         else:
             memset(amounts, 0, self.width * sizeof(int64_t))
@@ -294,6 +295,7 @@ cdef int64_t count_starting_now(Timeline timeline, Py_ssize_t row, const UnitReq
     memcpy(free_now_C, &resources.free_NC[row, 0], resources.width * sizeof(int64_t))
     # Assign GPUs Pod by Pod, as the scheduler will. Stop at the first Pod that overdraws a GPU that a reservation needs.
     for placed_count in range(count_max):
+        # Subtract the Pod from both vectors. False is ``starts_later``: its GPUs are chosen by what is free now.
         resources.subtract_pod(min_free_C, request, free_now_C, False)
         resources.subtract_pod(free_now_C, request, free_now_C, False)
         for column in range(resources.resource_count, resources.width):
@@ -352,7 +354,7 @@ cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_
 
 
 cdef void *reallocate(void *memory, size_t size) except NULL:
-    memory = PyMem_Realloc(memory, size + 1)
+    memory = PyMem_Realloc(memory, size + 1)  # never request 0 bytes, so that NULL always means failure
     if not memory:
         raise MemoryError
     return memory

@@ -13,8 +13,8 @@ Each Pod has an *entry* (a ``QueuedPod``), whose ``info`` is the parsed Pod and 
 - GONE: it has left the queue.
 
 A ``Cohort`` is one entry that stands for many unschedulable Pods. The *backlog*, an index of their requests, selects those that are worth
-retrying. Entries leave the heaps lazily: each push gives the entry a new ``ticket``, and a heap item with any other number is stale.
-Setting the number to 0 therefore removes the entry from its heap.
+retrying. Entries leave the heaps lazily: each push gives the entry a new ``ticket``, and a heap item with any other ticket is stale.
+Setting ``ticket`` to 0 therefore removes the entry from its heap.
 The reference implementation is in tests/property/test_scheduler_queue.py.
 """
 
@@ -127,7 +127,7 @@ cdef class Queue:
             queued = entry
             if type(entry) is Cohort:
                 queued = self.waiting.take_from(<Cohort> entry, now_ns)
-                if (<Cohort> entry).sequence == EMPTY:
+                if (<Cohort> entry).sequence == EMPTY:  # ``sequence`` identifies the backlog's list of the cohort's Pods
                     entry.ticket = 0  # removes the empty cohort from its heap
                 if queued is not None and self.gate is not None and self.gate(queued.info) is not None:
                     self.enqueue_active(queued)
@@ -215,7 +215,7 @@ cdef class Queue:
 
     cdef bint needs_event_objects(self) except -1:
         """Return whether ``event`` may read the old and new objects of a Pod event. If not, the caller need not build them."""
-        if self.waiting.single_count() or self.in_flight or self.gated:
+        if self.waiting.single_count() or self.in_flight or self.gated:  # ``single_count``: the waiting Pods that are in no cohort
             return True
         return self.waiting.backlog is not None and self.waiting.backlog.depends_on_pods
 
@@ -223,7 +223,7 @@ cdef class Queue:
         """Requeue the waiting Pods that an event may help, except the one with the uid ``except_uid``; return how many entries moved."""
         cdef QueuedPod queued
         cdef Py_ssize_t moved = 0
-        if self.waiting.members or self.waiting.size:
+        if self.waiting.members or self.waiting.size:  # there are Pods in cohorts, or waiting entries
             for queued in self.waiting.helped_by(event, old, new, except_uid):
                 self.waiting.remove(queued)
                 self.requeue(queued, now_ns)

@@ -4,7 +4,8 @@ All pages of a list show the same revision: a continue token holds the revision 
 compacted, the response is 410 with a token that continues at the latest revision.
 
 The handlers are generators. They yield the etcd requests ``("get", key)`` and ``("range", start, end, revision, limit)``, and the apiserver
-resumes them with each response. A revision of 0 means the latest, and a limit of 0 means none.
+resumes them with each response. A revision of 0 means the latest, and a limit of 0 means none. ``as_read`` turns an etcd record into the
+object that a client sees.
 
 Upstream: registry/generic/registry/store.go (Get, List), storage/etcd3/store.go and storage/continue.go.
 """
@@ -41,7 +42,7 @@ UINT64_MAX = 2**64 - 1
 
 def get(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Read one object. Raises 404, or 504 for a version that does not exist yet."""
-    version = _parse_version(request.options.get("resourceVersion"), "")
+    version = _parse_version(request.options.get("resourceVersion"), list_prefix="")
     if version > api.storage.store.revision:
         raise too_large(version, api.storage.store.revision)
     record = yield ("get", resource.key(request.namespace, request.name))
@@ -61,6 +62,7 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
     # Upstream serves resourceVersion=0 from its watch cache, which ignores the limit.
     limit = 0 if options.get("resourceVersion") == "0" else max(0, int(options.get("limit") or 0))
     if not revision and resource.name in LAZILY_RENEWED:
+        # Write the pending renewals of all Leases first. The zeros ask for the latest revision and no limit.
         for record in (yield ("range", start, end, 0, 0)).kvs:
             yield from renew(api.storage, resource, record)
     items: list[Object] = []
@@ -108,7 +110,7 @@ def _list_start(resource: Resource, request: Request, latest: int) -> tuple[int,
         if version_text and version_text != "0":
             raise bad_request("specifying resource version is not allowed when using continue")
         return max(revision, 0), start_key
-    version = _parse_version(version_text, "invalid resource version: ")
+    version = _parse_version(version_text, list_prefix="invalid resource version: ")
     if version > latest:
         raise too_large(version, latest)
     exact = match == "Exact" or (not match and bool(options.get("limit")) and version > 0)

@@ -8,6 +8,9 @@
 and drains nodes. A catalogue lists what one NodePool can launch. The ``_N`` arrays are indexed by ``node.row``: ``group_N`` has the index
 of the node's NodePool or -1, and ``removal_blocked_until_ns_N`` the time until which the node is protected from disruption.
 
+``kernel`` is the simulation's event loop. A *background* timer does not keep an otherwise idle simulation running. A *tick* is the time
+step to which the autoscalers round their timers.
+
 Upstream: pkg/controllers/disruption/{controller,queue}.go, nodeclaim/expiration, node/termination.
 """
 
@@ -46,7 +49,11 @@ class _Pause(NamedTuple):
 
 
 class Disruption:
-    """Runs the disruption loop every 10 s, but only while a change or a timer may lead to a new decision."""
+    """Runs the disruption loop every 10 s, but only while a change or a timer may lead to a new decision.
+
+    ``state`` is what Karpenter keeps between decisions, such as the catalogues. Clearing ``autoscaler.is_run_scheduled`` makes the next
+    change in the cluster call ``wake``.
+    """
 
     def __init__(self, autoscaler: "Karpenter", state: State) -> None:
         self._autoscaler, self._state = autoscaler, state
@@ -128,7 +135,8 @@ class Disruption:
             self._wake_at(pause.until_ns)
             return None
         command = METHODS[method](consolidation)
-        if command is None and method != EMPTINESS and consolidation.is_exhaustive(uses_up_budget=(method == MULTI_NODE)):
+        disrupts_nodes_together = method == MULTI_NODE  # each candidate then counts against the disruption budget
+        if command is None and method != EMPTINESS and consolidation.is_exhaustive(uses_up_budget=disrupts_nodes_together):
             # The pause ends at the next multiple of 5 minutes since Pods or nodes last changed.
             until_ns = next_period(round_up_to_tick(autoscaler.occupancy_ns), METHOD_PAUSE_NS, self._kernel.now_ns + 1)
             self._method_pauses[method] = _Pause(autoscaler.occupancy_version, until_ns)

@@ -19,11 +19,18 @@ from kubesim.kernel.loop import Kernel
 from kubesim.process import Killed, Process, in_process, sleep, wait_until
 from kubesim.process.current import current, outside_process
 
-RunUntil = Callable[[Callable[[Any], bool], int], object]
+RunUntil = Callable[[Callable[[Any], bool], int], object]  # ``Cluster.run_until``: takes a predicate and a timeout in ns
 
 
 class ClusterProcess(Process):
     """A process whose Kubernetes clients and ``Cluster`` methods make requests under its own name.
+
+    Args:
+        supervisor: The cluster's supervisor.
+        function: The user's function.
+        name: The name of the process.
+        timeout: How many real seconds the function may run without waiting for the simulation, before it counts as hung.
+        run_until: Runs the cluster while a caller waits for the function to end.
 
     Attributes:
         is_crashed: A fault has killed it, and it will be started again.
@@ -66,7 +73,7 @@ class ClusterProcess(Process):
         return self._api.activated()
 
     def _run_round(self) -> None:
-        """Let the function run, or wake it later if it is being rate-limited."""
+        """Run the function's threads until all are blocked, or wake the process later if it is being rate-limited."""
         if delay_ns := self._supervisor.throttle_ns():
             self.kernel.after(delay_ns, self.wake)
         else:

@@ -5,7 +5,8 @@ deadline and concurrency policy, create the Job, trim the history and write the 
 time.
 
 The controller sends no requests itself. It returns *actions*, API requests and Events, that its worker executes; a request's callbacks may
-return further actions. Times without the suffix ``_ns`` are seconds since the Unix epoch.
+return further actions. Errors whose reason is ``expected`` go to the callback but cause no retry. Times without the suffix ``_ns`` are
+seconds since the Unix epoch.
 
 Upstream: pkg/controller/cronjob (cronjob_controllerv2.go, utils.go).
 """
@@ -47,7 +48,7 @@ class CronJobController(ControllerBase):
 
     name = "cronjob-controller"
     resource = RESOURCE
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until a CronJob exists
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, JOBS: job_to_cronjobs}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {JOBS: {"controller": by_controller}}
 
@@ -153,6 +154,7 @@ class _Sync:
     def schedule_next_job(self) -> list[Action] | None:
         """Return the actions that start the due Job, or None if there is none. Also sets the requeue delay."""
         zone_name = self.spec.get("timeZone") or ""
+        # The first scheduled time after the last run. For a suspended CronJob, 0 bypasses the fast path, so that it is not requeued.
         first_due_time = 0 if self.spec.get("suspend") else first_due(self.spec["schedule"], zone_name, self.last_schedule_time())
         if self.now < first_due_time:  # fast path: nothing is due yet
             self.requeue_at(first_due_time)
@@ -192,7 +194,11 @@ class _Sync:
         return max(earliest, self.now - deadline) if with_deadline and deadline is not None else earliest
 
     def requeue_for_next_run(self, schedule: Schedule, time_zone: Zone, due: Due) -> None:
-        """Requeue for the next scheduled time. ``due.time`` is the most recent scheduled time, or None if there is none."""
+        """Requeue for the next scheduled time.
+
+        ``due`` is the result of a search from ``due.earliest`` until now. ``due.time`` is the most recent scheduled time in that interval,
+        or None. ``due.missed`` estimates how many runs were due, and is 0 if there were fewer than two.
+        """
         if self.spec.get("startingDeadlineSeconds") is not None:
             due = most_recent(schedule, self.earliest(with_deadline=False), self.now, time_zone)
         if due.time is not None:

@@ -32,7 +32,11 @@ UNSET_NODE_PARAMETERS = dict.fromkeys(each.name for each in NODE_SET_PARAMETERS)
 
 
 class _Unit:
-    """A node, a group of nodes or a component that fails and is repaired again and again."""
+    """A node, a group of nodes or a component that fails and is repaired again and again.
+
+    ``fault`` is injected at each failure, and ``parameters`` has "mtbf", "mttr" and "repair". The failures stop once ``exists()`` is false,
+    as it is after the unit's node has been deleted.
+    """
 
     def __init__(self, target: Target, parameters: Parameters, fault: Fault, stream: Stream, exists: Callable[[], bool]) -> None:
         self._target, self._parameters, self._fault, self._stream, self._exists = target, parameters, fault, stream, exists
@@ -44,7 +48,7 @@ class _Unit:
     def _schedule(self) -> None:
         mean_ns = self._parameters["mttr" if self._fault_number else "mtbf"]
         delay_ns = mean_ns if self._is_fixed_repair() else min(round(self._stream.exponential(mean_ns)), DELAY_NS_MAX)
-        # The cluster does not count as idle while a repair is pending. A pending failure is a background timer, which does not matter.
+        # The cluster does not count as idle while a repair is pending. A pending failure is a background timer, so it can be idle then.
         priority = PRIORITY_NORMAL if self._fault_number else PRIORITY_BACKGROUND
         self._timer = self._target.kernel.after(delay_ns, self._fail_or_repair, priority=priority)
 

@@ -8,7 +8,7 @@ what that returns:
 - ``fixed_plan``: the compiled filter and score steps to run.
 - ``failure_messages``: how to word the FailedScheduling message if no node fits.
 
-``pod.facts`` is the parsed Pod spec.
+``fitted`` gives the requests of a Pod that must fit on a node. ``pod.facts`` is the parsed Pod spec.
 """
 
 from collections.abc import Callable
@@ -40,7 +40,9 @@ REASONS = (NO_FREE_GPU.reasons[0], NO_VICTIMS.reasons[0], NOT_HELPFUL.reasons[0]
 class CycleSource:
     """The callbacks of the compiled cycle for one scheduler profile (a configured set of plugins).
 
-    Attributes:
+    Args:
+        framework: The profile's plugins, and the table of nodes that they read.
+        stream: The random generator that picks the node at which preemption starts its search. With None, it starts at the first node.
         fixed_plan: A function that returns a Pod's filter and score steps if all Pods with the same node rules share them, else None.
     """
 
@@ -56,7 +58,7 @@ class CycleSource:
         The filters must be, in this order: those of node rules, NodeResourcesFit, and optionally GpuDevices.
         """
         framework = self._framework
-        active = framework.plugins_with(0)  # the plugins that run for a Pod without ports, volumes, affinity terms and so on
+        active = framework.plugins_with(features=0)  # the plugins that run for a Pod without ports, volumes, affinity terms and so on
         resource_filters = [plugin for plugin in active.filter if type(plugin) not in NODE_RULE_PLUGINS]
         if not resource_filters:
             return None
@@ -120,7 +122,8 @@ def as_decision(pod: PodInfo, failure: Failure, framework: Framework) -> Schedul
     # ``failure.nominated`` is the node that preemption chose. An empty name means that the Pod's nomination is to be cleared.
     if failure.nominated:
         chosen = Candidate(framework.table.find(failure.nominated), failure.nominated, failure.victims, failure.violation_count)
-        decision.post_filter = PostFilterResult("", chosen.node_name, "Success", preemption=Preemption([chosen], [chosen], chosen))
+        preemption = Preemption(candidates=[chosen], best=[chosen], chosen=chosen)
+        decision.post_filter = PostFilterResult(message="", node_name=chosen.node_name, code="Success", preemption=preemption)
     elif framework.post_filter:
         decision.post_filter = PostFilterResult(failure.post_filter_message, clears_nomination=failure.nominated == "")
     return decision

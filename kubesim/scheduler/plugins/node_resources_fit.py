@@ -56,6 +56,7 @@ class NodeResourcesFit(Plugin):
 
     name = "NodeResourcesFit"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
+    # A node's results depend only on that node and its Pods, so they can be cached until either changes.
     filter_scope = Scope.ROW
     score_scope = Scope.ROW
 
@@ -76,6 +77,7 @@ class NodeResourcesFit(Plugin):
         self._ignored_groups = frozenset(arguments.get("ignoredResourceGroups") or ())
 
     def signature(self, pod: PodInfo) -> Hashable:
+        """Return the parts of the Pod that this plugin reads. Pods with equal signatures share cached results."""
         requests = pod.facts.requests
         return tuple(sorted(requests.real.items())), requests.nonzero_scored
 
@@ -104,6 +106,7 @@ class NodeResourcesFit(Plugin):
         return FitKernel(self.table.rows, state).codes(self.table.index(rows))
 
     def filter_kernel(self, state: Demand) -> FitKernel:
+        """Return the compiled form of the filter for these requests."""
         return FitKernel(self.table.rows, state)
 
     def filter_row(self, state: Demand, row: int) -> int:

@@ -6,6 +6,7 @@ The Huffman code is canonical, so the codes are derived from the table of code l
 HEADER_BYTES_MAX = 64 << 10
 TABLE_BYTES_MAX = 4096
 ENTRY_BYTES = 32  # overhead per table entry
+CACHED_BLOCKS_MAX = 64
 
 # The static table (RFC 7541, appendix A). Entries are separated by "|" or a newline, and a name from its value by a space.
 STATIC = """
@@ -102,7 +103,7 @@ class Decoder:
             raise HpackError("a header block is truncated") from None
         if has_changed:
             self._block_cache.clear()
-        elif len(self._block_cache) < 64:
+        elif len(self._block_cache) < CACHED_BLOCKS_MAX:
             self._block_cache[block] = headers
         return headers
 
@@ -211,13 +212,14 @@ def encode(headers: list[tuple[str, str]]) -> bytes:
     """
     out = []
     for name, value in headers:
-        if (name, value) in STATIC_TABLE:
-            out.append(_encode_integer(STATIC_TABLE.index((name, value)) + 1, 7, 0x80))
+        if (name, value) in STATIC_TABLE:  # the table has the whole header, so its index suffices (RFC 7541, 6.1)
+            out.append(_encode_integer(STATIC_TABLE.index((name, value)) + 1, prefix_bits=7, flags=0x80))
             continue
+        # A literal header (6.2.2): the index of its name, or 0 and then the name, followed by its value. Strings are not Huffman-coded.
         index = STATIC_INDEX.get(name, 0)
-        out.append(_encode_integer(index, 4, 0))
+        out.append(_encode_integer(index, prefix_bits=4, flags=0))
         if not index:
-            out += (_encode_integer(len(name), 7, 0), name.encode("latin-1"))
+            out += (_encode_integer(len(name), prefix_bits=7, flags=0), name.encode("latin-1"))
         data = value.encode("latin-1")
-        out += (_encode_integer(len(data), 7, 0), data)
+        out += (_encode_integer(len(data), prefix_bits=7, flags=0), data)
     return b"".join(out)

@@ -22,6 +22,7 @@ from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.types import Object
 
 # Bookkeeping of the apiserver and the built-in components, which depends on timing or on the way to the end state.
+# Each entry is ``path`` or ``Kind:path``, where ``*`` is a wildcard: "*odePort" matches both nodePort and healthCheckNodePort.
 VOLATILE_FIELDS = (
     "metadata.uid", "metadata.resourceVersion", "metadata.generation", "metadata.managedFields", "metadata.creationTimestamp",
     "metadata.annotations.deployment.kubernetes.io/*", "metadata.annotations.deprecated.daemonset.template.generation",
@@ -57,8 +58,13 @@ class NamePattern(NamedTuple):
 
 
 class State:
-    """The objects of a cluster at one moment, by resource. Creating a State is cheap, because objects are normalized only when they are
-    compared.
+    """The objects of a cluster at one moment. Creating a State is cheap, because objects are normalized only when they are compared.
+
+    Args:
+        objects: The objects, by resource.
+        trace: The writes of the run that produced them.
+        ignore: The fields and objects to leave out of comparisons.
+        patterns: The forms of names that count as generated, in addition to those from ``generateName``.
     """
 
     def __init__(self, objects: Mapping[str, list[Object]], trace: Trace, ignore: Ignore, patterns: tuple[NamePattern, ...] = ()) -> None:
@@ -66,7 +72,7 @@ class State:
         self.trace = trace
         self.ignore = ignore
         self._patterns = patterns
-        self._groups: dict[str, dict[str, list[tuple[Fields, Object]]]] = {}
+        self._normalized_by_resource: dict[str, dict[str, list[tuple[Fields, Object]]]] = {}
         self._states_by_patterns: dict[tuple[NamePattern, ...], State] = {}
 
     def with_name_patterns(self, patterns: tuple[NamePattern, ...]) -> "State":
@@ -140,6 +146,7 @@ class State:
         return text
 
     def _placeholder(self, match: re.Match[str]) -> str:
+        """Return the replacement for a time, volume suffix, uid or IP address. Unknown uids and addresses are kept."""
         value = match[0]
         if match.lastgroup:
             return f"<{match.lastgroup}>"
@@ -158,15 +165,15 @@ class State:
 
     def _objects_by_name(self, resource: str) -> dict[str, list[tuple[Fields, Object]]]:
         """Return the objects of a resource with their normalized fields, grouped by normalized name."""
-        if resource not in self._groups:
-            group = self._groups[resource] = {}
+        if resource not in self._normalized_by_resource:
+            group = self._normalized_by_resource[resource] = {}
             for obj in self.objects.get(resource, ()):
                 fields = tuple(
                     sorted((self._normalize(path), self._normalize_field(obj, path, value)) for path, value in self.ignore.fields(obj))
                 )
                 if fields:
                     group.setdefault(self._normalize(display_name(obj)), []).append((fields, obj))
-        return self._groups[resource]
+        return self._normalized_by_resource[resource]
 
     def values(self, name: str, path: str) -> list[tuple[Object, str]]:
         """Return each object whose normalized name is ``name``, with its value of the field ``path``."""
@@ -202,11 +209,13 @@ def _sorted_if_json(text: str) -> str:
 
 
 def _masked(name: str, fields: Fields, mask: Mask) -> Fields:
+    """Drop the fields of the object ``name`` that may have any value. Those that must be set remain, as "<any value>"."""
     required = dict.fromkeys((path, "<any value>") for path, _ in fields if mask.get((name, path)))
     return (*(field for field in fields if (name, field[0]) not in mask), *required)
 
 
 def _changed_fields(old: Counter[Fields], new: Counter[Fields]) -> list[tuple[str, str | None, str | None]]:
+    """Return (path, old values, new values) for each field that differs between two multisets of objects. None means unset."""
     values: dict[str, tuple[list[str], list[str]]] = defaultdict(lambda: ([], []))
     for side, objects in enumerate((old, new)):
         for fields in sorted(objects.elements()):

@@ -71,6 +71,7 @@ NODE_COLUMNS = {
     **headers_for("price", "price", "price_per_hour"),
     **{field: Column(field) for field in ("count", "pods", "zone", "pool")},
 }
+# A table of nodes requires cpu and memory. The user cannot map its headers to fields (``can_map``).
 NODES = Layout(NODE_COLUMNS, (("cpu",), ("memory",)), {**_COMMON_FALLBACKS, **headers_for("name", "node_name")}, can_map=False)
 
 
@@ -92,7 +93,7 @@ def _extended_resources(row: Row) -> dict[str, int]:
 
 def pod_template(row: Row) -> Template:
     """Return the namespace, labels and partial Pod spec for the ``TEMPLATE_FIELDS`` of a row."""
-    namespace = cells.name(row, "namespace", "") if "namespace" in row.cells else "default"
+    namespace = cells.name(row, "namespace", default="") if "namespace" in row.cells else "default"
     return Template(namespace, cells.labels(row, "labels"), {"terminationGracePeriodSeconds": 0, **_scheduling_fields(row)})
 
 
@@ -114,7 +115,11 @@ def node_template(row: Row) -> Object:
     for field in ("cpu", "memory"):
         if field not in row.cells:
             raise row.error(field, f"the node's {field}")
-    counts = {**_extended_resources(row), GPU: cells.integer(row, "gpu", 0, GPUS_MAX), "pods": cells.integer(row, "pods", 1, 100_000, 110)}
+    counts = {
+        **_extended_resources(row),
+        GPU: cells.integer(row, "gpu", low=0, high=GPUS_MAX),
+        "pods": cells.integer(row, "pods", low=1, high=100_000, default=110),
+    }
     capacity = {"cpu": cells.amount(row, "cpu"), "memory": cells.amount(row, "memory"), **{key: str(n) for key, n in counts.items() if n}}
     label_of_field = {"gpu_model": MODEL_LABEL, "zone": "topology.kubernetes.io/zone", "pool": POOL_LABEL}
     labels = {key: cells.label_value(row, field, row.cells[field]) for field, key in label_of_field.items() if field in row.cells}

@@ -59,7 +59,9 @@ class ConversionQueue:
         outcome: Any = []
         try:
             if objects:
-                outcome = self._server.run_handler(view.resources.convert(view.definition, objects, view.kind.api_version), None)
+                # The conversion is a generator that the apiserver runs. ``reply=None`` starts it.
+                conversion = view.resources.convert(view.definition, objects, view.kind.api_version)
+                outcome = self._server.run_handler(conversion, reply=None)
         except Suspended as suspension:  # the webhook will respond later
             suspension.then(self._on_response)
             return

@@ -55,7 +55,15 @@ class Pipe:
 
 
 class Connection(asyncio.Protocol):
-    """The asyncio protocol of the real socket. ``client`` names the client's simulated host, and ``address`` is its network address."""
+    """The asyncio protocol of the real socket.
+
+    Args:
+        loop: The socket's event loop. The simulation runs it on demand, and ``loop.flush()`` schedules such a run.
+        network: The simulated network.
+        api: The member's API server. ``api.front`` is its listener, which creates the protocol object for each connection.
+        client: The name of the client's simulated host.
+        address: That host's network address.
+    """
 
     def __init__(self, loop: ServerLoop, network: Network, api: MemberApi, client: str, address: str) -> None:
         self._loop = loop

@@ -49,12 +49,12 @@ class Job(NamedTuple):
 
 
 class JobColumns:
-    """The attributes of all jobs of a trace, as arrays.
+    """The attributes of all jobs of a trace, as arrays. ``pods.work_ns_J`` has how long each job runs, up to its time limit.
 
     Attributes:
         states: Tracks which jobs wait or run, and their progress.
         read: The headers of the extra columns that were read through ``extra_column_J``. Only the unread ones are reported as ignored.
-        estimate_ns_J: The run time that backfilling assumes: the time limit, or the actual run time if that is longer.
+        estimate_ns_J: The run time that backfilling assumes: the time limit, or the actual run time if there is no limit.
     """
 
     def __init__(self, trace: Trace, pods: TracePods) -> None:
