@@ -25,7 +25,7 @@ def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions,
     """Yield the warnings that follow from the pools, the options and the existing nodes when the autoscaler starts."""
     offerings = {name_of(node): cloud.offering_of(node) for node in nodes if not is_control_plane(node)}
     sizes = Counter(each.pool.name for each in offerings.values() if each)
-    if not pools:
+    if not pools:  # the pools are then inferred from the existing nodes; "none" in the message means no pools
         assumed = "any size from 0 and a provision_time of 2m" + ("" if cloud.has_prices else "; no cost is known without prices")
         yield f"none are given, so those of the nodes are used ({list_briefly(list(sizes))}), with {assumed}"
     unpooled = [name for name, offering in offerings.items() if offering is None]
@@ -72,4 +72,5 @@ def _why_unusable(view: View, template: NodeTemplate) -> str:
 def is_too_large(view: View, cloud: Cloud, pod: Pod) -> bool:
     """Return whether a Pod requests more than a new node of any pool has left after its DaemonSet Pods."""
     free_by_offering = (view.daemons.free_resources_on(offering.template) for offering in cloud.offerings)
+    # ``pod.facts`` is the parsed spec, and ``requests.real`` its requests without the scheduler's non-zero defaults.
     return all(any(amount > free.get(name, 0) for name, amount in pod.facts.requests.real.items()) for free in free_by_offering)

@@ -99,9 +99,9 @@ class PersistentVolumeBinder(ControllerBase):
     """Reconciles claims and volumes."""
 
     name = "persistentvolume-binder-controller"
-    component = "persistentvolume-controller"
+    component = "persistentvolume-controller"  # the source named in its Events
     resource = CLAIMS
-    activated_by = ("persistentvolumeclaims", "persistentvolumes")
+    activated_by = ("persistentvolumeclaims", "persistentvolumes")  # it gets no watch events until an object of one of these exists
     watches: Mapping[str, Mapper] = {CLAIMS: claim_to_keys, VOLUMES: volume_to_keys, CLASSES: class_to_claims}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
         CLAIMS: {"unbound": class_of_unbound_claim},
@@ -199,6 +199,7 @@ def _provision(claim: Object, provisioner: str) -> Sequence[Action]:
     if new_annotations.items() <= annotations.items():
         return [event]
     metadata = {**claim["metadata"], "annotations": {**annotations, **new_annotations}}
+    # If the request in a ``RequestBatch`` fails, the actions after it are dropped, so the Event is recorded only on success.
     return [RequestBatch([update(CLAIMS, {**claim, "metadata": metadata})]), event]
 
 
@@ -269,7 +270,7 @@ def _with_volume(claim: Object, volume: Object) -> Object:
 
 
 def _set_claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Action]:
-    """Return the PVC's status update, if the status changed."""
+    """Return the PVC's status update, if the status changed. ``volume`` is the PV that it is bound to, or None if it has none."""
     status = {**(claim.get("status") or {}), "phase": phase}
     if volume is None:
         if phase == "Pending":
@@ -351,4 +352,4 @@ def _set_volume_phase(volume: Object, phase: str, message: str) -> list[Request]
     return [update(VOLUMES, {**volume, "status": status}, "status")]
 
 
-CONTROLLER = PersistentVolumeBinder
+CONTROLLER = PersistentVolumeBinder  # the controller manager finds each module's controller under this name

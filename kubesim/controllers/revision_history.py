@@ -21,8 +21,10 @@ from kubesim.types import Object
 
 DATA_SCHEMA = "io.k8s.api.apps.v1.DaemonSet"  # the data is a patch of spec.template, which a StatefulSet has too
 RESOURCE = "controllerrevisions.apps"
-HASH_LABEL = "controller.kubernetes.io/hash"
+HASH_LABEL = "controller.kubernetes.io/hash"  # the label of a ControllerRevision that has the hash of its data
 REVISION_HASH_LABEL = "controller-revision-hash"  # the label that identifies a Pod's revision
+NAME_PREFIX_LENGTH_MAX = 223  # as upstream: leaves room for the hash in a name of at most 253 characters
+CACHED_OWNERS_MAX = 4096  # above this size, ``CurrentRevisionCache`` drops its oldest entry
 
 
 @reads_fields("metadata.ownerReferences")  # the informer skips updates that leave this field unchanged
@@ -65,7 +67,7 @@ def new_revision(owner: Object, number: int, collision_count: int | None, annota
     data = patch_of(owner)
     hash_ = data_hash(data, collision_count)
     metadata: Object = {
-        "name": f"{owner['metadata']['name'][:223]}-{hash_}",
+        "name": f"{owner['metadata']['name'][:NAME_PREFIX_LENGTH_MAX]}-{hash_}",
         "namespace": owner["metadata"]["namespace"],
         "labels": {**((owner["spec"]["template"].get("metadata") or {}).get("labels") or {}), HASH_LABEL: hash_},
         "ownerReferences": [controller_reference(owner)],
@@ -103,7 +105,7 @@ class CurrentRevisionCache:
             ):
                 return cached_result
         revision = find()
-        if len(self._cache) > 4096:
+        if len(self._cache) > CACHED_OWNERS_MAX:
             del self._cache[next(iter(self._cache))]
         self._cache[uid] = (template, tuple(revisions), revision)
         return revision

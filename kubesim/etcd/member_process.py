@@ -26,7 +26,8 @@ class MemberProcess:
         self.epoch = 0  # incremented at each start; timers that were set in an earlier epoch do nothing
         self.is_running = False
         self.is_paused = False
-        self.before_fault: Callable[[], object] = _do_nothing  # called before a start, stop, pause or resume
+        # Called before a start, stop, pause or resume, so that idle components can first account for the heartbeats that they skipped.
+        self.before_fault: Callable[[], object] = _do_nothing
         self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # (function, arguments) queued during a pause
 
     # -- pausing
@@ -61,7 +62,7 @@ class MemberProcess:
         return self.kernel.after(delay_ns, self._call_in_epoch, self.epoch, function, arguments, priority=PRIORITY_BACKGROUND)
 
     def start_timer(self, timer: Timer, interval_ns: int, function: Callable[..., object], *arguments: Any) -> None:
-        """Like ``after_background``, with a timer that can be suspended."""
+        """Like ``after_background``, but on the caller's ``timer``, with which the caller can suspend and resume the pending call."""
         timer.start(self.clock.delay_ns(interval_ns), self._call_in_epoch, self.epoch, function, arguments)
 
     def cancel(self, handle: int) -> None:

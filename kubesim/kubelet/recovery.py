@@ -20,7 +20,10 @@ _time_ns = lru_cache(4096)(parse_time)
 
 
 def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
-    """Fill a new ``state`` from the Pod's status. With ``is_frozen``, containers that are not running are never retried."""
+    """Fill a new ``state`` from the Pod's status.
+
+    ``is_frozen`` means that the Pod must stay as its status reports it, so containers that are not running are never retried.
+    """
     reported = pod["status"]
     state.phase = reported.get("phase", state.phase)
     state.started = reported.get("startTime") or pod["metadata"]["creationTimestamp"]
@@ -34,6 +37,7 @@ def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
         _recover_container(container, statuses.get(container.parsed.name, default), now_ns)
         if is_frozen and container.status != RUNNING:
             container.ensure_history().due_ns = NEVER_NS
+    # An IP address or a container that has started implies that the volumes are mounted and the sandbox exists.
     state.mounted = state.sandbox = bool(state.ip) or any(each.attempt for each in state.containers)
     conditions = {each["type"]: each for each in reported.get("conditions", ())}
     state.initialized |= state.phase == PHASE_RUNNING or conditions.get(status.INITIALIZED, {}).get("status") == "True"

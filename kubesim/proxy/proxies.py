@@ -20,11 +20,13 @@ from kubesim.proxy.service_port import ServicePort, ports_of
 from kubesim.proxy.table import Table, compile_table
 from kubesim.proxy.topology import ZONE_LABEL
 
-NO_TABLE: tuple[int, Table | None] = (-1, None)
+NO_TABLE: tuple[int, Table | None] = (-1, None)  # the (version, table) of a node whose table has not been compiled yet
 
 
 class Proxies:
     """kube-proxy on every node, in one mode. Call ``start()``, then query a node with ``route`` or ``table``.
+
+    ``kernel`` is the simulation's event loop, and ``link`` an API client. Pass ``factory`` to share informers with other components.
 
     Raises ValueError for a mode that does not exist.
     """

@@ -79,7 +79,7 @@ class FaultOutcome(NamedTuple):
     tried: int
     acknowledged: int
     failed: int
-    retried: int
+    retried: int  # requests that the API client repeated; the prober's writes are single attempts, so this is expected to be 0
     lost: int
     recovery_ns: int  # measured from the start of the fault
     recovery_after_return_ns: int  # measured from the end of the fault, when the host returns
@@ -98,7 +98,7 @@ def measure_fault(cluster: Cluster, fault: str, host: str, down_seconds: float =
     getattr(cluster.hosts[host], RECOVERY_METHODS[fault])()
     prober.run(requests - prober.tried_count, interval_ns)
     end_ns = cluster.kernel.now_ns
-    cluster.run_for("20s")
+    cluster.run_for("20s")  # let the outstanding writes succeed or time out
     return FaultOutcome(
         fault,
         host,

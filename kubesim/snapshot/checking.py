@@ -39,7 +39,7 @@ def check(snapshot: Snapshot) -> None:
 
 
 def _findings(owner: DumpedWorkload) -> Iterator[tuple[str, str]]:
-    """Yield (warning, name of the affected object) for one workload."""
+    """Yield (warning, name of the affected object) for one workload. ``owner.newest`` is the newest Pod of its current template."""
     if owner.object["kind"] == "DaemonSet":  # their Pods do not move
         return
     template = owner.object["spec"]["template"]
@@ -74,7 +74,11 @@ def _has_same_constraints(pod: Object, other: Object) -> bool:
 
 
 def _scheduling_constraints(spec: Object) -> Object:
-    """Return the fields of a spec that affect scheduling, without the default tolerations that built-in admission adds."""
+    """Return the fields of a spec that affect scheduling.
+
+    The result omits what the apiserver adds itself: the default tolerations, and the selector terms derived from ``matchLabelKeys`` and
+    ``mismatchLabelKeys``.
+    """
     parts = {field: without_label_key_terms(spec[field]) for field in SCHEDULING_FIELDS if spec.get(field)}
     parts["tolerations"] = [each for each in spec.get("tolerations", ()) if each.get("key") not in DEFAULT_TOLERATIONS]
     return parts | {"requests": dict(pod_requests({**spec, "overhead": None})), "host ports": host_ports(spec)}

@@ -4,8 +4,9 @@
     config = workload.configure({"nodes": 100})    # one cluster configuration to try
     results = workload.start(config, seed=0).finish()
 
-The input is a *trace* (a recorded list of batch jobs), Kubernetes manifests, or a *snapshot* (a dump of a real cluster). A trace runs
-either in *direct mode* (only the scheduler and a clock) or in *cluster mode* (a whole simulated cluster). Other inputs need cluster mode.
+The input is a *trace* (a recorded list of batch jobs), Kubernetes manifests, or a *snapshot* (a dump of a real cluster, which
+messages call a "dump"). A trace runs either in *direct mode* (only the scheduler and a clock) or in *cluster mode* (a whole simulated
+cluster). Other inputs need cluster mode.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -108,7 +109,11 @@ class Run(NamedTuple):
 
 @dataclass
 class Workload(ClusterContents):
-    """The parsed inputs that all runs share. The docstring of ``compare`` describes the fields."""
+    """The parsed inputs that all runs share.
+
+    The base class has the manifests (``manifest``), the number of Pods to generate as Deployments (``pods``), ``faults``, ``demand`` and
+    ``warnings``.
+    """
 
     trace: Trace | None = None
     snapshot: "Snapshot | None" = None
@@ -134,7 +139,7 @@ class Workload(ClusterContents):
         replay_options = {name: options[name] for name in dispatch.OPTIONS if name in options}
         if replay_options and self.trace is None:
             raise ValueError(f"{' and '.join(replay_options)} can only be used with a trace, and there is none")
-        # Collect the arguments of ``Cluster``. Later lines override earlier ones.
+        # Collect the arguments of ``Cluster``. Later lines override earlier ones. The cluster's timeline of writes is off by default.
         arguments = {"timeline_entries_max": 0, **(self.snapshot.arguments if self.snapshot else {})}
         arguments |= {name: value for name, value in options.items() if name not in replay_options}
         arguments |= self._node_arguments(options.get("nodes"), options.get("pools") is not None)
@@ -149,7 +154,7 @@ class Workload(ClusterContents):
             raise ValueError(f"expected arguments of Cluster: {error}") from error
         for node in config.all_nodes:
             price_of(node)  # raises ValueError for an invalid price annotation
-        if self.trace:
+        if self.trace:  # make containers start at once and GPUs shareable, and overcommit the nodes if asked
             config = variant.for_trace(config, self.trace, options.get("overcommit", 1))
         return ReplayConfig.of(config, options) if replay_options else config
 
@@ -231,7 +236,7 @@ class Workload(ClusterContents):
         cluster = Cluster(config=config)
         if self.reschedule:
             rescheduling.release(cluster)  # removes the scheduling gates that ``rescheduling.with_pods_pending`` added
-        self.apply(cluster, nodes)
+        self.apply(cluster, nodes)  # creates the manifests' objects and the generated Deployments, and schedules the faults
         player = None if trace is None else ClusterPlayer(cluster, trace)
         return Run(cluster, self.until_ns, player, self.warnings, CLUSTER, reason)
 

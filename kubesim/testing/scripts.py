@@ -52,7 +52,7 @@ class Block:
 
     before: list[str]  # comments and empty lines above it
     command: str
-    line: int
+    line: int  # the line number of the command, from 1
     input: list[str] = field(default_factory=list)
     expected: list[str] = field(default_factory=list)
 
@@ -69,7 +69,7 @@ def parse_script(text: str) -> tuple[list[Block], list[str]]:
         if not line.strip() or line.startswith("#"):
             before.append(line)
             continue
-        block = Block(before, line, index)
+        block = Block(before, command=line, line=index)
         before = []
         if SEPARATOR not in lines[index:]:
             raise ValueError(f"line {index}: the command {line!r} has no {SEPARATOR!r} after it")
@@ -224,7 +224,7 @@ def _format_value(obj: Object, path: str) -> str:
 
 # Each function takes the cluster, the command's arguments and its input text, and returns the lines of output.
 _COMMANDS: dict[str, Callable[[Cluster, Sequence[str], str], list[str]]] = {
-    "cluster": lambda cluster, arguments, text: [],
+    "cluster": lambda cluster, arguments, text: [],  # never called: ``run_block`` creates the cluster itself
     "apply": _apply,
     "scale": _scale,
     "set-image": _set_image,

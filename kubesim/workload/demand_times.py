@@ -33,8 +33,9 @@ def cell_rows(grid: Grid, title: str, texts: Iterable[str], unit: str = "") -> I
     """Wrap each text in a ``Row`` with the single field ``CELL``, which parses numbers and reports errors with the file and line."""
     mark = decimal_mark({text for column in grid.columns if column.has(".") or column.has(",") for text in column.texts()})
     headers = {CELL: (title, unit)}
+    point_may_group = grid.separator == ";"  # in a file with semicolons, "." may be a thousands separator
     for line, text in zip(grid.lines, texts):
-        yield Row(f"{grid.source}:{line}", {CELL: text}, headers, mark, grid.separator == ";")
+        yield Row(f"{grid.source}:{line}", {CELL: text}, headers, decimal_mark=mark, point_may_group=point_may_group)
 
 
 def read_times_ns(grid: Grid, columns: Sequence[int]) -> list[int]:
@@ -87,5 +88,6 @@ def _infer_unit(title: str, rows: Sequence[Row]) -> str:
         return header_unit
     are_serial_days = SERIAL_DAYS[0] <= min(numbers) and max(numbers) <= SERIAL_DAYS[1]
     if not header_unit and are_serial_days and ("date" in words or any(number % 1 for number in numbers)):
-        raise rows[0].error(CELL, "a date, or the header days or seconds: this may be a spreadsheet's number for a date")
+        # The numbers could be dates, days or seconds, so ask for real dates or for a unit in the header.
+        raise rows[0].error(CELL, expected="a date, or the header days or seconds: this may be a spreadsheet's number for a date")
     return next((unit for unit, least in EPOCH_UNITS.items() if min(numbers) >= least), "s")

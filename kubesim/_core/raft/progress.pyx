@@ -11,6 +11,7 @@ Upstream: raft/tracker/progress.go, inflights.go.
 
 from libc.stdint cimport INT64_MAX
 
+# The states. Python cannot see ``cdef`` variables, so they are exported below as PROBE, REPLICATE and SNAPSHOT.
 cdef str PROBING = "probe"
 cdef str REPLICATING = "replicate"
 cdef str SNAPSHOTTING = "snapshot"
@@ -36,6 +37,7 @@ cdef class Inflights:
         return 0
 
     cdef int free_up_to(self, int64_t index) except -1:
+        # Drop the appends whose entries the follower has acknowledged, which are those that end at or before ``index``.
         cdef Py_ssize_t freed = 0
         cdef int64_t last_index
         cdef uint64_t size_bytes
@@ -103,6 +105,7 @@ cdef class Progress:
         return 0
 
     cdef int sent_entries(self, Py_ssize_t entry_count, uint64_t size_bytes) except -1:
+        # Record that an append was sent, and pause if no further one may be sent before the follower responds.
         if self.state is REPLICATING:
             if entry_count > 0:
                 self.next += entry_count

@@ -72,6 +72,7 @@ def validate(attributes: Attributes, cluster: ClusterReader) -> None:
 
 
 PLUGIN = Plugin(
-    "Priority", (CREATE, UPDATE, DELETE), ("pods", CLASSES), mutate=mutate, validate=validate, cache_by_spec=True,
-    validates=((CREATE, CLASSES), (UPDATE, CLASSES), (DELETE, CLASSES)),
+    "Priority", (CREATE, UPDATE, DELETE), ("pods", CLASSES), mutate=mutate, validate=validate,
+    cache_by_spec=True,  # new Pods of one namespace that share a spec also share the result of ``mutate``
+    validates=((CREATE, CLASSES), (UPDATE, CLASSES), (DELETE, CLASSES)),  # ``validate`` runs only for these, so not for Pods
 )  # fmt: skip

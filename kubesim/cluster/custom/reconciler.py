@@ -48,7 +48,11 @@ class _Requeue(NamedTuple):
 
 
 class Reconciler(Controller):
-    """A controller that calls a reconcile function, or the ``reconcile`` or ``__call__`` method of a user's class."""
+    """A controller that calls a reconcile function, or the ``reconcile`` or ``__call__`` method of a user's class.
+
+    ``kind`` is the kind to reconcile, and ``name`` defaults to "KIND-controller". A change to an object of a kind in ``owns`` enqueues its
+    owner. ``watches`` maps further kinds to a function that returns the objects to enqueue.
+    """
 
     def __init__(
         self, supervisor: Supervisor, name: str | None, kind: str, reconcile: Any, owns: Sequence[str], watches: Mapping[str, Mapper]
@@ -64,7 +68,8 @@ class Reconciler(Controller):
         self._supervisor = supervisor
         self._kernel = supervisor.kernel
         self._reconcile_or_class = reconcile
-        self._wakeup = Wakeup(self._kernel, self._on_wakeup, 0, PRIORITY_LATE)  # after all watch events of the same timestamp
+        # Any number of ``set()`` calls schedule one call of ``_on_wakeup``, after all watch events of the same timestamp.
+        self._wakeup = Wakeup(self._kernel, self._on_wakeup, delay_ns=0, priority=PRIORITY_LATE)
         self._connection: Connection | None = None
         self._requeues: dict[str, _Requeue] = {}
         self._start_count = 0
@@ -124,7 +129,7 @@ class Reconciler(Controller):
         self._wakeup.set()
 
     def _on_wakeup(self) -> None:
-        if delay_ns := self._supervisor.throttle_ns():
+        if delay_ns := self._supervisor.throttle_ns():  # stands in for the rate limit of a real client
             self._kernel.after(delay_ns, self._wakeup.set)
         elif self._connection is not None and self._connection.is_remote:
             self._supervisor.blocking.append(self._work)  # it will wait for the network, so it must run between kernel events
@@ -200,11 +205,11 @@ class Reconciler(Controller):
             del self._requeues[key]
         if result is True:
             # Cancel any timer of an earlier poll. Idle detection ignores such timers, so the cluster would not wait for this retry.
-            self._queue.set_after(key, None)
+            self._queue.set_after(key, delay_ns=None)
             self._queue.add_rate_limited(key)
             return
         if self._queue.retries(key):  # a success after failures: cancel the pending retry and reset the back-off
-            self._queue.set_after(key, None)
+            self._queue.set_after(key, delay_ns=None)
             self._queue.forget(key)
             self._requeues.pop(key, None)
         if delay_ns := _delay_ns(result):

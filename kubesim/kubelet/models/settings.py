@@ -38,7 +38,7 @@ from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution,
 
 COUNT_MAX = 1_000_000  # the largest COUNT of a crash loop, which also stands for "always"
 STDOUT = "/dev/stdout"
-parse_span = read_duration  # parses a duration into nanoseconds
+parse_span = read_duration  # parses one fixed duration, not a distribution, into nanoseconds
 
 
 def parse_code(text: str) -> int:
@@ -63,13 +63,13 @@ def _parse_exit_codes(text: str) -> tuple[int, ...] | Distribution:
     return distribution
 
 
-def _parse_duration(text: str) -> IntOrDistribution:
+def _parse_duration_or_distribution(text: str) -> IntOrDistribution:
     return parse_distribution(text, parse_span)
 
 
 def _duration_or_never(never_value: Any) -> Callable[[str], Any]:
     """Return a parser for a duration that maps the word "never" to ``never_value``."""
-    return lambda text: never_value if text == "never" else _parse_duration(text)
+    return lambda text: never_value if text == "never" else _parse_duration_or_distribution(text)
 
 
 def _parse_crash_loop(text: str) -> CrashLoop:
@@ -101,13 +101,14 @@ def _usage_parser(resource: str) -> Callable[[str], dict[str, Any]]:
 
 
 # For each setting: the attribute of ``ContainerBehaviour`` that it sets, and the parser of its value.
+# "never" is stored as the endless duration ``NEVER_NS``, except in ``ready_after_ns``, where it is None.
 SETTINGS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "run-for": ("run_for_ns", _duration_or_never(NEVER_NS)),
     "exit-code": ("exit_codes", _parse_exit_codes),
     "crash-loop": ("crashes", _parse_crash_loop),
-    "ready-after": ("ready_after_ns", _duration_or_never(None)),
-    "live-for": ("live_for_ns", _parse_duration),
-    "start-delay": ("start_delay_ns", _parse_duration),
+    "ready-after": ("ready_after_ns", _duration_or_never(never_value=None)),
+    "live-for": ("live_for_ns", _parse_duration_or_distribution),
+    "start-delay": ("start_delay_ns", _parse_duration_or_distribution),
     "stop-delay": ("stop_delay_ns", _duration_or_never(NEVER_NS)),
     "stop-exit-code": ("stop_exit_code", parse_code),
     "usage-memory": ("usage", _usage_parser("memory")),

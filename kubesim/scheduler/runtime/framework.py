@@ -59,7 +59,11 @@ class ActivePlugins(NamedTuple):
 
 
 class Framework:
-    """The plugins of one profile. The argument ``plugins`` adds custom classes, by name, to the built-in ones."""
+    """The plugins of one profile.
+
+    ``handle`` gives the plugins access to the scheduler's state: the node table, and the other API objects. The argument ``plugins`` adds
+    custom classes, by name, to the built-in ones.
+    """
 
     def __init__(
         self, profile: Profile, handle: Handle, plugins: Mapping[str, type[Plugin]] | None = None, extenders: Sequence[ExtenderPlugin] = ()
@@ -135,7 +139,9 @@ class Framework:
             features |= NODE_NAME
         if self.table.index_of_pods.counts_by_term:  # other Pods have affinity terms, which may select this one
             features |= POD_TERMS
-        if self.objects.signature_version:  # a Service or an owner may exist, which would give the Pod default spread constraints
+        # ``signature_version`` counts the changes to Namespaces, Services and Pod controllers. Unless it is 0, a Service or a controller
+        # may exist that gives the Pod default spread constraints.
+        if self.objects.signature_version:
             features |= SPREAD
         if self.table.has_images:  # some node reports images, which ImageLocality scores
             features |= IMAGES
@@ -264,7 +270,8 @@ class Framework:
         The compiled code does the work of ``DefaultBinder`` and of ``GpuDevices``, the plugin that assigns individual GPUs.
         """
         reserves_gpus = any(type(plugin) is GpuDevices for plugin in self.reserve)
-        has_other_plugins_after_selection = any(type(plugin) is not GpuDevices for plugin in self.plugins_with(0).after_selection)
+        always_active = self.plugins_with(features=0)  # the plugins that apply even to a Pod without any feature
+        has_other_plugins_after_selection = any(type(plugin) is not GpuDevices for plugin in always_active.after_selection)
         binders = {type(plugin) for plugin in self.bind} - {GpuDevices}
         has_custom_binding = bool(self.post_bind or self.extenders) or binders != {DefaultBinder}
         gpus = self.table.gpus if reserves_gpus else None

@@ -152,7 +152,7 @@ class RemoteEtcd:
         self._current: _Connection | None = None
         self._connections: set[_Connection] = set()  # including old ones that are finishing their calls
         self._connect_task: asyncio.Task[_Connection] | None = None
-        self._header_blocks: dict[tuple[str, str], bytes] = {}
+        self._header_blocks: dict[tuple[str, str], bytes] = {}  # (method path, endpoint) -> the HPACK-encoded request headers
         self._ping_task: asyncio.Task[None] | None = None
         self._is_closed = False
 
@@ -231,7 +231,7 @@ class RemoteEtcd:
             headers = [(":method", "POST"), (":scheme", "http"), (":path", method.path), (":authority", endpoint)]
             headers += [("content-type", "application/grpc"), ("te", "trailers"), ("user-agent", "kubesim")]
             if method.path == WATCH:
-                headers.append(("hasleader", "true"))
+                headers.append(("hasleader", "true"))  # etcd's WithRequireLeader: a member without a leader ends the watch
             block = self._header_blocks[key] = hpack.encode(headers)
         return block
 
@@ -312,7 +312,8 @@ class RemoteEtcd:
             except ConnectionRefused:
                 await asyncio.sleep(RETRY_SECONDS)
                 continue
-            # Resolved when the stream ends, with the compaction revision or 0.
+            # Resolved when the stream ends, with the compaction revision or 0. The callbacks take it as a default argument, so that a
+            # late call cannot resolve the future of a later iteration.
             ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
             def on_message(message: Fields, ended: "asyncio.Future[int]" = ended) -> None:

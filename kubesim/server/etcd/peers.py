@@ -68,7 +68,7 @@ class MessageReader:
         """Handle the end of the stream, which the other side has closed or reset."""
         self._on_end()
 
-    reset = end_of_request
+    reset = end_of_request  # the HTTP/2 layer calls ``end_of_request`` for a closed stream, and ``reset`` for an aborted one
 
     def writable(self) -> None:
         """Ignore that the stream can accept data again. No sender waits for that."""
@@ -205,7 +205,16 @@ class OutgoingConnection(asyncio.Protocol):
 
 
 class Peers:
-    """All connections to other members. ``receive(source, message)`` is called for each incoming message."""
+    """All connections to other members.
+
+    Args:
+        loop: The event loop that runs the connections.
+        cluster_id: The ID of this member's cluster.
+        own_urls: This member's peer URLs, joined with commas.
+        receive: Called with the sender's peer URLs and the message, for each incoming message.
+        members: Returns the current members, for the response to a joining member.
+        client_tls: The TLS context for dialling https URLs.
+    """
 
     def __init__(
         self,
@@ -224,7 +233,7 @@ class Peers:
         self.client_tls = client_tls
         # Called when a member refuses the connection, which means that its process is gone.
         self.on_refused: Callable[[str], object] = lambda peer_urls: None
-        self.incoming: dict[IncomingConnection, None] = {}
+        self.incoming: dict[IncomingConnection, None] = {}  # used as an ordered set
         self._outgoing: dict[str, OutgoingConnection] = {}
 
     def send(self, peer_urls: str, message: Any) -> None:
@@ -282,7 +291,7 @@ def fetch_members(url: str, tls: ssl.SSLContext | None = None) -> tuple[int, lis
     """Ask a member for the cluster's ID and its members; None if it does not respond. Blocks for at most 3 s."""
     host, port = address_of(url)
     responses: list[tuple[int, list[MemberInfo]]] = []
-    ended: list[None] = []
+    ended: list[None] = []  # a flag for the callback to set: it gets an item when the stream ends
     try:
         with socket.create_connection((host, port), MEMBERS_TIMEOUT_SECONDS) as tcp_socket:
             tcp_socket.settimeout(MEMBERS_TIMEOUT_SECONDS)

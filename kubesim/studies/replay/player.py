@@ -3,8 +3,9 @@
 ``DirectPlayer`` implements it on the scheduler alone, and ``ClusterPlayer`` on a whole simulated cluster. Batch queues, node autoscalers
 and user code that advances a replay step by step use only this interface, so they work with both.
 
-The compiled base class ``TraceFeed`` provides ``submit``, ``release``, ``interrupt`` and ``done``. The suffix of an array says what it has
-one entry for: ``_J`` jobs, ``_P`` Pods, ``_N`` nodes. A *gang* is a job whose Pods must all start together.
+The suffix of an array says what it has one entry for: ``_J`` jobs, ``_P`` Pods, ``_N`` nodes. A *gang* is a job whose Pods must all start
+together. The compiled base class ``TraceFeed`` provides ``submit`` (create all Pods of a job), ``release`` (create one Pod, or its whole
+gang), ``interrupt`` (end a Pod early) and ``done`` (whether the replay is over).
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -25,7 +26,7 @@ from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.types import Object
 from kubesim.workload.traces.reading import SPAN_NS_MAX, Trace
 
-TIMEOUT_NS = 10 * SPAN_NS_MAX
+TIMEOUT_NS = 10 * SPAN_NS_MAX  # 100 years: ten times the longest span of a trace
 
 
 class Player(TraceFeed):
@@ -177,7 +178,7 @@ class Player(TraceFeed):
     # ---- stepping ------------------------------------------------------------------------------------------------------------
 
     def run_to_stop(self, until_ns: int | None) -> bool:
-        """Run the event loop until it is stopped, becomes idle or reaches ``until_ns``, and return True.
+        """Run the event loop until a callback or the end of the last job stops it, it becomes idle or reaches ``until_ns``; return True.
 
         Return False without running if the replay is over, or if nothing more is due by ``until_ns``.
         """

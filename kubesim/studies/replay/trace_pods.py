@@ -37,6 +37,8 @@ SPEC_DEFAULTS = {
 class TracePods:
     """Builds objects on demand. The objects share nested dicts, so they are read-only.
 
+    ``origin_ns`` is the time on the simulation's clock at which the trace starts.
+
     Attributes:
         endless: The Pods whose future attempts run forever, so that the replay does not wait for them.
     """
@@ -130,6 +132,7 @@ class TracePods:
             obj["status"]["nominatedNodeName"] = info.nominated_node
         if info.node_name:
             obj["spec"]["nodeName"] = info.node_name
+        # ``info.gpus`` is None, or (the indices of the Pod's GPUs, the thousandths that it uses of each).
         return with_annotations(obj, devices_annotation(info.gpus[0])) if info.gpus else obj
 
     def name(self, pod: int) -> str:
@@ -153,7 +156,7 @@ class TracePods:
 
 
 def status_of(started: int) -> Object:
-    """Return the status of a Pod that started at the Unix time ``start_seconds``, in seconds. A negative value means that it is pending."""
+    """Return the status of a Pod that started at the Unix time ``started``, in seconds. A negative value means that it is pending."""
     return {"phase": "Pending"} if started < 0 else {"phase": "Running", "startTime": format_time(started * SECOND)}
 
 

@@ -1,7 +1,9 @@
 """Records one run of ``explore``: the controllers' requests and watch events, all writes, and the faults that were injected.
 
-The trace is used to choose the faults of later runs, to check the result, and to write the report. The scenario is the user's test
-function, and a step is one of its ``run_*`` calls.
+``explore`` runs a user's test function, the *scenario*, many times with different faults. A *step* is one of the scenario's ``run_*``
+calls. The trace is used to choose the faults of later runs, to check the result, and to write the report.
+
+kopf is a Python framework for operators. It makes requests of its own on behalf of a controller, and these are treated specially.
 """
 
 from collections import Counter
@@ -54,7 +56,7 @@ class Write(NamedTuple):
 
 
 class Trace:
-    """The record of a run.
+    """The record of a run. ``planned`` has the kinds of fault that ``explore`` injects in this run.
 
     Attributes:
         points: The requests and events after the last injected fault, at which a further fault can be injected. A request that is repeated
@@ -84,8 +86,8 @@ class Trace:
         self.counts: Counter[tuple[str, str, str]] = Counter()  # requests and events by user, verb and resource
         self.first_steps: dict[str, int] = {}  # the first step in which each controller ran
         self.last_write_request_ns = 0  # the time of the controllers' last write request
-        self.burst_count = 0  # their writes since the last pause
-        self.split_patches = frameworks.SplitPatches()
+        self.burst_count = 0  # the controllers' writes since they last went a second without a write request
+        self.split_patches = frameworks.SplitPatches()  # finds the intervals in which kopf has patched an object but not yet its status
         self.log_lengths: dict[str, int] = {}
         self.known_kopf_failure = ""
         self._kopf_patch_faults: dict[str, str] = {}  # user -> the fault of its last write request, if kopf itself sent that
@@ -123,7 +125,7 @@ class Trace:
     def on_request(self, request: RequestInfo, fault: str) -> None:
         """Record a request or an event of a controller. ``fault`` is the kind of the fault that was injected into it, or empty."""
         verb, resource, name, user = request.verb, request.resource, request.name, request.user
-        if request.version == "0" and verb in ("list", "watch"):
+        if request.version == "0" and verb in ("list", "watch"):  # resourceVersion=0 accepts data of any age
             self.stale_readers.add(user)
         if verb in WRITES:
             now_ns = self._cluster.kernel.now_ns

@@ -76,10 +76,11 @@ def discovery_entry(definition: Object, version: Object) -> Object:
 
 
 def _deprecation_warning(definition: Object, name: str) -> str:
-    """The default deprecation warning. It recommends the preferred non-deprecated version, if that ranks higher."""
+    """The default deprecation warning. It recommends the best non-deprecated version, if that is preferred to version ``name``."""
     group, kind = definition["spec"]["group"], definition["spec"]["names"]["kind"]
     current_versions = [each["name"] for each in served_versions(definition) if not each.get("deprecated")]
     advice = ""
+    # ``version_rank`` is a sort key, so the preferred version has the smaller value.
     if current_versions and version_rank(current_versions[0]) < version_rank(name):
         advice = f"; use {group}/{current_versions[0]} {kind}"
     return f"{group}/{name} {kind} is deprecated{advice}"
@@ -122,7 +123,8 @@ class WebhookView(View):
         def convert_many(objects: Sequence[Object], api_version: str) -> list[Object]:
             if not objects:
                 return []
-            converted: list[Object] = call.run_once(server.run_handler, self.resources.convert(self.definition, objects, api_version), None)
+            conversion = self.resources.convert(self.definition, objects, api_version)  # a generator, which ``run_handler`` drives
+            converted: list[Object] = call.run_once(server.run_handler, conversion, None)  # sending None starts the generator
             return converted
 
         storage_api_version = kind_of(self.definition).api_version
@@ -130,7 +132,7 @@ class WebhookView(View):
             self,
             _convert_many=convert_many,
             to_served=lambda obj: convert_many([obj], self.kind.api_version)[0],
-            stored=lambda obj: convert_many([obj], storage_api_version)[0],
+            stored=lambda obj: convert_many([obj], storage_api_version)[0],  # the inverse of ``to_served``
         )
 
     def list_to_served(self, stored_list: Object) -> Object:

@@ -97,6 +97,7 @@ class QueueNodes:
     def devices_of(self, pod: int, row: int) -> tuple[int, ...]:
         """Return the indices of the GPUs that the scheduler assigned to a Pod on the node at ``row``."""
         info = next((info for each, info in self._player.infos_on(row) if each == pod), None)
+        # ``info.gpus`` is None, or (the indices of the Pod's GPUs, the thousandths that it uses of each).
         return () if info is None or info.gpus is None else tuple(info.gpus[0])
 
     # ---- reading the node table ----------------------------------------------------------------------------------------------
@@ -120,6 +121,7 @@ class QueueNodes:
         for row in range(count):
             for info in self._table.pods[row].values():
                 if info.obj["metadata"]["name"] not in self._trace_pod_names:
+                    # Add the Pod's requests (``real``: without the scheduler's non-zero defaults), and 1 to the Pod count.
                     used_NR[row] += [*(info.facts.requests.real.get(name, 0) for name in self._resource_names), 1]
         return used_NR
 
@@ -151,7 +153,7 @@ class QueueNodes:
                 continue
             outcome = plugin.pre_filter(pod)
             if isinstance(outcome, Prepared):
-                allowed_N &= plugin.filter(outcome.state, None) == 0
+                allowed_N &= plugin.filter(outcome.state, None) == 0  # None filters all rows; the result code 0 means that the Pod fits
             elif isinstance(outcome, Rejection):
                 allowed_N[:] = False
         return allowed_N
@@ -171,6 +173,7 @@ def _assign_masks(player: Player) -> tuple[Ints, list[int]]:
     """Return a mask number for each job, and a sample job for each number. Jobs whose templates have equal specs share a number."""
     numbers: dict[str, int] = {}
     mask_T = np.array([numbers.setdefault(repr(template.spec), len(numbers)) for template in player.trace.templates], np.int64)
+    # ``combinations`` numbers the distinct rows of its columns. It returns each row's number, and the first row with each number.
     return combinations([mask_T[player.trace.template_J]], player.trace.job_count)
 
 

@@ -43,6 +43,7 @@ FIELDS = {  # SWF's 18 columns in order, and the field that each fills; None if 
     "preceding job": "preceding",
     "think time": None,
 }
+# Maps each column title to the ``Column`` of its field, or to None if the column is ignored.
 LAYOUT = Layout({title: field and Column(field) for title, field in FIELDS.items()})  # type: ignore[misc]
 PARTIAL_RUN_STATUSES = (2, 3, 4)  # the statuses of lines that describe one partial run of a preempted job
 COMPLETED, CANCELLED = 1, 5  # two other statuses
@@ -124,10 +125,13 @@ def _nodes(text: str, frame: Frame, context: ReadContext) -> list[Object]:
     # A job can use any processors, so how they are grouped into nodes does not affect its waiting time.
     if not 0 < node_count <= cores or node_count > SINGLE_CORE_NODES_MAX:
         node_count = cores if cores <= SINGLE_CORE_NODES_MAX else -(-cores // CORES_PER_NODE)  # rounded up
+    # Unless the user has given a memory size (--machine, in ``context.machine``), each core gets as much as the largest request. There is
+    # no such amount if the requests are fractions of a machine.
     bytes_per_core = 0 if frame.headers["memory"][1] == MACHINE_FRACTION else int(values.amounts(frame, "memory").max())
     if bytes_per_core and "memory" not in context.machine:
         context.warn(f"{frame.source}: the log does not tell the nodes' memory, so it is no limit (set it with --machine memory=SIZE)")
     cores_per_node, remainder = divmod(cores, node_count)
     sizes = Counter({cores_per_node + 1: remainder, cores_per_node: node_count - remainder})  # cores -> number of nodes
     sizes = +sizes  # drops the zero counts
+    # A ``NodeSize`` is (cpu in millicores, memory in bytes).
     return make_nodes({NodeSize(1000 * n, context.machine.get("memory", n * bytes_per_core)): sizes[n] for n in sizes}, frame.source)
