@@ -1,6 +1,6 @@
 """The CertificateSigningRequest kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
 
-The CertificateRequester admission plugin fills in the requester's identity.
+The requesting user is written into the spec not here, but by kubesim's own admission plugin CertificateRequester.
 
 Upstream: pkg/apis/certificates/validation/validation.go, pkg/registry/certificates/certificates/strategy.go.
 """
@@ -29,7 +29,7 @@ DECISION_CONDITIONS = ("Approved", "Denied")
 PERMANENT_CONDITIONS = (*DECISION_CONDITIONS, "Failed")
 EXPIRATION_SECONDS_MIN = 600
 LEGACY_SIGNER = "kubernetes.io/legacy-unknown"
-SIGNER_SIZE_MAX = 571
+SIGNER_SIZE_MAX = 571  # the longest "<domain>/<namespace>.<name>": 253 + 1 + 63 + 1 + 253
 _find_pem_block_types = re.compile(rb"^-----BEGIN ([^\n]*?)-----\s*$(?s:.*?)^-----END \1-----", re.MULTILINE).findall
 
 
@@ -69,14 +69,15 @@ def _signer_errors(signer: str, path: str) -> list[FieldError]:
         return [field.invalid(path, signer, "must be a fully qualified domain and path of the form 'example.com/signer-name'")]
     domain, _, rest = signer.partition("/")
     errs = [field.too_long(path, names.SUBDOMAIN_SIZE_MAX)] if len(domain) > names.SUBDOMAIN_SIZE_MAX else []
-    errs += _label_errors(domain, path, names.check_dns_label)
+    errs += _dns_label_errors(domain, path, names.check_dns_label)
     if "." not in domain:
         errs.append(field.invalid(path, domain, "should be a domain with at least two segments separated by dots"))
-    errs += _label_errors(rest, path, names.check_dns_subdomain)
+    errs += _dns_label_errors(rest, path, names.check_dns_subdomain)
     return [*errs, field.too_long(path, SIGNER_SIZE_MAX)] if len(signer) > SIGNER_SIZE_MAX else errs
 
 
-def _label_errors(text: str, path: str, check: names.Check) -> list[FieldError]:
+def _dns_label_errors(text: str, path: str, check: names.Check) -> list[FieldError]:
+    """Run ``check`` on each dot-separated label of ``text``, and return the errors of the first invalid label."""
     for label in text.split("."):
         if problems := check(label):
             return [field.invalid(path, text, f"validating label {field.quote(label)}: {problem}") for problem in problems]
@@ -120,6 +121,7 @@ def with_condition_timestamps(request: Object, old: Object, now: str) -> Object:
     conditions = get_in(request, "status", "conditions")
     if not conditions:
         return request
+    # The old conditions by (type, status). They are reversed so that the first of any duplicates wins.
     before = {(entry.get("type"), entry.get("status")): entry for entry in reversed(get_in(old, "status", "conditions") or ())}
     with_timestamps = []
     for condition in conditions:

@@ -22,6 +22,7 @@ ENDPOINTS_MAX = 1000
 ADDRESSES_MAX = 100
 PORTS_MAX = 20000
 VALIDATION_CACHE_SIZE = 32_768
+_ITEMS_SHOWN_MAX = 3  # ports or addresses in one ``kubectl get`` cell
 _PROTOCOLS = ("SCTP", "TCP", "UDP")
 _PORT_DEFAULTS = {"name": "", "protocol": "TCP"}
 _ENDPOINT_DEFAULTS: Object = {"conditions": {}}
@@ -49,7 +50,8 @@ def _endpoint_errors(endpoint: Object, address_type: str, path: str, old_address
         errs.append(field.required(f"{path}.addresses", "must contain at least 1 address"))
     elif len(addresses) > ADDRESSES_MAX:
         errs.append(field.too_many(f"{path}.addresses", len(addresses), ADDRESSES_MAX))
-    for index, address in enumerate(addresses if addresses not in old_addresses else ()):
+    addresses_to_check = () if addresses in old_addresses else addresses
+    for index, address in enumerate(addresses_to_check):
         at = f"{path}.addresses[{index}]"
         if address_type == "FQDN":
             errs += _domain_errors(address, at)
@@ -105,7 +107,7 @@ def _port_errors(ports: Sequence[Object]) -> list[FieldError]:
 
 
 def _body_errors(endpoint_slice: Object, old: Object | None = None) -> list[FieldError]:
-    """Validate everything but the metadata."""
+    """Validate everything but the metadata. On an update, ``old`` is the stored slice, whose addresses are not checked again."""
     address_type = endpoint_slice.get("addressType", "")
     errs: list[FieldError] = []
     if not address_type:
@@ -137,8 +139,8 @@ def _ports_cell(endpoint_slice: Object, now_ns: int) -> str:
 
 
 def _abbreviated_list(texts: list[str]) -> str:
-    more = f" + {len(texts) - 3} more..." if len(texts) > 3 else ""
-    return (",".join(texts[:3]) + more) or "<unset>"
+    more = f" + {len(texts) - _ITEMS_SHOWN_MAX} more..." if len(texts) > _ITEMS_SHOWN_MAX else ""
+    return (",".join(texts[:_ITEMS_SHOWN_MAX]) + more) or "<unset>"
 
 
 def _endpoints_cell(endpoint_slice: Object, now_ns: int) -> str:

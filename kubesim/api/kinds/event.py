@@ -45,10 +45,11 @@ def _default(event: Object) -> Object:
     missing = {name: value for name, value in _DEFAULTS.items() if name not in event}
     if not missing:
         return event
+    # A null ``source`` becomes {} too. The other fields are set only if they are absent.
     return {**with_defaults(event, {"source": {}}), **{name: value for name, value in missing.items() if name != "source"}}
 
 
-_namespace_check = lru_cache(1024)(names.check_dns_subdomain)
+_check_dns_subdomain_cached = lru_cache(maxsize=1024)(names.check_dns_subdomain)
 
 
 def size_limits(event: Object) -> dict[str, int]:
@@ -60,7 +61,7 @@ def _validate(event: Object) -> Sequence[FieldError]:
     errs = metadata_errors(event)
     object_namespace = (event.get("involvedObject") or _EMPTY_REFERENCE).get("namespace") or ""
     event_namespace = event["metadata"].get("namespace", "")
-    is_new_style = bool(event.get("eventTime"))
+    is_new_style = bool(event.get("eventTime"))  # in the style of events.k8s.io, which has stricter rules than the legacy style
     if object_namespace:
         is_mismatch = object_namespace != event_namespace and not is_new_style
     else:  # an Event about a cluster-scoped object
@@ -72,7 +73,7 @@ def _validate(event: Object) -> Sequence[FieldError]:
         errs += _reporter_errors(event)
     # Upstream checks the namespace again, as a DNS subdomain. That cannot fail unless the stricter DNS label check above failed.
     if errs:
-        errs += [field.invalid("metadata.namespace", event_namespace, message) for message in _namespace_check(event_namespace)]
+        errs += [field.invalid("metadata.namespace", event_namespace, message) for message in _check_dns_subdomain_cached(event_namespace)]
     return errs
 
 

@@ -18,6 +18,7 @@ from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_er
 from kubesim.types import Object
 
 PRECEDENCE_MAX = 10000
+_DEFAULT_PRECEDENCE = 1000
 DISTINGUISHER_METHODS = ("ByNamespace", "ByUser")
 EXEMPT = "exempt"
 MANDATORY_SCHEMAS = (EXEMPT, "catch-all")  # their specs cannot be changed
@@ -25,7 +26,7 @@ _DISTINGUISHER_METHOD_TYPE = "io.k8s.api.flowcontrol.v1.FlowDistinguisherMethod"
 
 
 def _default(schema: Object) -> Object:
-    return map_spec(schema, lambda spec: spec if spec.get("matchingPrecedence") else {**spec, "matchingPrecedence": 1000})
+    return map_spec(schema, lambda spec: spec if spec.get("matchingPrecedence") else {**spec, "matchingPrecedence": _DEFAULT_PRECEDENCE})
 
 
 def _validate(schema: Object) -> Sequence[FieldError]:
@@ -97,5 +98,6 @@ KIND = Kind(
         AGE,
         Column("MissingPL", "string", _missing_priority_level_cell),
     ),
+    # The sort key for the rows of ``kubectl get``.
     row_order=lambda schema: (get_in(schema, "spec", "matchingPrecedence") or 0, schema["metadata"]["name"]),
 )

@@ -50,17 +50,18 @@ def _with_selector(job: Object) -> Object:
         **(metadata.get("labels") or {}),
         **{key: value for key, value in generated.items() if key not in (metadata.get("labels") or ())},
     }
-    selector_ = spec.get("selector") or {}
-    match_labels = {CONTROLLER_UID: generated[CONTROLLER_UID], **(selector_.get("matchLabels") or {})}
+    label_selector = spec.get("selector") or {}
+    match_labels = {CONTROLLER_UID: generated[CONTROLLER_UID], **(label_selector.get("matchLabels") or {})}
     job_labels = job["metadata"].get("labels")
-    # Upstream defaults a Job's labels to the same map as the template's, so they get the generated labels too.
+    # ``_default``, like upstream, gives a Job without labels the very dict of its template, which the ``is`` test detects.
+    # Upstream then adds the generated labels to that shared map, so the Job gets them too.
     if not job_labels or job_labels is metadata.get("labels"):
         job = {**job, "metadata": {**job["metadata"], "labels": labels}}
     return {
         **job,
         "spec": {
             **spec,
-            "selector": {**selector_, "matchLabels": match_labels},
+            "selector": {**label_selector, "matchLabels": match_labels},
             "template": {**template, "metadata": {**metadata, "labels": labels}},
         },
     }
@@ -72,7 +73,10 @@ def _generated_labels(job: Object) -> dict[str, str]:
 
 
 def _without_shared_labels(job: Object) -> Object:
-    """Drop the labels that were only defaulted from the template. Upstream defaults them again on read."""
+    """Return the Job for metadata validation: without its labels if they are the template's own dict, and so were only defaulted.
+
+    Upstream defaults such labels again on read.
+    """
     labels = job["metadata"].get("labels")
     if not labels or labels is not get_in(job, "spec", "template", "metadata", "labels"):
         return job
@@ -99,6 +103,7 @@ def _generated_selector_errors(job: Object) -> list[FieldError]:
 
 
 def _selects(selector_: Object, labels: dict[str, str]) -> bool:
+    """Return whether the LabelSelector ``selector_`` matches ``labels``. A malformed selector counts as a match."""
     try:
         return selectors.from_object(selector_).matches(labels)
     except ValueError:  # reported by another check
@@ -108,7 +113,7 @@ def _selects(selector_: Object, labels: dict[str, str]) -> bool:
 def _hostname_errors(job: Object) -> list[FieldError]:
     """Validate that the name of an Indexed Job gives valid Pod hostnames."""
     name, completions = job["metadata"].get("name", ""), job["spec"].get("completions") or 0
-    longest = f"{name}-{completions - 1}"
+    longest = f"{name}-{completions - 1}"  # the hostname of the last index; check_dns_label returns its problems, if any
     if job["spec"].get("completionMode") != INDEXED or completions <= 0 or not names.check_dns_label(longest):
         return []
     return [field.invalid("metadata.name", name, f"will not able to create pod with invalid DNS label: {longest}")]
@@ -172,8 +177,8 @@ def _template_update_errors(new: Object, old: Object) -> list[FieldError]:
     if after is before or after == before:
         return []
     status = old.get("status") or {}
-    is_stopped = not status.get("startTime") or is_true(old, "Suspended")
-    if not old["spec"].get("suspend") or not is_stopped or status.get("active"):
+    is_unstarted_or_suspended = not status.get("startTime") or is_true(old, "Suspended")
+    if not old["spec"].get("suspend") or not is_unstarted_or_suspended or status.get("active"):
         metadata, spec = after.get("metadata") or {}, after.get("spec") or {}
         error_value = {**{key: metadata[key] for key in ("labels", "annotations") if metadata.get(key)}, "Spec": as_struct(spec, POD_SPEC)}
         return [field.invalid("spec.template", error_value, IMMUTABLE)]

@@ -77,7 +77,7 @@ def _cidr_errors(cidrs: Sequence[str]) -> list[FieldError]:
     errs = [
         field.invalid(f"spec.podCIDRs[{index}]", cidr, message) for index, cidr in enumerate(cidrs) for message in names.check_cidr(cidr)
     ]
-    if not errs and len({":" in cidr for cidr in cidrs}) < len(cidrs):
+    if not errs and len({":" in cidr for cidr in cidrs}) < len(cidrs):  # fewer IP families than CIDRs; only IPv6 has colons
         errs.append(field.invalid("spec.podCIDRs", list(cidrs), "may specify no more than one CIDR for each IP family"))
     return errs
 
@@ -105,7 +105,8 @@ def taint_errors(taints: Sequence[Object], path: str) -> list[FieldError]:
     return errs
 
 
-# Cached by identity, because new Nodes share one not-ready taint. Upstream also reports these errors under ``metadata``.
+# ``IdentityMemo`` caches a function by the id() of its argument. That helps here because new Nodes share one not-ready taint.
+# Taints are in the spec, but the path "metadata.taints" is the one that upstream reports.
 _cached_taint_errors: IdentityMemo[list[FieldError]] = IdentityMemo(lambda taints: taint_errors(taints, "metadata.taints"))
 
 
@@ -224,7 +225,7 @@ KIND = Kind(
     validate=_validate,
     validate_update=_validate_update,
     validate_status=_validate_status,
-    validate_client_status=_fraction_errors,
+    validate_client_status=_fraction_errors,  # runs for API clients only, not for simulated components
     columns=(
         NAME,
         Column("Status", "string", _status_cell),

@@ -31,7 +31,7 @@ def _prepare_create(replica_set: Object) -> Object:
 def _spec_errors(spec: Object) -> list[FieldError]:
     errs = negative_value_errors(spec.get("replicas"), "spec.replicas")
     errs += negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
-    errs += selector_errors(spec, "empty selector is invalid for deployment")
+    errs += selector_errors(spec, when_empty="empty selector is invalid for deployment")  # upstream says "deployment" here too
     return errs + template_errors(spec, "spec.template")
 
 

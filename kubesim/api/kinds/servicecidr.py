@@ -37,9 +37,10 @@ def _cidrs_errors(cidrs: list[str]) -> list[FieldError]:
     if not cidrs:
         return [field.required(at, "at least one CIDR required")]
     if len(cidrs) > CIDRS_MAX:
-        return [field.invalid(at, {"CIDRs": cidrs}, "may only hold up to 2 values")]
+        return [field.invalid(at, {"CIDRs": cidrs}, "may only hold up to 2 values")]  # upstream prints the whole spec, as a Go struct
     errs = [error for index, cidr in enumerate(cidrs) for error in syntax_errors(cidr, f"{at}[{index}]", _check_canonical_cidr)]
-    if not errs and len(cidrs) == CIDRS_MAX and len({":" in cidr for cidr in cidrs}) == 1:
+    is_one_family = len({":" in cidr for cidr in cidrs}) == 1  # only IPv6 CIDRs have colons
+    if not errs and len(cidrs) == CIDRS_MAX and is_one_family:
         detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64"
         errs.append(field.invalid(at, cidrs, detail))
     return errs
@@ -49,7 +50,8 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     """Validate an update. CIDRs are immutable, except that a single-stack ServiceCIDR may gain the other IP family."""
     after, before = get_in(new, "spec", "cidrs") or [], get_in(old, "spec", "cidrs") or []
     errs = metadata_update_errors(new, old)
-    if len(after) != len(before) and (len(before), len(after)) != (1, CIDRS_MAX):
+    becomes_dual_stack = len(before) == 1 and len(after) == CIDRS_MAX
+    if len(after) != len(before) and not becomes_dual_stack:
         return errs + immutable_errors(after, before, "spec.cidrs")
     for index, (new_cidr, old_cidr) in enumerate(zip(after, before)):
         errs += immutable_errors(new_cidr, old_cidr, f"spec.cidrs[{index}]")

@@ -87,7 +87,7 @@ def _default(stateful_set: Object) -> Object:
 
 
 def _prepare_create(stateful_set: Object) -> Object:
-    return {**_without_gated_fields(stateful_set, None), "status": {"replicas": 0, "availableReplicas": 0}}
+    return {**_without_gated_fields(stateful_set, old=None), "status": {"replicas": 0, "availableReplicas": 0}}
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
@@ -148,7 +148,7 @@ def _spec_errors(spec: Object) -> list[FieldError]:
     errs += negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
     errs += negative_value_errors(get_in(spec, "ordinals", "start"), "spec.ordinals.start")
     errs += selector_errors(spec, "empty selector is invalid for statefulset")
-    errs += template_errors(spec, "spec.template", with_spec=False)
+    errs += template_errors(spec, "spec.template", with_spec=False)  # as upstream, skip the Pod spec: it lacks the claim volumes
     return errs
 
 
@@ -177,9 +177,10 @@ _STATUS_COUNT_FIELDS = ("replicas", "readyReplicas", "currentReplicas", "updated
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
-    # All of these fields must be non-negative, and the counts after "replicas" must not exceed it.
-    errs = status_count_errors(status, (*_STATUS_COUNT_FIELDS, "observedGeneration", "collisionCount"), _STATUS_COUNT_FIELDS[1:])
-    errs += available_replicas_errors(status, "status.readyReplicas")
+    non_negative_fields = (*_STATUS_COUNT_FIELDS, "observedGeneration", "collisionCount")
+    bounded_by_replicas = _STATUS_COUNT_FIELDS[1:]  # every count but "replicas" itself
+    errs = status_count_errors(status, non_negative_fields, bounded=bounded_by_replicas)
+    errs += available_replicas_errors(status, ready_field_name="status.readyReplicas")  # availableReplicas must not exceed readyReplicas
     return errs + metadata_update_errors(new, old) + collision_count_errors(new, old)
 
 

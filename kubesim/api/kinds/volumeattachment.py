@@ -18,8 +18,16 @@ from kubesim.types import Object
 
 MESSAGE_SIZE_MAX = 1024
 # The Go struct layouts that are needed to print the spec in an error message as upstream does.
-_SOURCE_LAYOUT = (GoField("persistentVolumeName", "PersistentVolumeName", None), GoField("inlineVolumeSpec", "InlineVolumeSpec", None))
-_SPEC_LAYOUT = (GoField("attacher", "Attacher"), GoField("source", "Source", {}, _SOURCE_LAYOUT), GoField("nodeName", "NodeName"))
+# Each field has its JSON name and its Go name. ``zero`` is printed if the field is absent, and ``inner`` is a nested struct's layout.
+_SOURCE_LAYOUT = (
+    GoField("persistentVolumeName", "PersistentVolumeName", zero=None),
+    GoField("inlineVolumeSpec", "InlineVolumeSpec", zero=None),
+)
+_SPEC_LAYOUT = (
+    GoField("attacher", "Attacher"),
+    GoField("source", "Source", zero={}, inner=_SOURCE_LAYOUT),
+    GoField("nodeName", "NodeName"),
+)
 
 
 def _validate(attachment: Object) -> Sequence[FieldError]:
@@ -45,7 +53,7 @@ def _validate(attachment: Object) -> Sequence[FieldError]:
 def _volume_error_errors(volume_error: Object, path: str) -> list[FieldError]:
     """Validate an ``attachError`` or ``detachError``."""
     errs = [field.too_long(f"{path}.message", MESSAGE_SIZE_MAX)] if len(volume_error.get("message") or "") > MESSAGE_SIZE_MAX else []
-    code = volume_error.get("errorCode") or 0
+    code = volume_error.get("errorCode") or 0  # a non-negative int32 like a user ID, so the two share a range message
     return [*errs, field.invalid(f"{path}.errorCode", code, ID_RANGE_MESSAGE)] if code < 0 else errs
 
 

@@ -23,7 +23,7 @@ _MATCH_ALL_SELECTORS: Object = {"namespaceSelector": {}, "objectSelector": {}}
 
 
 def default_rules(values: Object, name: str) -> Object:
-    """Default the ``scope`` of each rule in the list ``values[name]`` to "*"."""
+    """Default ``scope`` to "*" in each rule of the list field ``name``. ``values`` is a webhook or a MatchResources object."""
     return map_field_items(values, name, lambda rule: with_defaults(rule, {"scope": "*"}))
 
 
@@ -76,6 +76,7 @@ def _resource_errors(resources: Sequence[str], path: str) -> list[FieldError]:
     if "*/*" in resources and len(resources) > 1:
         errs.append(field.invalid(path, resources, "if '*/*' is present, must not specify other resources"))
     without_subresource = [text for text in resources if text and "/" not in text]
+    # As upstream does, compare only the last of these entries with "*": ["*", "pods"] is rejected, but ["pods", "*"] is accepted.
     if "*" in without_subresource and without_subresource[-1] != "*":
         errs.append(field.invalid(path, resources, "if '*' is present, must not specify other resources without subresources"))
     return errs

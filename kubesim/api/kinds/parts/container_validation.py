@@ -29,7 +29,9 @@ _EPHEMERAL_FORBIDDEN_FIELDS = (
     "resizePolicy",
     "restartPolicy",
     "restartPolicyRules",
-    *_HOOK_AND_PROBE_FIELDS[1:],
+    "livenessProbe",
+    "readinessProbe",
+    "startupProbe",
     "lifecycle",
 )
 _NO_CLAIMS: frozenset[str] = frozenset()
@@ -59,10 +61,10 @@ def containers_errors(spec: Object, path: str, volumes: Volumes) -> list[FieldEr
     pod = _PodContext(volumes, claims, grace_seconds, policy, spec.get("hostUsers") is not False)
     containers = spec.get("containers") or []
     errs = [] if containers else [field.required(f"{path}.containers")]
-    contexts = _last_valid_context(containers)
-    if pod not in contexts:
+    cache_slot = _last_valid_context(containers)
+    if pod not in cache_slot:
         errs += _regular_container_errors(containers, f"{path}.containers", pod)
-        contexts[:] = () if errs else (pod,)
+        cache_slot[:] = () if errs else (pod,)  # update the cached list in place: remember this context only if it passed
     if "initContainers" not in spec and "ephemeralContainers" not in spec:
         return errs
     used_names = {container.get("name", "") for container in containers}
@@ -87,6 +89,7 @@ def _regular_container_errors(containers: Sequence[Object], path: str, pod: _Pod
 
 
 def _init_container_errors(containers: Sequence[Object], path: str, pod: _PodContext, used_names: set[str]) -> list[FieldError]:
+    """Validate the init containers, and add their names to ``used_names``, which has those of the regular containers."""
     errs: list[FieldError] = []
     for index, container in enumerate(containers):
         at = f"{path}[{index}]"

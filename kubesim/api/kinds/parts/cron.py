@@ -71,8 +71,8 @@ def parse(text: str) -> Schedule:
     if len(parts) != 5:
         raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]")
     minutes, hours, days, months, weekdays = [_parse_field(part, *bounds) for part, bounds in zip(parts, _FIELDS)]
-    _, _, any_day, _, any_weekday = [any(map(_is_star, part.split(","))) for part in parts]
-    return Schedule(minutes, hours, days, months, weekdays, both_day_fields_must_match=any_day or any_weekday)
+    _, _, day_has_star, _, weekday_has_star = [any(map(_is_star, part.split(","))) for part in parts]
+    return Schedule(minutes, hours, days, months, weekdays, both_day_fields_must_match=day_has_star or weekday_has_star)
 
 
 def _duration_ns(text: str) -> int:
@@ -95,6 +95,7 @@ def _parse_number(text: str, value_names: dict[str, int]) -> int:
         return value_names[text.lower()]
     if not re.fullmatch(r"[+-]?[0-9]+", text):
         raise ValueError(f'failed to parse int from {text}: strconv.Atoi: parsing "{text}": invalid syntax')
+    # Go's int64 has at most 19 digits. The digits are counted first, because Python's int() rejects very long strings.
     if len(text.lstrip("+-0")) > 19 or int(text) >= 2**63:
         raise ValueError(f'failed to parse int from {text}: strconv.Atoi: parsing "{text}": value out of range')
     if int(text) < 0:

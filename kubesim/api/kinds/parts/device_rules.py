@@ -16,11 +16,11 @@ from kubesim.api.kinds.parts.checks import driver_name_errors, enum_errors, synt
 from kubesim.types import Object
 
 ItemValidator = Callable[[Any, str], list[FieldError]]
-LIST_MAX = 32
-ID_SIZE_MAX = 32
-TEXT_SIZE_MAX = 10 * 1024
+LIST_MAX = 32  # the default limit on the number of items in a list
+ID_SIZE_MAX = 32  # the length of an attribute or capacity name, without its domain
+TEXT_SIZE_MAX = 10 * 1024  # the length of a selector's CEL expression
 EFFECTS = ("NoExecute", "NoSchedule", "None")
-_DEVICE = Type("object", (), "device")
+_DEVICE = Type("object", of="device")  # the CEL type of the variable ``device`` in a selector
 _MAP_BY_DOMAIN = parse_type("map(string,map(string,dyn))")
 _DEVICE_FIELD_TYPES = {"driver": STRING, "attributes": _MAP_BY_DOMAIN, "capacity": _MAP_BY_DOMAIN, "allowMultipleAllocations": BOOL}
 _IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"

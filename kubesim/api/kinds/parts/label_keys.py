@@ -18,16 +18,16 @@ from kubesim.types import Object
 
 SPREAD_CONSTRAINTS = "topologySpreadConstraints"
 _AFFINITIES = ("podAffinity", "podAntiAffinity")
-_OPERATORS = (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))
+_OPERATORS = (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))  # (field, the selector operator that its keys are merged with)
 
 
 def merge_label_keys(spec: Object, labels: Mapping[str, str]) -> Object:
     """Merge the Pod's label values into its selectors. Returns the same spec if no term has label keys."""
     affinity, constraints = spec.get("affinity"), spec.get(SPREAD_CONSTRAINTS)
-    if affinity and not affinity.keys().isdisjoint(_AFFINITIES) and _has_label_keys_cached(affinity):
+    if affinity and not affinity.keys().isdisjoint(_AFFINITIES) and _contains_label_keys_cached(affinity):
         terms = {name: _merge_into_affinity(affinity[name], labels) for name in _AFFINITIES if affinity.get(name)}
         spec = {**spec, "affinity": {**affinity, **terms}}
-    if constraints and _has_label_keys_cached(constraints):
+    if constraints and _contains_label_keys_cached(constraints):
         spec = {**spec, SPREAD_CONSTRAINTS: [_merge_into_selector(constraint, labels) for constraint in constraints]}
     return spec
 
@@ -39,7 +39,8 @@ def _contains_label_keys(value: Any) -> bool:
     return isinstance(value, list) and any(map(_contains_label_keys, value))
 
 
-_has_label_keys_cached: IdentityMemo[bool] = IdentityMemo(_contains_label_keys)
+# The same function, cached by the identity of its argument, which the Pods of one template share.
+_contains_label_keys_cached: IdentityMemo[bool] = IdentityMemo(_contains_label_keys)
 
 
 def _merge_into_affinity(affinity: Object, labels: Mapping[str, str]) -> Object:
@@ -75,12 +76,13 @@ def label_key_errors(term: Object, path: str) -> list[FieldError]:
             errs.append(field.forbidden(f"{path}.{name}", "must not be specified when labelSelector is not set"))
             continue
         errs += [error for index, key in enumerate(keys) for error in syntax_errors(key, f"{path}.{name}[{index}]", check_qualified_name)]
-    seen = set((selector or {}).get("matchLabels") or ())
+    selector_keys = set((selector or {}).get("matchLabels") or ())
     for expression in (selector or {}).get("matchExpressions") or ():
         key = expression.get("key", "")
-        if key in match and key in seen:  # upstream leaves out the field's name
+        # The merge added one expression for the key, so a second occurrence means that the user's selector has the key too.
+        if key in match and key in selector_keys:  # upstream's path omits ".matchLabelKeys"
             errs.append(field.invalid(f"{path}[{match.index(key)}]", key, "exists in both matchLabelKeys and labelSelector"))
-        seen.add(key)
+        selector_keys.add(key)
     conflicts = [(index, key) for index, key in enumerate(match) if key in mismatch]
     detail = "exists in both matchLabelKeys and mismatchLabelKeys"
     return errs + [field.invalid(f"{path}.matchLabelKeys[{index}]", key, detail) for index, key in conflicts]

@@ -25,7 +25,8 @@ def metadata_errors(
     ``is_custom`` is true for custom resources, whose finalizers need no domain.
     """
     metadata = obj["metadata"]
-    # Fast path: one compiled call recognizes typical valid metadata. It checks names as DNS subdomains, so other syntax is checked here.
+    # Fast path: the compiled ``is_plain_metadata`` is true only for metadata that is certainly valid if names are DNS subdomains.
+    # A kind with another name syntax takes the fast path only if there is no generateName and ``check`` finds no problem in the name.
     if texts.is_plain_metadata(metadata, namespaced) and (
         check is names.check_dns_subdomain or not (metadata.get("generateName") or check(metadata["name"]))
     ):

@@ -20,7 +20,10 @@ def _is_sidecar(container: Object) -> bool:
 
 
 def _init_reason(status: Object, is_sidecar: bool) -> str | None:
-    """Return why an init container blocks the Pod's initialization, or "" if there is no specific reason. Return None if it does not."""
+    """Return why an init container blocks the Pod's initialization, or "" if it blocks without a specific reason.
+
+    Return None if the container does not block: it has succeeded, or it is a sidecar that has started.
+    """
     state = status.get("state") or {}
     terminated, waiting = state.get("terminated"), state.get("waiting")
     if (terminated is not None and terminated.get("exitCode", 0) == 0) or (is_sidecar and status.get("started")):
@@ -39,33 +42,34 @@ def _termination_reason(terminated: Object) -> str:
 
 
 class _InitProgress(NamedTuple):
-    """A Pod's initialization state: the "Init:..." status, and the container statuses that count for READY and RESTARTS."""
+    """A Pod's initialization state: the "Init:..." text for STATUS, and the container statuses that count for READY and RESTARTS."""
 
-    init_status: str  # empty if no init container blocks initialization
-    init_statuses: list[Object]
-    regular_statuses: Sequence[Object]
+    init_status: str  # the text for STATUS, such as "Init:0/1"; empty if no init container blocks initialization
+    init_statuses: list[Object]  # entries of status.initContainerStatuses
+    regular_statuses: Sequence[Object]  # entries of status.containerStatuses
 
 
 def _init_progress(pod: Object) -> _InitProgress:
     """Scan the init containers up to the first unfinished one. In an initialized Pod, only sidecars and regular containers count."""
     containers = {container["name"]: container for container in get_in(pod, "spec", "initContainers") or ()}
-    init_status = ""
-    seen = []
+    init_text = ""
+    scanned_statuses = []
     for index, status in enumerate(get_in(pod, "status", "initContainerStatuses") or ()):
-        seen.append(status)
+        scanned_statuses.append(status)
         reason = _init_reason(status, _is_sidecar(containers.get(status["name"], {})))
         if reason is not None:
-            init_status = f"Init:{reason}" if reason else f"Init:{index}/{len(containers)}"
+            init_text = f"Init:{reason}" if reason else f"Init:{index}/{len(containers)}"
             break
-    if init_status and not is_true(pod, "Initialized"):
-        return _InitProgress(init_status, seen, ())
-    sidecars = [status for status in seen if _is_sidecar(containers.get(status["name"], {}))]
-    return _InitProgress(init_status, sidecars, get_in(pod, "status", "containerStatuses") or ())
+    if init_text and not is_true(pod, "Initialized"):
+        return _InitProgress(init_text, scanned_statuses, ())
+    sidecars = [status for status in scanned_statuses if _is_sidecar(containers.get(status["name"], {}))]
+    return _InitProgress(init_text, sidecars, get_in(pod, "status", "containerStatuses") or ())
 
 
 def _container_reason(pod: Object, statuses: Sequence[Object], reason: str) -> str:
     """Return the STATUS of the first waiting or terminated container, or ``reason`` if there is none."""
-    running, failure = False, ""
+    running = False  # whether any container is running and ready
+    failure = ""  # the reason of the first container that exited with a non-zero code
     for status in reversed(statuses):  # backwards, so that the first container's reason wins
         state = status.get("state") or {}
         waiting, terminated = state.get("waiting"), state.get("terminated")

@@ -41,11 +41,12 @@ def _default_list_cached(memo: IdentityMemo[list[Object]], items: list[Object]) 
     """Apply the defaults to a list through ``memo``. Also cache that the result needs no further defaults."""
     result = memo(items)
     if result is not items:
-        memo.remember(result, result)
+        memo.remember(result, result)  # from now on, memo(result) returns ``result`` without computing it
     return result
 
 
 def _default(spec: Object, defaults: Object, default_containers: IdentityMemo[list[Object]]) -> Object:
+    """Apply what Pods and templates have in common: ``defaults`` to the spec's fields, ``default_containers`` to each container list."""
     defaulted = with_defaults(spec, defaults)
     for name in _CONTAINER_LISTS:
         if items := defaulted.get(name):
@@ -91,6 +92,7 @@ def _pod_requests(pod_resources: Object, spec: Object) -> Object:
 
 
 def _with_host_ports(container: Object) -> Object:
+    """Default each ``hostPort`` to its ``containerPort``, for a container of a Pod with ``hostNetwork``."""
     return map_field(container, "ports", lambda ports: map_items(ports, _with_host_port))
 
 

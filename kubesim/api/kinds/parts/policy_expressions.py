@@ -38,6 +38,7 @@ _FIELD_DECLARATIONS = {  # fields of the types available to every expression
 
 
 def _object_type(type_name: str) -> Type:
+    """Return the CEL type of an object with fields, such as "kubernetes.UserInfo". Its ``of`` attribute is ``type_name``."""
     return Type("object", of=type_name)
 
 
@@ -60,19 +61,21 @@ _is_identifier = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*\Z").match
 # The result types of the two kinds of mutation.
 APPLY_CONFIGURATION_TYPE = _object_type("Object")
 JSON_PATCH_LIST_TYPE = list_of(_object_type("JSONPatch"))
-# The type names that a mutation can use to construct values, as in ``Object{...}``.
-CONSTRUCTIBLE_TYPES = {"Object": Type("type", (APPLY_CONFIGURATION_TYPE,)), "JSONPatch": Type("type", JSON_PATCH_LIST_TYPE.parameters)}
+# The type names that a mutation can use to construct values, as in ``Object{...}``. In CEL, the name of a type T has the type type(T).
+CONSTRUCTIBLE_TYPES = {"Object": Type("type", (APPLY_CONFIGURATION_TYPE,)), "JSONPatch": Type("type", (_object_type("JSONPatch"),))}
 
 
 class Environment:
     """The names and types that a policy's CEL expressions can use.
 
     ``names`` has the top-level names. Each of the policy's own variables is added to ``variables`` once it is checked. The argument
-    ``types`` gives the schema types of ``object`` and ``params``, where they are known.
+    ``types`` gives the schema types of ``object`` and ``params``, where they are known. ``has_params`` and ``has_variables`` say whether
+    the names ``params`` and ``variables`` are in scope.
     """
 
     def __init__(self, has_params: bool, *, has_variables: bool, types: Mapping[str, DeclType] = {}) -> None:
         self.variables: dict[str, Type] = {}
+        # The fields of every object type nested in ``types``, by type name.
         self._objects = {name: fields for type_ in types.values() for name, fields in nested_object_fields(type_).items()}
         self.names: dict[str, Type] = {
             "object": DYN, "oldObject": DYN, "request": _object_type("kubernetes.AdmissionRequest"),
@@ -95,12 +98,12 @@ class Environment:
         return DYN if type_name.partition(".")[0] == APPLY_CONFIGURATION_TYPE.of else FIELDS.get(type_name, {}).get(name)
 
     def check(self, source: str, names: Mapping[str, Type] | None = None) -> Type:
-        """Return the type of an expression. Raise CompileError if it does not compile."""
+        """Return the type of an expression, or raise CompileError. ``names``, if given, replaces the top-level names in scope."""
         return check(source, self.names if names is None else names, self.field_of).type
 
     def declare_variable(self, name: str, source: str) -> None:
         """Declare a policy variable with the type of its expression. If that does not compile, use dyn and raise CompileError."""
-        self.variables[name] = DYN
+        self.variables[name] = DYN  # remains if the next line raises
         self.variables[name] = _variable_type(self.check(source))
 
     def errors(self, source: str, path: str, allowed_types: Sequence[Type], names: Mapping[str, Type] | None = None) -> list[FieldError]:

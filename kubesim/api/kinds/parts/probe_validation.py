@@ -10,7 +10,10 @@ _NON_NEGATIVE_FIELDS = ("initialDelaySeconds", "timeoutSeconds", "periodSeconds"
 
 
 def _handler_errors(handler: Object, path: str, allowed: tuple[str, ...], grace_seconds: int | None = None) -> list[FieldError]:
-    """Validate that exactly one handler is set, and that it is valid."""
+    """Validate that a probe or hook sets exactly one of the handler fields in ``allowed``, and that this field is valid.
+
+    ``grace_seconds`` is the Pod's termination grace period, which a ``sleep`` handler may not exceed.
+    """
     handlers_set = [name for name in allowed if handler.get(name) is not None]
     if not handlers_set:
         return [field.required(path, "must specify a handler type")]

@@ -42,7 +42,7 @@ def is_standard(name: str) -> bool:
 
 
 def may_overcommit(name: str) -> bool:
-    """Return whether a request may be below its limit."""
+    """Return whether a request may be below its limit. That holds for native (built into Kubernetes) resources except hugepages."""
     return is_native(name) and not name.startswith("hugepages-")
 
 
@@ -62,7 +62,7 @@ def container_resource_name_errors(name: str, path: str) -> list[FieldError]:
     if "/" not in name:
         if name not in _CONTAINER_RESOURCES and not name.startswith("hugepages-"):
             errs.append(field.invalid(path, name, "must be a standard resource for containers"))
-    elif not is_native(name) and not is_extended(name):
+    elif not is_native(name) and not is_extended(name):  # neither under kubernetes.io nor a valid name like example.com/gpu
         errs.append(field.invalid(path, name, "doesn't follow extended resource name standard"))
     return errs
 
@@ -82,7 +82,10 @@ NameCheck = Callable[[str, str], list[FieldError]]
 def requirements_errors(
     resources: Object, path: str, claim_names: frozenset[str] = frozenset(), check_name: NameCheck = container_resource_name_errors
 ) -> list[FieldError]:
-    """Validate the ``resources`` of a container. Resources are checked in the order of their names."""
+    """Validate the ``resources`` of a container or Pod. Resources are checked in the order of their names.
+
+    ``claim_names`` are the names in the Pod's ``spec.resourceClaims``. ``check_name(name, path)`` validates one resource name.
+    """
     limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
     errs: list[FieldError] = []
     for section, amounts in (("limits", limits), ("requests", requests)):
@@ -116,7 +119,7 @@ def _request_errors(name: str, request: str, limits: Mapping[str, str], path: st
     if limit is None:
         return [] if may_overcommit(name) else [field.required(f"{path}.limits", "Limit must be set for non overcommitable resources")]
     comparison = quantity.compare(request, limit)
-    if comparison and not may_overcommit(name):
+    if comparison != 0 and not may_overcommit(name):
         return [field.invalid(f"{path}.requests", request, f"must be equal to {name} limit of {limit}")]
     return [field.invalid(f"{path}.requests", request, f"must be less than or equal to {name} limit of {limit}")] if comparison > 0 else []
 

@@ -12,7 +12,7 @@ from kubesim.types import Object
 
 TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 _NODE_PORT_TYPES = ("NodePort", "LoadBalancer")
-_POLICIES = ("Cluster", "Local")
+_POLICIES = ("Cluster", "Local")  # the values of externalTrafficPolicy and internalTrafficPolicy
 _DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _FAMILY_POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
 _PROTOCOLS = ("SCTP", "TCP", "UDP")
@@ -21,11 +21,11 @@ _BALANCER_ONLY = "may only be used when `type` is 'LoadBalancer'"
 _TOPOLOGY_MODE = "service.kubernetes.io/topology-mode"
 _TOPOLOGY_HINTS = "service.kubernetes.io/topology-aware-hints"
 AFFINITY_SECONDS_MAX = 86400
-ADDRESSES_MAX = 2
+ADDRESSES_MAX = 2  # cluster IPs of a Service: one per IP family
 
 
 def service_errors(service: Object) -> list[FieldError]:
-    """Validate a Service in upstream's order. Upstream allocates cluster IPs before validation, so their errors are reported alone."""
+    """Validate a Service in upstream's order. Invalid cluster IPs hide all other errors, because upstream allocates the IPs first."""
     spec = service.get("spec") or {}
     if errs := cluster_address_errors(spec):
         return errs
@@ -41,7 +41,7 @@ def service_errors(service: Object) -> list[FieldError]:
         at = f"spec.externalIPs[{index}]"
         errs += [field.invalid(at, address, message) for message in names.check_ip(address) or names.check_endpoint_ip(address)]
     errs += enum_errors(spec.get("type"), "spec.type", TYPES, is_required=True)
-    errs += _repeated_port_errors(spec)
+    errs += _forbidden_or_duplicate_port_errors(spec)
     return errs + _load_balancer_errors(spec) + _traffic_policy_errors(spec)
 
 
@@ -110,7 +110,7 @@ def _one_port_errors(port: Object, needs_name: bool, seen: set[str], path: str) 
     return errs + syntax_errors(app_protocol, f"{path}.appProtocol", names.check_qualified_name)
 
 
-def _repeated_port_errors(spec: Object) -> list[FieldError]:
+def _forbidden_or_duplicate_port_errors(spec: Object) -> list[FieldError]:
     """Return errors for node ports that the Service type does not allow, and for duplicate ports."""
     ports = spec.get("ports") or ()
     errs: list[FieldError] = []
@@ -177,7 +177,8 @@ def cluster_address_errors(spec: Object) -> list[FieldError]:
         errs.append(field.invalid(at, addresses, f"may only hold up to {ADDRESSES_MAX} values"))
     if malformed:  # further errors would be misleading
         return errs
-    if len(addresses) > 1 and len({":" in address for address in addresses}) < len(addresses):
+    family_count = len({":" in address for address in addresses})  # only IPv6 addresses have colons
+    if len(addresses) > 1 and family_count < len(addresses):
         errs.append(field.invalid(at, addresses, "may specify no more than one IP for each IP family"))
     if _is_headless(spec):
         return errs

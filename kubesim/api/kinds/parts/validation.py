@@ -23,8 +23,11 @@ def create_errors(kind: Kind, obj: Object) -> Sequence[FieldError]:
 def update_errors(kind: Kind, new: Object, old: Object) -> Sequence[FieldError]:
     """Validate an update of the main resource.
 
-    The common metadata errors come first, and ``kind.update_error_order`` gives the order of the others. A kind omits ``INVALID_FIELDS`` if
-    the errors in its fields depend on the old object; its ``validate_update`` then reports them.
+    The errors form four groups. ``kind.validate`` checks the new object alone and finds the INVALID_* groups, and ``kind.validate_update``
+    compares it with the old one and finds the CHANGED_* groups. *_METADATA has the errors under ``metadata``, and *_FIELDS the rest.
+
+    The common metadata errors come first, followed by the groups that ``kind.update_error_order`` lists. A kind leaves ``INVALID_FIELDS``
+    out of that list if the errors in its fields depend on the old object; its ``validate_update`` then reports them.
     """
     object_errors = kind.validate(new)
     change_errors = kind.validate_update(new, old)
@@ -67,7 +70,10 @@ def _restore_empty_collections(obj: Any, decoded: Any) -> Any:
 
 
 def status_errors(kind: Kind, new: Object, old: Object, is_from_client: bool = True) -> Sequence[FieldError]:
-    """Validate an update of the status subresource. Simulated components skip some checks with ``is_from_client=False``."""
+    """Validate an update of the status subresource.
+
+    kubesim's own components, such as its kubelets, pass ``is_from_client=False`` to skip the checks that are meant for API clients.
+    """
     errors = kind.validate_status(new, old)
     if is_from_client:
         errors = [*errors, *kind.validate_client_status(new, old)]
