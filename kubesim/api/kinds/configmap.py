@@ -30,7 +30,7 @@ def _validate(config: Object) -> Sequence[FieldError]:
         errs += [field.invalid(f"binaryData[{key}]", key, message) for message in names.check_config_key(key)]
         size += len(value) * 3 // 4  # the size after base64 decoding
     if size > SIZE_MAX:
-        errs.append(field.too_long("[]", SIZE_MAX))
+        errs.append(field.too_long("[]", SIZE_MAX))  # "[]" is how upstream prints the empty field path, which means the whole object
     return errs
 
 

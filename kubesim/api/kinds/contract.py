@@ -73,16 +73,18 @@ class Kind:
     validate_create: Callable[[Object], Sequence[FieldError]] | None = None  # runs on create, in addition to ``validate``
     validate_update: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
     validate_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
-    validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors  # extra checks, for API clients only
+    # Extra checks of a status update that comes from an API client. The simulated components skip them.
+    validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
     columns: tuple[Column, ...] = ()
     row_order: Callable[[Object], Any] | None = None  # sort key for table rows; default: list order
-    field_annotations: tuple[str, ...] = ()  # annotations that are fields of the internal type, and so are hidden in responses
+    # Annotations that upstream's internal Go type keeps as fields. Metadata-only responses are built from that type, and so lack them.
+    field_annotations: tuple[str, ...] = ()
     selectable_fields: Mapping[str, Callable[[Object], str]] = field(default_factory=dict)  # besides name and namespace
     has_generation: bool = True  # metadata.generation starts at 1 and increases when the spec changes
-    allow_unconditional_update: bool = True
+    allow_unconditional_update: bool = True  # an update may omit metadata.resourceVersion
     update_error_order: tuple[ErrorGroup, ...] = tuple(ErrorGroup)  # as upstream reports them; a group may repeat or be absent
     generates_names: bool = True  # False: generateName gets no random suffix, as for IPAddress upstream
-    allow_create_on_update: bool = False
+    allow_create_on_update: bool = False  # an update of a missing object creates it
     scale: Mapping[str, str] | None = None  # custom resources only: the JSON paths of its scale subresource
     verbatim_fields: tuple[str, ...] = ()  # fields that upstream stores as raw JSON bytes (see ``kubesim.api.verbatim``)
     create_rejection_reason: str = ""  # if set, creates are rejected for this reason
@@ -90,7 +92,7 @@ class Kind:
     defaults_on_read: bool = False  # apply defaults on reads too, because a CRD may gain defaults after an object was stored
     # Given another served apiVersion, returns this kind with the defaults and validation of that version.
     in_version: Callable[[str], "Kind | None"] | None = None
-    # Called with (obj, now) on the first delete request. The result is stored, and the object is not removed yet.
+    # Called with the object and the current timestamp on the first delete request. The result is stored, and the object is not removed yet.
     prepare_delete: Callable[[Object, str], Object] | None = None
     default_grace_period_seconds: Callable[[Object], int] | None = None  # Pods only: graceful deletion
     resource: str = ""  # "plural" or "plural.group": the key of the registry, filled in below

@@ -56,7 +56,7 @@ KIND = Kind(
     validate=_validate,
     validate_create=_validate_create,
     validate_update=_validate_update,
-    verbatim_fields=("data",),
+    verbatim_fields=("data",),  # keep the JSON text that the client sent, which ``text_of`` returns
     columns=(NAME, Column("Controller", "string", _controller_cell), Column("Revision", "string", count_cell("revision")), AGE),
     has_generation=False,
 )

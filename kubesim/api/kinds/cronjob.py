@@ -63,6 +63,7 @@ def _time_zone_errors(zone: str | None) -> list[FieldError]:
     try:
         zones.zone(zone)
     except ValueError as error:
+        # Go can load "Local", in exactly this spelling, so upstream does not also report it as unknown.
         return errs if zone == "Local" else [*errs, field.invalid(path, zone, str(error))]
     return errs
 

@@ -54,7 +54,7 @@ def _prepare_create(definition: Object) -> Object:
     """Set the initial status: no accepted names, and the storage version as the only entry of ``storedVersions``."""
     status: Object = {"conditions": None, "acceptedNames": {"plural": "", "kind": ""}}
     stored = [version.get("name", "") for version in definition.get("spec", {}).get("versions") or () if version.get("storage")]
-    return {**definition, "status": {**status, "storedVersions": stored[:1] or None}}
+    return {**definition, "status": {**status, "storedVersions": stored[:1] or None}}  # null if no version is marked as storage
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
@@ -76,7 +76,7 @@ def _prepare_status(new: Object, old: Object) -> Object:
 
 def prepare_delete(definition: Object, now: str) -> Object:
     """Mark the CRD as terminating and add a finalizer, so that it remains until its custom resources are deleted."""
-    metadata = {**definition["metadata"], "deletionTimestamp": now, "resourceVersion": ""}
+    metadata = {**definition["metadata"], "deletionTimestamp": now, "resourceVersion": ""}  # the write assigns a new resourceVersion
     finalizers = list(metadata.get("finalizers") or ())
     metadata["finalizers"] = finalizers if FINALIZER in finalizers else [*finalizers, FINALIZER]
     status = definition.get("status") or {}
@@ -108,7 +108,7 @@ def hoist_common_fields(spec: Object) -> tuple[Object, list[Object]]:
 def _validate(definition: Object) -> Sequence[FieldError]:
     spec = definition.get("spec") or {}
     group = spec.get("group", "")
-    errs = [*metadata_errors(definition, namespaced=False), *_crd_name_errors(definition)]
+    errs = [*metadata_errors(definition, namespaced=False), *_metadata_name_errors(definition)]
     errs += _spec_errors(spec)
     errs += _stored_versions_errors(spec, (definition.get("status") or {}).get("storedVersions"))
     is_protected_group = group in ("k8s.io", "kubernetes.io") or group.endswith((".k8s.io", ".kubernetes.io"))
@@ -122,10 +122,10 @@ def _validate(definition: Object) -> Sequence[FieldError]:
     return errs
 
 
-def _crd_name_errors(definition: Object) -> Sequence[FieldError]:
+def _metadata_name_errors(definition: Object) -> Sequence[FieldError]:
     """Validate that a new CRD is named ``<plural>.<group>``. An update skips this check, because the plural is immutable."""
     spec, name = definition.get("spec") or {}, definition["metadata"].get("name", "")
-    is_new = (definition.get("status") or {}).get("conditions") is None
+    is_new = (definition.get("status") or {}).get("conditions") is None  # as ``_prepare_create`` left it; controllers add conditions later
     if not is_new or name == f"{(spec.get('names') or {}).get('plural', '')}.{spec.get('group', '')}":
         return ()
     return [field.invalid("metadata.name", name, 'must be spec.names.plural+"."+spec.group')]
@@ -182,7 +182,8 @@ def _versions_errors(common: Object, versions: list[Object]) -> Iterator[FieldEr
         if _schema(version) is not None:
             subresources = version.get("subresources") or common.get("subresources") or {}
             yield from schema_errors(_schema(version), f"{path}.schema.openAPIV3Schema", subresources.get("status") is not None)
-        yield from _version_settings_errors(version, path, "may only be set when `version.schema.openAPIV3Schema` is not included")
+        no_schema_message = "may only be set when `version.schema.openAPIV3Schema` is not included"  # the stray "not" is upstream's
+        yield from _version_settings_errors(version, path, no_schema_message)
     if len({version.get("name", "") for version in versions}) < len(versions):
         yield _versions_error(versions, "must contain unique version names")
     if sum(bool(version.get("storage")) for version in versions) != 1:
@@ -257,6 +258,7 @@ def _versions_error(versions: list[Object], detail: str) -> FieldError:
 
 
 def _names_errors(crd_names: Object, path: str = "spec.names") -> Iterator[FieldError]:
+    """Validate the names of the custom resource (plural, kind and so on), in ``spec.names`` or ``status.acceptedNames``."""
     check = names.check_dns_1035_label
     for key in ("plural", "singular"):
         if crd_names.get(key) and (messages := check(crd_names[key])):
@@ -298,7 +300,7 @@ def _selectable_fields_errors(fields: list[Object], schema: Object, path: str) -
             yield field.required(error_path)
             continue
         try:
-            keys, field_schema = resolve_path(schema, text, brackets=False)
+            keys, field_schema = resolve_path(schema, text, brackets=False)  # the notation ['name'] is not allowed
         except ValueError as error:
             yield field.invalid(error_path, text, f"is an invalid path: {error}")
             continue

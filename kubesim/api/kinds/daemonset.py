@@ -54,7 +54,7 @@ def _template_generation(daemon_set: Object) -> int:
 
 
 def _prepare_create(daemon_set: Object) -> Object:
-    return _with_template_generation({**daemon_set, "status": dict(_INITIAL_STATUS)}, 1)
+    return _with_template_generation({**daemon_set, "status": dict(_INITIAL_STATUS)}, generation=1)
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
@@ -113,7 +113,9 @@ _STATUS_COUNT_FIELDS = (
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    errs = metadata_update_errors(new, old) + status_count_errors(new.get("status") or {}, (*_STATUS_COUNT_FIELDS, "collisionCount"), ())
+    errs = metadata_update_errors(new, old)
+    # No count may be negative. ``bounded``, the counts limited by ``status.replicas``, is empty because a DaemonSet has no such field.
+    errs = errs + status_count_errors(new.get("status") or {}, counts=(*_STATUS_COUNT_FIELDS, "collisionCount"), bounded=())
     return errs + collision_count_errors(new, old)
 
 
@@ -138,6 +140,7 @@ KIND = Kind(
     validate=_validate,
     validate_update=_validate_update,
     validate_status=_validate_status,
+    # Upstream's internal Go type keeps this annotation as a field, so metadata-only responses lack it.
     field_annotations=(TEMPLATE_GENERATION,),
     columns=(
         NAME,

@@ -78,7 +78,7 @@ def _strategy_errors(strategy: Object) -> list[FieldError]:
             return [field.forbidden(f"{at}.rollingUpdate", "may not be specified when strategy `type` is 'Recreate'")]
         return []
     if strategy.get("type") != ROLLING_UPDATE:
-        error_value = {"Type": strategy.get("type", ""), "RollingUpdate": rolling}
+        error_value = {"Type": strategy.get("type", ""), "RollingUpdate": rolling}  # upstream prints the Go field names
         return [field.not_supported(at, error_value, [RECREATE, ROLLING_UPDATE])]
     if rolling is None:
         return [field.required(f"{at}.rollingUpdate", "this should be defaulted and never be nil")]
@@ -133,7 +133,9 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
     errs = metadata_update_errors(new, old)
     errs += status_count_errors(
-        status, (*_STATUS_COUNT_FIELDS, "terminatingReplicas"), ("updatedReplicas", "readyReplicas", "availableReplicas")
+        status,
+        counts=(*_STATUS_COUNT_FIELDS, "terminatingReplicas"),  # must not be negative
+        bounded=("updatedReplicas", "readyReplicas", "availableReplicas"),  # must not exceed status.replicas
     )
     return errs + available_replicas_errors(status, "readyReplicas") + collision_count_errors(new, old)
 
@@ -156,6 +158,7 @@ KIND = Kind(
     prepare_create=empty_status,
     prepare_update=keep_status,
     prepare_status=_prepare_status,
+    # Upstream's internal Go type keeps this annotation as a field, so metadata-only responses lack it.
     field_annotations=("deprecated.deployment.rollback.to",),
     validate=_validate,
     validate_update=_validate_update,

@@ -74,21 +74,21 @@ def _metric_errors(metric: Object, path: str) -> list[FieldError]:
     return errs + [field.forbidden(f"{path}.{name}", "must populate the given metric source only") for name in extra_sources]
 
 
-def _source_errors(source: Object, name: str, path: str) -> list[FieldError]:
-    """Validate one metric source: what it measures, and its target (validateObjectSource and similar functions)."""
+def _source_errors(source: Object, source_field: str, path: str) -> list[FieldError]:
+    """Validate what a metric source measures, and its target. ``source_field`` is its key in the metric, such as "pods"."""
     errs: list[FieldError] = []
-    if name in ("resource", "containerResource"):
+    if source_field in ("resource", "containerResource"):
         if not source.get("name"):
             errs.append(field.required(f"{path}.name", "must specify a resource name"))
-        if name == "containerResource":
+        if source_field == "containerResource":
             errs += _container_errors(source, path)
     else:
-        if name == "object":
+        if source_field == "object":
             errs += _reference_errors(source.get("describedObject") or {}, f"{path}.describedObject")
         metric = source.get("metric") or {}
         errs += _required_name_errors(metric.get("name"), f"{path}.metric.name", "must specify a metric name")
     target = source.get("target") or {}
-    return errs + _target_errors(target, f"{path}.target") + _target_value_errors(target, name, f"{path}.target")
+    return errs + _target_errors(target, f"{path}.target") + _target_value_errors(target, source_field, f"{path}.target")
 
 
 def _container_errors(source: Object, path: str) -> list[FieldError]:
@@ -98,26 +98,26 @@ def _container_errors(source: Object, path: str) -> list[FieldError]:
     return errs + syntax_errors(source["container"], f"{path}.container", names.check_dns_label)
 
 
-def _target_value_errors(target: Object, source: str, path: str) -> list[FieldError]:
+def _target_value_errors(target: Object, source_field: str, path: str) -> list[FieldError]:
     """Validate which target values each metric source requires, and which are mutually exclusive."""
     value, average, utilization = (target.get(name) for name in ("value", "averageValue", "averageUtilization"))
-    if source in ("resource", "containerResource"):
+    if source_field in ("resource", "containerResource"):
         if utilization is None and average is None:
             return [field.required(f"{path}.averageUtilization", "must set either a target raw value or a target utilization")]
         detail = "may not set both a target raw value and a target utilization"
         return [field.forbidden(f"{path}.averageValue", detail)] if utilization is not None and average is not None else []
-    if source == "pods":
+    if source_field == "pods":
         return [] if average is not None else [field.required(f"{path}.averageValue", "must specify a positive target averageValue")]
     if value is None and average is None:
-        words = "a target value or averageValue" if source == "object" else "a target value for metric or a per-pod target"
+        words = "a target value or averageValue" if source_field == "object" else "a target value for metric or a per-pod target"
         return [field.required(f"{path}.averageValue", f"must set either {words}")]
-    if source == "external" and value is not None and average is not None:
+    if source_field == "external" and value is not None and average is not None:
         return [field.forbidden(f"{path}.value", "may not set both a target value for metric and a per-pod target")]
     return []
 
 
-def _required_name_errors(text: str | None, path: str, missing: str = "") -> list[FieldError]:
-    return syntax_errors(text, path, names.check_path_segment) if text else [field.required(path, missing)]
+def _required_name_errors(text: str | None, path: str, missing_message: str = "") -> list[FieldError]:
+    return syntax_errors(text, path, names.check_path_segment) if text else [field.required(path, missing_message)]
 
 
 def _reference_errors(reference: Object, path: str) -> list[FieldError]:

@@ -28,7 +28,7 @@ def _spec_errors(spec: Object) -> list[FieldError]:
     if duration is not None and duration <= 0:
         errs.append(field.invalid("spec.leaseDurationSeconds", duration, "must be greater than 0"))
     errs += negative_value_errors(spec.get("leaseTransitions"), "spec.leaseTransitions")
-    if spec.get("preferredHolder") and not spec.get("strategy"):
+    if spec.get("preferredHolder") and not spec.get("strategy"):  # upstream's rule; it has no effect while both fields are dropped
         errs.append(field.forbidden("spec.preferredHolder", "may only be specified if `strategy` is defined"))
     return errs
 
@@ -38,6 +38,7 @@ def _validate(lease: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
+    """Validate an update. The spec is checked here as well as in ``_validate``, so its errors are reported twice."""
     return metadata_update_errors(new, old) + _spec_errors(new.get("spec") or {})
 
 

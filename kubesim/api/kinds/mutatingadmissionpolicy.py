@@ -30,15 +30,16 @@ def _validate(policy: Object) -> Sequence[FieldError]:
     spec = policy.get("spec") or {}
     environment = environment_of(policy)  # the CEL environment in which the policy's expressions are checked
     errs = policy_errors(policy, environment)
-    errs += operation_errors(spec.get("matchConstraints"), "spec.matchConstraints")
+    errs += operation_errors(spec.get("matchConstraints"), "spec.matchConstraints")  # a mutating policy supports only some operations
     if not spec.get("mutations"):
         errs.append(field.required("spec.mutations", "mutations must contain at least one item"))
     for index, mutation in enumerate(spec.get("mutations") or ()):
-        errs += _mutation_errors(mutation, environment, f"spec.mutations[{index}]")
+        errs += _mutation_entry_errors(mutation, environment, f"spec.mutations[{index}]")
     return errs + enum_errors(spec.get("reinvocationPolicy"), "spec.reinvocationPolicy", REINVOCATION_POLICIES, is_required=True)
 
 
-def _mutation_errors(mutation: Object, environment: Environment, path: str) -> list[FieldError]:
+def _mutation_entry_errors(mutation: Object, environment: Environment, path: str) -> list[FieldError]:
+    """Validate an entry of ``spec.mutations``. The imported ``mutation_errors`` checks only its CEL expression."""
     type_ = mutation.get("patchType", "")
     if type_ not in _PATCH_TYPES:
         return enum_errors(type_, f"{path}.patchType", tuple(_PATCH_TYPES), is_required=True)
@@ -49,7 +50,8 @@ def _mutation_errors(mutation: Object, environment: Environment, path: str) -> l
         errs = mutation_errors(mutation[name].get("expression") or "", environment, f"{path}.{name}.expression", result_type)
     for other, _ in _PATCH_TYPES.values():
         if other != name and mutation.get(other) is not None:
-            errs.append(field.invalid(f"{path}.{other}", f"{{{other}}}", f"must not be specified when patchType is {type_}"))
+            error_value = f"{{{other}}}"  # the field's name in braces, such as "{jsonPatch}"
+            errs.append(field.invalid(f"{path}.{other}", error_value, f"must not be specified when patchType is {type_}"))
     return errs
 
 

@@ -15,6 +15,7 @@ from kubesim.types import Object
 
 
 def _validate(binding: Object) -> Sequence[FieldError]:
+    """Validate a binding, and that its resource rules match only operations that a mutating policy supports."""
     return binding_errors(binding) + operation_errors(get_in(binding, "spec", "matchResources"), "spec.matchResources")
 
 

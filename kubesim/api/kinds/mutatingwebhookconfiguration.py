@@ -11,10 +11,11 @@ from kubesim.types import Object
 
 
 def _default(configuration: Object) -> Object:
-    return map_field_items(configuration, "webhooks", _default_webhook)
+    return map_field_items(configuration, "webhooks", _default_mutating_webhook)
 
 
-def _default_webhook(webhook: Object) -> Object:
+def _default_mutating_webhook(webhook: Object) -> Object:
+    """Apply the defaults that all webhooks have, and the one that only mutating webhooks have."""
     return with_defaults(default_webhook(webhook), {"reinvocationPolicy": "Never"})
 
 

@@ -77,7 +77,7 @@ def _port_errors(port: Object, path: str) -> list[FieldError]:
 def _peer_errors(peer: Object, path: str) -> list[FieldError]:
     errs: list[FieldError] = []
     fields_set = [name for name in ("podSelector", "namespaceSelector", "ipBlock") if peer.get(name) is not None]
-    for name in fields_set[:2]:
+    for name in fields_set[:2]:  # the selectors that are set come first, and there are at most two
         if name != "ipBlock":
             errs += label_selector_errors(peer[name], f"{path}.{name}")
     if "ipBlock" in fields_set:

@@ -26,7 +26,7 @@ _IMMUTABLE_MESSAGE = "spec is immutable after creation except resources.requests
 
 
 def _prepare_create(claim: Object) -> Object:
-    return {**_sync_data_sources(claim, {}), "status": {"phase": "Pending"}}
+    return {**_sync_data_sources(claim, old_spec={}), "status": {"phase": "Pending"}}
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
@@ -49,8 +49,9 @@ def _sync_data_sources(claim: Object, old_spec: Object) -> Object:
         return claim
     if reference is not None and reference.get("namespace") and old_spec.get("dataSourceRef") is None:
         reference = None  # the feature gate CrossNamespaceVolumeDataSource is off
-    keeps_any_source = old_spec.get("dataSource") is not None or old_spec.get("dataSourceRef") is not None or reference is not None
-    if source is not None and not keeps_any_source and (source.get("apiGroup") or "", source.get("kind")) not in _SUPPORTED_DATA_SOURCES:
+    # ``dataSource`` may refer to any kind if the stored claim has a data source already, or the client uses ``dataSourceRef``.
+    allows_any_kind = old_spec.get("dataSource") is not None or old_spec.get("dataSourceRef") is not None or reference is not None
+    if source is not None and not allows_any_kind and (source.get("apiGroup") or "", source.get("kind")) not in _SUPPORTED_DATA_SOURCES:
         source = None  # for compatibility, upstream drops an unsupported dataSource
     if source is not None and reference is None:
         reference = source

@@ -61,6 +61,7 @@ def _prepare_create(pod: Object) -> Object:
         condition = {**_SCHEDULING_GATED_CONDITION, "lastTransitionTime": pod["metadata"].get("creationTimestamp")}
         status = {"phase": "Pending", "conditions": [condition]} | status
     if "affinity" in spec or SPREAD_CONSTRAINTS in spec:
+        # Turn matchLabelKeys and mismatchLabelKeys into selector requirements, using the values of the Pod's labels.
         merged_spec = merge_label_keys(spec, pod["metadata"].get("labels") or {})
         pod = pod if merged_spec is spec else {**pod, "spec": merged_spec}
     return {**pod, "status": status}
@@ -90,7 +91,7 @@ _VALIDATED_STATUS_FIELDS = ("qosClass", "podIPs", "hostIPs", "nominatedNodeName"
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     after, before = new.get("status") or {}, old.get("status") or {}
-    # This skips the unchanged fields, and address lists that consist of one valid IPv4 address.
+    # ``fields_to_validate`` leaves out the unchanged fields, and address lists that consist of one valid IPv4 address.
     for name in fields_to_validate(after, before, _VALIDATED_STATUS_FIELDS):
         value = after.get(name)
         if name == "qosClass":
@@ -117,6 +118,7 @@ def _address_errors(addresses: Sequence[Object], name: str) -> list[FieldError]:
 
 def _terminated_container_errors(after: Sequence[Object], before: Sequence[Object], spec: Object) -> list[FieldError]:
     """Return errors for permanently terminated containers that are reported as running or waiting again."""
+    # A container with its own restartPolicy overrides that of the Pod, and is exempt from this check.
     names_with_restart_policy = {container["name"] for container in spec["containers"] if container.get("restartPolicy")}
     not_terminated = {status["name"] for status in after if not (status.get("state") or {}).get("terminated")}
     errs: list[FieldError] = []
@@ -196,7 +198,7 @@ KIND = Kind(
     validate_create=_validate_create,
     validate_update=_validate_update,
     validate_status=_validate_status,
-    validate_client_status=client_status_errors,
+    validate_client_status=client_status_errors,  # extra checks for API clients; the simulated components skip them
     columns=COLUMNS,
     selectable_fields={
         "spec.nodeName": _field_getter("spec", "nodeName"),

@@ -25,7 +25,7 @@ _KINDS_WITH_PATH_SEGMENT_NAMES = frozenset(("Role", "RoleBinding", "ClusterRole"
 # These kinds are not registered, because they only present objects that are stored under another version or group.
 _ALIASES = frozenset((("events.k8s.io", "v1", "Event"), ("autoscaling", "v1", "HorizontalPodAutoscaler")))
 
-# Strategy settings of the kinds that have no module (pkg/registry/*/*/strategy.go).
+# Strategy settings for ``generic_kind`` (pkg/registry/*/*/strategy.go). A listed kind that has a module uses that module's settings.
 _WITH_GENERATION = frozenset((
     "cronjobs.batch", "customresourcedefinitions.apiextensions.k8s.io", "daemonsets.apps", "deviceclasses.resource.k8s.io",
     "flowschemas.flowcontrol.apiserver.k8s.io", "ingressclasses.networking.k8s.io", "ingresses.networking.k8s.io", "jobs.batch",
@@ -169,7 +169,7 @@ def generic_kind(row: dict[str, Any]) -> Kind:
 
 
 def _kinds_from_modules(gate: str | None = None) -> Iterator[Kind]:
-    """Yield the kinds that have a module whose ``GATE`` equals ``gate``, in the order of the module names."""
+    """Yield the kinds whose module has this ``GATE``, or with None those that need no gate, in the order of the module names."""
     package = import_module("kubesim.api.kinds")
     for module in sorted(iter_modules(package.__path__), key=lambda module: module.name):
         if module.ispkg or module.name in _HELPER_MODULES:

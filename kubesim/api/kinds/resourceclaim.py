@@ -54,7 +54,7 @@ KIND = Kind(
     validate=_validate,
     validate_update=_validate_update,
     validate_status=metadata_update_errors,
-    validate_client_status=claim_status_errors,
+    validate_client_status=claim_status_errors,  # extra checks for API clients; the simulated components skip them
     columns=(NAME, Column("State", "string", _state_cell), AGE),
     has_generation=False,
 )

@@ -59,11 +59,13 @@ def _scope_errors(spec: Object) -> list[FieldError]:
         if scope not in SCOPES:
             errs.append(field.invalid(path, scopes, "unsupported scope"))
         untrackable = [name for name in spec.get("hard") or () if _is_untrackable(scope, name)]
+        # The same error is repeated for each such resource, as in upstream.
         errs += [field.invalid(path, scopes, "unsupported scope applied to resource")] * len(untrackable)
     return errs + _conflict_errors(scopes, spec, path)
 
 
 def _conflict_errors(scopes: Sequence[str], spec: Object, path: str) -> list[FieldError]:
+    """Return an error for each pair of opposite ``scopes``. The error shows ``spec.scopes``, even for the scopes of a selector."""
     pairs = (("BestEffort", "NotBestEffort"), ("Terminating", "NotTerminating"))
     error_value = spec.get("scopes") or None
     return [field.invalid(path, error_value, "conflicting scopes") for pair in pairs if all(scope in scopes for scope in pair)]
@@ -71,7 +73,7 @@ def _conflict_errors(scopes: Sequence[str], spec: Object, path: str) -> list[Fie
 
 def _is_untrackable(scope: str, name: str) -> bool:
     """Return whether a scope cannot track a resource. BestEffort tracks only Pod counts; other Pod scopes also track compute resources."""
-    if "/" in name or scope not in SCOPES:
+    if "/" in name or scope not in SCOPES:  # domain-qualified resources are not checked, and an unknown scope has its own error
         return False
     if scope == "VolumeAttributesClass":
         return name not in _CLAIM_SCOPE_RESOURCES

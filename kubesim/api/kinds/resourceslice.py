@@ -74,7 +74,8 @@ def _node_selection_errors(spec: Object) -> list[FieldError]:
     if not fields_set:
         errs.append(field.required("spec", detail))
     elif len(fields_set) > 1:
-        errs.append(field.invalid("spec", f"{{{', '.join(fields_set)}}}", f"{detail}, but multiple fields are set"))
+        error_value = "{" + ", ".join(fields_set) + "}"
+        errs.append(field.invalid("spec", error_value, f"{detail}, but multiple fields are set"))
     return errs
 
 

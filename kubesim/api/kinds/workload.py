@@ -26,12 +26,12 @@ def _validate(workload: Object) -> Sequence[FieldError]:
         errs.append(field.required(path, "must have at least one item"))
     if len(templates) > TEMPLATES_MAX:
         errs.append(field.too_many(path, len(templates), TEMPLATES_MAX))
-    seen: dict[str, None] = {}
+    seen: set[str] = set()
     for index, template in enumerate(templates):
         name = template.get("name", "")
         if name in seen:
             errs.append(field.duplicate(f"{path}[{index}].name", name))
-        seen[name] = None
+        seen.add(name)
         errs += policy_errors(template.get("schedulingPolicy") or {}, f"{path}[{index}].schedulingPolicy")
     return errs
 
@@ -51,4 +51,4 @@ KIND = Kind(
     validate_update=_validate_update,
     columns=NAME_AND_AGE,
 )
-__all__ = ["GATE", "KIND"]
+__all__ = ["GATE", "KIND"]  # the kind registry reads the imported ``GATE`` from this module too

@@ -14,7 +14,8 @@ from kubesim.api.kinds.parts.placement_validation import node_selector_errors
 from kubesim.types import Object
 
 CONSUMERS_MAX = 256
-DEVICE_ID_IN_ERRORS: Object = {"Driver": {}, "Pool": {}, "Device": {}, "ShareID": {}}  # upstream's interned strings print as empty objects
+# How upstream prints every device ID in an error. The Go type of its parts has no exported fields, so each is encoded as ``{}``.
+DEVICE_ID_IN_ERRORS: Object = {"Driver": {}, "Pool": {}, "Device": {}, "ShareID": {}}
 
 
 def claim_status_errors(new: Object, old: Object) -> list[FieldError]:
@@ -62,6 +63,7 @@ def _allocation_errors(allocation: Object, requests: set[str]) -> Iterator[Field
 
 
 def _device_errors(devices: Sequence[Object], allocation: Object | None) -> Iterator[FieldError]:
+    """Validate ``status.devices``, in which drivers report on the allocated devices."""
     allocated = {_device_id(result) for result in get_in(allocation, "devices", "results") or ()}
     device_ids = [_device_id(device) for device in devices]
     for index, device in enumerate(devices):
@@ -84,6 +86,7 @@ def _device_id(device: Object) -> tuple[str, ...]:
 
 
 def _device_name_errors(device: Object, path: str) -> Iterator[FieldError]:
+    """Validate the three names that identify a device: ``driver``, ``pool`` and ``device``."""
     yield from driver_name_errors(device.get("driver", ""), f"{path}.driver")
     if not device.get("pool"):
         yield field.required(f"{path}.pool")

@@ -20,24 +20,30 @@ from kubesim.api.kinds.parts.device_rules import (
 from kubesim.api.kinds.parts.go_struct import GoField
 from kubesim.types import Object
 
-REQUESTS_MAX, ALTERNATIVES_MAX = 32, 8
+REQUESTS_MAX = 32
+ALTERNATIVES_MAX = 8  # subrequests in the ``firstAvailable`` list of one request
 # The Go struct layouts that are needed to print a claim's spec in an error message as upstream does.
+# A field has its JSON name, its Go name, the value printed if it is absent (``zero``) and the layout of a nested struct (``inner``).
 _EXACT_REQUEST_LAYOUT = (
-    GoField("deviceClassName", "DeviceClassName"), GoField("selectors", "Selectors", None), GoField("allocationMode", "AllocationMode"),
-    GoField("count", "Count", 0), GoField("adminAccess", "AdminAccess", None), GoField("tolerations", "Tolerations", None),
-    GoField("capacity", "Capacity", None),
-)  # fmt: skip
+    GoField("deviceClassName", "DeviceClassName"),
+    GoField("selectors", "Selectors", zero=None),
+    GoField("allocationMode", "AllocationMode"),
+    GoField("count", "Count", zero=0),
+    GoField("adminAccess", "AdminAccess", zero=None),
+    GoField("tolerations", "Tolerations", zero=None),
+    GoField("capacity", "Capacity", zero=None),
+)
 _REQUEST_LAYOUT = (
     GoField("name", "Name"),
-    GoField("exactly", "Exactly", None, _EXACT_REQUEST_LAYOUT),
-    GoField("firstAvailable", "FirstAvailable", None),
+    GoField("exactly", "Exactly", zero=None, inner=_EXACT_REQUEST_LAYOUT),
+    GoField("firstAvailable", "FirstAvailable", zero=None),
 )
 _DEVICES_LAYOUT = (
-    GoField("requests", "Requests", None, _REQUEST_LAYOUT),
-    GoField("constraints", "Constraints", None),
-    GoField("config", "Config", None),
+    GoField("requests", "Requests", zero=None, inner=_REQUEST_LAYOUT),
+    GoField("constraints", "Constraints", zero=None),
+    GoField("config", "Config", zero=None),
 )
-CLAIM_SPEC_LAYOUT = (GoField("devices", "Devices", {}, _DEVICES_LAYOUT),)
+CLAIM_SPEC_LAYOUT = (GoField("devices", "Devices", zero={}, inner=_DEVICES_LAYOUT),)
 
 
 def default_spec(spec: Object) -> Object:
@@ -46,10 +52,11 @@ def default_spec(spec: Object) -> Object:
 
 
 def _default_request(request: Object) -> Object:
-    return map_field_items(map_field(request, "exactly", _default_count), "firstAvailable", _default_count)
+    return map_field_items(map_field(request, "exactly", _default_exact_request), "firstAvailable", _default_exact_request)
 
 
-def _default_count(request: Object) -> Object:
+def _default_exact_request(request: Object) -> Object:
+    """Default the tolerations, allocation mode and count of ``exactly`` or of one subrequest in ``firstAvailable``."""
     request = map_field_items(request, "tolerations", lambda toleration: with_defaults(toleration, {"operator": "Equal"}))
     mode = request.get("allocationMode") or "ExactCount"
     defaulted = request if request.get("allocationMode") else {**request, "allocationMode": mode}
@@ -100,18 +107,18 @@ def _named_items_errors(
 
 def _request_errors(request: Object, path: str) -> list[FieldError]:
     errs = required_syntax_errors(request.get("name", ""), f"{path}.name", names.check_dns_label)
-    exactly, alternatives = request.get("exactly"), request.get("firstAvailable") or ()
+    exactly, subrequests = request.get("exactly"), request.get("firstAvailable") or ()
     detail = "exactly one of `exactly` or `firstAvailable` is required"
-    if exactly is not None and alternatives:
+    if exactly is not None and subrequests:
         return [*errs, field.invalid(path, None, f"{detail}, but multiple fields are set")]
-    if exactly is None and not alternatives:
+    if exactly is None and not subrequests:
         return [*errs, field.required(path, detail)]
     if exactly is not None:
         return errs + _exact_request_errors(exactly, f"{path}.exactly")
-    return errs + _named_items_errors(alternatives, f"{path}.firstAvailable", _alternative_errors, ALTERNATIVES_MAX)
+    return errs + _named_items_errors(subrequests, f"{path}.firstAvailable", _subrequest_errors, ALTERNATIVES_MAX)
 
 
-def _alternative_errors(request: Object, path: str) -> list[FieldError]:
+def _subrequest_errors(request: Object, path: str) -> list[FieldError]:
     return required_syntax_errors(request.get("name"), f"{path}.name", names.check_dns_label) + _exact_request_errors(request, path)
 
 
@@ -131,7 +138,7 @@ def _exact_request_errors(request: Object, path: str) -> list[FieldError]:
 
 
 def request_names(spec: Object) -> set[str]:
-    """Return the names of a claim's requests, and ``request/subrequest`` for their alternatives."""
+    """Return the names of a claim's requests, and ``request/subrequest`` for their subrequests."""
     requests = (spec.get("devices") or {}).get("requests") or ()
     subrequests = {
         f"{request.get('name', '')}/{subrequest.get('name', '')}"

@@ -31,7 +31,7 @@ def go_values(value: Any, layout: StructLayout) -> Any:
     struct: Object = {}
     for name, go_name, zero, inner in layout:
         item = value.get(name)
-        if item is None:
+        if item is None:  # a ``zero`` of {} marks a struct that is not a pointer: Go prints all its fields even if it is absent
             item = go_values({}, inner) if inner is not None and zero == {} else zero
         elif inner is not None:
             item = go_values(item, inner)

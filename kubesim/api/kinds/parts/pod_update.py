@@ -36,13 +36,13 @@ def spec_update_errors(new: Object, old: Object) -> list[FieldError]:
             errs += _image_errors(after, f"spec.{name}")
     deadline_errs = _deadline_errors(new.get("activeDeadlineSeconds"), old.get("activeDeadlineSeconds"))
     if deadline_errs and new.get("activeDeadlineSeconds") is not None:
-        return errs + deadline_errs
+        return errs + deadline_errs  # upstream stops at an invalid new deadline, but goes on after a removed one
     errs += deadline_errs + _toleration_errors(new.get("tolerations") or [], old.get("tolerations") or [])
     errs += _gate_errors(new.get("schedulingGates") or [], old.get("schedulingGates") or [])
     masked = _with_mutable_fields_reset(new, old)
     if old.get("schedulingGates"):
         errs += _narrowing_errors(masked, old)
-        masked = _with_old_affinity({**masked, "nodeSelector": old.get("nodeSelector")}, old)
+        masked = _with_old_node_affinity({**masked, "nodeSelector": old.get("nodeSelector")}, old)
     if _without_empty_fields(masked) != _without_empty_fields(old):
         errs.append(field.forbidden("spec", f"{_IMMUTABLE_MESSAGE}\n{diff(old, masked, POD_SPEC)}"))
     return errs
@@ -64,7 +64,7 @@ def _with_mutable_fields_reset(new: Object, old: Object) -> Object:
     return masked
 
 
-def _with_old_affinity(masked: Object, old: Object) -> Object:
+def _with_old_node_affinity(masked: Object, old: Object) -> Object:
     """Return the spec of a scheduling-gated Pod with its old node affinity restored."""
     before, after = old.get("affinity"), masked.get("affinity")
     affinity = {name: value for name, value in (after or {}).items() if name != "nodeAffinity"}

@@ -53,7 +53,7 @@ def pod_spec_errors(spec: Object, path: str, *, is_pod: bool = False) -> list[Fi
     if spec.get("hostUsers") is False:
         errs += _user_namespace_errors(spec, path)
     errs += _file_key_ref_errors(spec, path)
-    errs += _name_errors(spec, path)
+    errs += _name_and_deadline_errors(spec, path)
     if spec.get("tolerations") and not _are_tolerations_valid(spec["tolerations"]):
         errs += toleration_errors(spec["tolerations"], f"{path}.tolerations")
     if spec.get("hostAliases"):
@@ -73,7 +73,7 @@ def pod_spec_errors(spec: Object, path: str, *, is_pod: bool = False) -> list[Fi
 def _user_namespace_errors(spec: Object, path: str) -> list[FieldError]:
     """Validate a Pod with ``hostUsers: false``, which may not use host namespaces or ``volumeDevices``."""
     detail = "when `hostUsers` is false"
-    error_name_by_field = {"hostNetwork": "hostNetwork", "hostPID": "HostPID", "hostIPC": "HostIPC"}
+    error_name_by_field = {"hostNetwork": "hostNetwork", "hostPID": "HostPID", "hostIPC": "HostIPC"}  # upstream's capitalization
     errs = [field.forbidden(f"{path}.{error_name}", detail) for name, error_name in error_name_by_field.items() if spec.get(name)]
     return errs + [
         field.forbidden(f"{at}.volumeDevices", detail) for container, at in each_container(spec, path) if container.get("volumeDevices")
@@ -220,7 +220,7 @@ def _readiness_gate_errors(gates: Sequence[Object], path: str) -> list[FieldErro
     ]
 
 
-def _name_errors(spec: Object, path: str) -> list[FieldError]:
+def _name_and_deadline_errors(spec: Object, path: str) -> list[FieldError]:
     """Validate the names of referenced objects, the deadline and the hostname."""
     errs = _subdomain_errors(spec, path, "serviceAccountName") + _subdomain_errors(spec, path, "nodeName")
     deadline = spec.get("activeDeadlineSeconds")
@@ -249,9 +249,10 @@ def per_pod_field_errors(spec: Object, path: str) -> list[FieldError]:
 
 
 # Predicates that cache their result by the identity of the argument. Many Pods share these objects, so each is validated only once.
+# They discard the errors, so they pass "" as the field path.
 _are_tolerations_valid: IdentityMemo[bool] = IdentityMemo(lambda tolerations: not toleration_errors(tolerations, ""))
 _is_spread_valid: IdentityMemo[bool] = IdentityMemo(lambda constraints: not spread_errors(constraints, ""))
-# The DaemonSet Pods of a node share one affinity.
+# Caching helps even for the node-specific affinity of DaemonSet Pods, because those on one node share the object.
 _is_affinity_valid: IdentityMemo[bool] = IdentityMemo(lambda affinity: not affinity_errors(affinity, ""))
 
 

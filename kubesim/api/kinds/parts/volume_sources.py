@@ -77,7 +77,7 @@ def sources_errors(volume: Object, order: Sequence[str], path: str, *, is_persis
 
 
 def source_errors(name: str, source: Object, path: str, *, is_persistent: bool = False) -> list[FieldError]:
-    """Validate one source, such as ``hostPath``."""
+    """Validate the fields of the one source that ``sources_errors`` chose. ``name`` is its key in the volume, such as ``hostPath``."""
     errs = [field.required(f"{path}.{field_name}") for field_name in _REQUIRED_FIELDS.get(name, ()) if not source.get(field_name)]
     check = _PERSISTENT_VOLUME_CHECKS.get(name) if is_persistent else None
     check = check or _CHECKS.get(name)
@@ -100,7 +100,7 @@ def _range_errors(source: Object, path: str, field_name: str, minimum_in_message
 
 
 def _partition_errors(source: Object, path: str) -> list[FieldError]:
-    return _range_errors(source, path, "partition", 1)
+    return _range_errors(source, path, "partition", minimum_in_message=1)
 
 
 def _items_errors(source: Object, path: str) -> list[FieldError]:
@@ -188,7 +188,7 @@ def _flocker_errors(source: Object, path: str) -> list[FieldError]:
     errs: list[FieldError] = []
     if not name and not uuid:
         errs.append(field.required(path, "one of datasetName and datasetUUID is required"))
-    if name and uuid:
+    if name and uuid:  # upstream shows the literal word "resource" as the invalid value
         errs.append(field.invalid(path, "resource", "datasetName and datasetUUID can not be specified simultaneously"))
     if "/" in name:
         errs.append(field.invalid(f"{path}.datasetName", name, "must not contain '/'"))
@@ -240,12 +240,12 @@ def _storageos_errors(source: Object, path: str) -> list[FieldError]:
     return errs + _secret_ref_validator("secretRef", "name")(source, path)
 
 
-def _secret_ref_validator(name: str, *needed: str) -> Check:
-    """Build a validator for the required fields of an optional Secret reference."""
+def _secret_ref_validator(ref_field: str, *required_fields: str) -> Check:
+    """Build a validator of the optional Secret reference in ``ref_field``. If present, it must set all ``required_fields``."""
     return lambda source, path: [
-        field.required(f"{path}.{name}.{field_name}")
-        for field_name in needed
-        if source.get(name) is not None and not source[name].get(field_name)
+        field.required(f"{path}.{ref_field}.{field_name}")
+        for field_name in required_fields
+        if source.get(ref_field) is not None and not source[ref_field].get(field_name)
     ]
 
 
@@ -265,7 +265,7 @@ def _downward_file_errors(item: Object, path: str) -> list[FieldError]:
     errs = _file_errors(item, path)
     if item.get("fieldRef") is not None:
         errs += field_ref_errors(item["fieldRef"], f"{path}.fieldRef", FILE_PATHS)
-        if item.get("resourceFieldRef") is not None:
+        if item.get("resourceFieldRef") is not None:  # upstream shows the literal word "resource" as the invalid value
             errs.append(field.invalid(path, "resource", "fieldRef and resourceFieldRef can not be specified simultaneously"))
     elif item.get("resourceFieldRef") is not None:
         errs += resource_ref_errors(item["resourceFieldRef"], f"{path}.resourceFieldRef", needs_container=True)
@@ -295,7 +295,9 @@ def _projection_errors(name: str, projection: Object, path: str, volume_path: st
     if name == "serviceAccountToken":
         return _token_errors(projection, path, volume_path)
     if name == "clusterTrustBundle":
-        return _trust_bundle_errors(projection, path) + _duplicate_path_errors(projection, None, volume_path, used_paths)
+        return _trust_bundle_errors(projection, path) + _duplicate_path_errors(
+            projection, source_name=None, volume_path=volume_path, used_paths=used_paths
+        )
     errs: list[FieldError] = []
     if name in ("secret", "configMap"):
         if not projection.get("name"):
@@ -310,7 +312,10 @@ def _projection_errors(name: str, projection: Object, path: str, volume_path: st
 
 
 def _duplicate_path_errors(item: Object, source_name: str | None, volume_path: str, used_paths: set[str]) -> list[FieldError]:
-    """Record the item's file path in ``used_paths``, or return an error if the projected volume already uses it."""
+    """Record the item's file path in ``used_paths``, or return an error if the projected volume already uses it.
+
+    The error shows ``source_name``, the name of the Secret or ConfigMap. If that is None, it shows the file path.
+    """
     file = item.get("path") or ""
     if file in used_paths:
         return [field.invalid(volume_path, file if source_name is None else source_name, "conflicting duplicate paths")]
