@@ -164,6 +164,7 @@ def read_priorities(value: Any) -> dict[int, list[str]]:
     raise ValueError('expected lists of regular expressions by priority, such as {50: [".*spot.*"], 10: [".*"]}')
 
 
+# ``whole(low, high)`` is a reader for integers in that range, and ``number(low, high)`` one that also accepts fractions.
 READERS_BY_TYPE: dict[Any, Reader] = {
     bool: _accepting_strings(bool),
     int: _accepting_strings(whole(0, 2**31)),
@@ -211,7 +212,10 @@ def split_flags(given: Mapping[str, Any], names: Sequence[str]) -> dict[str, dic
 
 
 def read_options(name: str, given: Mapping[str, Any], read_objects: Callable[[Any], tuple[Object, ...]]) -> CaOptions | KarpenterOptions:
-    """Parse the flags of the autoscaler ``name``. Raise ManifestError with every unknown flag and invalid value."""
+    """Parse the flags of the autoscaler ``name``. Raise ManifestError with every unknown flag and invalid value.
+
+    ``read_objects`` is the reader of Karpenter's ``node_pools``, which loads NodePools from manifests.
+    """
     field_by_flag = _fields_by_flag(name)
     readers_by_name = {**READERS_BY_NAME, "node_pools": read_objects}
     readers = {}
@@ -224,6 +228,6 @@ def read_options(name: str, given: Mapping[str, Any], read_objects: Callable[[An
             readers[flag] = READERS_BY_TYPE[option.type]
     checker = Checker(f"the options of {name}")
     flags = {_normalize_flag(flag): value for flag, value in given.items() if _normalize_flag(flag) not in no_effect_flags(given)}
-    values = checker.value("", flags, Record(readers))
-    checker.finish()
+    values = checker.value(at="", value=flags, shape=Record(readers))  # applies each flag's reader, and collects the problems
+    checker.finish()  # raises if there were any
     return OPTION_CLASSES[name](**{field_by_flag[flag].name: value for flag, value in values.items()})

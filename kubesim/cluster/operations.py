@@ -72,7 +72,7 @@ class OperationsMixin:
         Raises:
             ValueError: The node is unknown.
         """
-        select_nodes(self.parts.apiserver, [name])
+        select_nodes(self.parts.apiserver, [name])  # raises for an unknown node
         if name in self.parts.kubelets.nodes:
             self.parts.kubelets.remove(name, delete_object=False)
         # Remove the autoscaler's termination finalizer, which would otherwise keep the Node from being deleted.
@@ -89,6 +89,7 @@ class OperationsMixin:
         self._set_unschedulable(select_nodes(self.parts.apiserver, nodes, selector), None)
 
     def _set_unschedulable(self, names: Iterable[str], value: bool | None) -> None:
+        """Set ``spec.unschedulable`` of these nodes to ``value``. None removes the field."""
         for name in names:
             self._call("patch", "nodes", "", name, obj={"spec": {"unschedulable": value}}, options={"patchType": "merge"})
 
@@ -130,7 +131,7 @@ class OperationsMixin:
             due_ns = now_ns + duration_ns("when", when)
         if due_ns < now_ns:
             raise ValueError(f"when is {format_time(due_ns)}, which has passed; the time is {format_time(now_ns)}")
-        return self._cancellation_handle(self.callbacks.add_timer(due_ns, 0, action))
+        return self._cancellation_handle(self.callbacks.add_timer(due_ns, period_ns=0, action=action))  # period 0: it does not repeat
 
     @recorded
     def every(self, period: Duration, action: Callable[[Self], object]) -> Handle:
@@ -163,7 +164,8 @@ class OperationsMixin:
     def events(self, kind: str = "", name: str = "", namespace: str = "", *, reason: str = "") -> list[Object]:
         """Copies of the Events about the selected objects, oldest first. Events expire after an hour."""
         apiserver = self.parts.apiserver
-        wanted = {"kind": kind and resource_of(apiserver, kind).kind.kind, "name": name}
+        canonical_kind = resource_of(apiserver, kind).kind.kind if kind else ""  # "Pod" for "pods", for example
+        wanted = {"kind": canonical_kind, "name": name}  # the fields of ``involvedObject``; "" matches any value
         found = [
             event
             for event in apiserver.peek_all("events", namespace)

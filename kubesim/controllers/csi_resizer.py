@@ -1,7 +1,10 @@
 """Simulates the external-resizer of every CSI driver: expands the volume of a bound PVC whose request exceeds its capacity.
 
 The PVC's status follows upstream: ``Resizing``, then ``FileSystemResizePending`` until a kubelet has expanded the file system. A block
-volume skips the second step.
+volume skips the second step. The CSIDriver configures the simulated driver: how long a resize takes, and whether it fails.
+
+``enqueue_if_expanding`` and ``driver_to_claims`` map a watch event to the work queue keys to reconcile. ``@reads_fields`` skips updates
+that change none of the listed fields. ``view`` reads the informer caches, and ``view.derived(X)`` returns the shared index ``X`` over them.
 
 Upstream: kubernetes-csi/external-resizer, pkg/controller (expand_and_recover.go, resize_status.go).
 """
@@ -35,7 +38,7 @@ def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> 
 
 
 def driver_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue the PVCs awaiting expansion when a CSIDriver with an injected resize error changes."""
+    """Enqueue the PVCs that await expansion when a CSIDriver that was configured to fail resizes changes."""
     if new is None or old is None or "resize" not in storage_driver(old).errors:
         return ()
     return [key for claim in view.list(CLAIMS) for key in enqueue_if_expanding(view, None, claim)]
@@ -46,7 +49,7 @@ class CsiResizer(ControllerBase):
 
     name = "csi-resizer"
     resource = CLAIMS
-    activated_by = (resource,)
+    activated_by = (resource,)  # the controller gets no events until the first PVC exists
     watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: enqueue_nothing, DRIVERS: driver_to_claims}
 
     def __init__(self) -> None:

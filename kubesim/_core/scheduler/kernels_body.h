@@ -8,6 +8,9 @@
  * From kernels.h:
  *   Query            one Pod's input. Its lists `fit`, `allocation` and `balance` are the resources that the NodeResourcesFit filter, the
  *                    NodeResourcesFit score and the NodeResourcesBalancedAllocation score read. `base` is the output of base() below.
+ *                    `is_pair` is true if each score reads exactly two resources that every node has, and the strategy is linear.
+ *                    `shape` is the RequestedToCapacityRatio table, which gives the score for each utilization from 0 to 100.
+ *   Scale            the coefficients of one plugin's score normalization; add_scaled() below has the formula
  *   Term             one resource: the arrays `used` and `allocatable`, the Pod's `request`, and a `weight`
  *   SPLAT(x)         a vector with x in every lane
  *   SELECT(m, a, b)  a in the lanes where the mask m is set, and b in the others
@@ -118,7 +121,8 @@ static TARGET void NAME(any_resources)(const Query *query, double *restrict out,
  * The 2^-44 in `offset` therefore corrects the rounding error without changing any other result. */
 INLINE void NAME(two_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
     const int same_amounts = scores_share_amounts(query);
-    const Term first = query->balance[0], second = query->balance[1], *scored = query->allocation;
+    const Term first = query->balance[0], second = query->balance[1];
+    const Term *scored = query->allocation; /* the two resources of the NodeResourcesFit score */
     const int is_least = query->strategy == LEAST_ALLOCATED;
     /* LeastAllocated is 100 - 100 * fraction, and MostAllocated is 100 * fraction. */
     const double slope = is_least ? -100.0 : 100.0;
@@ -173,6 +177,7 @@ static TARGET void NAME(resources)(const Query *restrict query, double *restrict
 static TARGET void NAME(base)(const Query *query, double *out, ptrdiff_t start, ptrdiff_t end) {
     for (ptrdiff_t row = start; row < end; row += LANES) {
         mask is_full = (mask)(AT(query->slots, row) < SPLAT(query->slots_min)); /* `slots` is how many more Pods fit */
+        /* INFEASIBLE is -INFINITY, so subtracting it gives a full row +INFINITY. */
         AT(out, row) = NAME(balance_at)(query, 0 /* without the Pod */, row) - WHERE(is_full, INFEASIBLE);
     }
 }
@@ -198,6 +203,7 @@ static TARGET void NAME(add)(double *sums, const double *values, double slope, d
 
 /* Normalize the raw scores, and add them to the totals of the rows where `scored` is finite. The normalized score is
  *   weight * floor(outer * ((offset + slope * round(clamp(raw, low, high))) / divisor)).
+ * `scored` has one value per row, which is INFEASIBLE for the rows to leave out.
  * Rounding uses floor(x + 0.5), which equals Go's math.Round if x is an integer or at least 0.5. */
 static TARGET void NAME(add_scaled)(double *totals, const double *raw, const double *scored, const Scale *given, ptrdiff_t size) {
     const Scale scale = *given;

@@ -41,4 +41,5 @@ def _with_cause(error: ApiError, reason: str) -> ApiError:
     return error
 
 
+# ``operations`` lists those on the Pod itself. It is empty because ``validate`` runs only for the resize subresource.
 PLUGIN = Plugin("PodResizeValidator", operations=(), resources=("pods",), validate=validate, subresources=("resize",))

@@ -4,6 +4,9 @@ The write pipeline works on the stored version. A custom resource is converted b
 ``apiVersion``. Events and HorizontalPodAutoscalers are converted by ``kubesim.api.views``. A version is named by its ``apiVersion``.
 The conversions are generators that yield the HTTP request to a conversion webhook and are resumed with the reply.
 
+An ``Operation`` is the request under admission. Its ``body_kind`` is None unless the body is not the object itself, as with an Eviction;
+such a body is never converted. A *view* is the second served version of a built-in resource, with functions that convert to and from it.
+
 Upstream: apiserver/pkg/admission/conversion.go, apimachinery/pkg/runtime/mapper.go (equivalent resources).
 """
 
@@ -61,8 +64,8 @@ class VersionConverter:
             if view is None:
                 converted = yield from self._convert_custom(operation, obj, version)
             else:
-                converted = complete(view.to_served(obj), view.kind.schema)
-            operation.converted[id(obj), version] = (obj, converted)
+                converted = complete(view.to_served(obj), view.kind.schema)  # adds the empty fields that Go always serializes
+            operation.converted[id(obj), version] = (obj, converted)  # keeps ``obj`` alive, so that its id is not reused
 
     def to_stored(self, operation: Operation, mutated: Object, version: str) -> Generator[Any, Any, Object]:
         """Decode and default an object that was mutated in ``version``, and return it in the stored version. Raises ConversionError."""
@@ -107,6 +110,7 @@ class VersionConverter:
 
     def _convert_custom(self, operation: Operation, obj: Object, version: str) -> Generator[Any, Any, Object]:
         definition = self._definition(operation)
+        # With kubesim's internal request option "skipsConversion", admission does not call the webhook even if there is one.
         if webhook_client_config(definition) is None or "skipsConversion" in operation.request.options:
             return {**obj, "apiVersion": version}
         try:

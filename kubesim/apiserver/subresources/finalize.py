@@ -20,7 +20,8 @@ def finalize_update(api: Pipeline, resource: Resource, request: Request, new: Ob
     spec = {**(old.get("spec") or {}), "finalizers": finalizers}
     if not finalizers:
         del spec["finalizers"]
-    metadata = {**old["metadata"], "resourceVersion": ""}
+    metadata = {**old["metadata"], "resourceVersion": ""}  # the write assigns the new resourceVersion
     obj = {**old, "metadata": metadata, "spec": spec}
-    raise_if_invalid(resource, obj, [*resource.kind.validate(obj), *finalizer_errors(obj, "spec.finalizers[{}]")])
+    error_path = "spec.finalizers[{}]"  # "{}" is replaced by the index of the invalid finalizer
+    raise_if_invalid(resource, obj, [*resource.kind.validate(obj), *finalizer_errors(obj, error_path)])
     return obj

@@ -1,6 +1,7 @@
 """The handlers of etcd's Lease service. Each takes a request message as a dict (``Fields``) and returns the response message.
 
-``context`` gives access to the etcd member, and ``call`` is the RPC with its caller's credentials.
+``context`` gives access to the etcd member, and ``call`` is the RPC with its caller's credentials. ``context.propose`` replicates a write
+through Raft. ``context.call_service`` passes a request tuple, (operation name, lease ID), to the member and returns the result.
 
 Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go``, ``v3_server.go``.
 """
@@ -40,7 +41,7 @@ async def time_to_live(context: Context, call: Call, message: Fields) -> Fields:
         rules.check_lease_keys(auth, context.state.leases, context.caller(call), READ, lease)
     remaining_ttl, granted_ttl, keys = await context.call_service(("time_to_live", lease))
     if wants_keys and context.state.auth.revision != auth_revision:
-        raise OldAuthRevision
+        raise OldAuthRevision  # users or roles changed during the wait, so the permission check above may be out of date
     response: Fields = {"header": {}, "ID": lease, "TTL": remaining_ttl, "grantedTTL": granted_ttl}
     if wants_keys:
         response["keys"] = keys

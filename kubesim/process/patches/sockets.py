@@ -2,7 +2,8 @@
 
 A socket that is connected to a simulated server on loopback waits in virtual time: the thread yields to the simulation until the socket is
 ready. Any other socket blocks as usual, without yielding. Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the
-original function, followed by the call's arguments.
+original function, followed by the call's arguments. ``thread.check_alive()`` raises ``Killed`` if the process has been killed, so that a
+dead process cannot connect or send.
 """
 
 import select
@@ -53,7 +54,7 @@ def _any_simulated(thread: ProcessThread, files: Iterable[Any]) -> bool:
 
 def _wait_for_server(thread: ProcessThread, is_ready: Callable[[], object], seconds: float | None) -> bool:
     """Yield to the simulation until ``is_ready()`` is true. Return False if ``seconds`` of virtual time pass first."""
-    thread.needs_server = True
+    thread.needs_server = True  # tells the simulation that a server has yet to see this thread's request
     try:
         return thread.wait_for(is_ready, seconds)
     finally:
@@ -72,7 +73,7 @@ def _connect(thread: ProcessThread, real: Function, sock: socket.socket, address
     try:
         thread.check_alive()
         if _is_loopback(address):
-            runtime.on_connect(address[1])
+            runtime.on_connect(address[1])  # a hook that is told the port before the process connects to it
     except BaseException:
         sock.close()  # callers close the socket only after an OSError, so it would leak
         raise

@@ -100,7 +100,7 @@ class PluginChecks:
         ``dtype_kinds`` are the accepted numpy kinds, such as "iubf" for signed and unsigned integers, booleans and floats.
         """
         values_K = np.asarray(result)
-        count = self._plugin.table.row_count if rows is None else len(rows)
+        count = self._plugin.table.row_count if rows is None else len(rows)  # None requests all rows
         if values_K.dtype.kind not in dtype_kinds and count:
             raise self._error(method, f"{result!r:.60}", f"an array of {description}")
         if values_K.shape == (count,):
@@ -151,6 +151,7 @@ class PluginChecks:
         if self._highest > floor + 1:
             self._may_be_fractions, self.warning = False, ""
         elif not self.warning and (scores_K % 1).any() and (floor == 0 or self._lowest < self._highest):
+            # Fractions between 0 and 1 are always suspect. In any other interval, they are suspect only if the scores differ.
             span = f"scores between {floor} and {floor + 1}"
             self.warning = f"the plugin {self._plugin.name} {span}, but scores are cut to whole numbers; scale them to 100"
             warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
@@ -181,6 +182,7 @@ def never_called_warnings(plugin: type[Plugin]) -> Iterator[str]:
         yield "does not run; " + ("define filter_node or score_node" if is_scalar else "name its extension points in `extends`")
         return
     for point in sorted({*plugin.extends} - {*EXTENSION_POINT_OF.values()}):
+        # ``choices`` lists the valid names, and puts first the one that resembles the unknown name.
         yield f"`extends` has {point!r}; expected {choices(point, list(EXTENSION_POINT_OF.values()))}"
     for method, point in EXTENSION_POINT_OF.items():
         if point not in plugin.extends and _is_user_defined(plugin, method):

@@ -64,11 +64,12 @@ class NodeVolumeLimits(Plugin):
 
     name = "NodeVolumeLimits"
     extends = frozenset({"preFilter", "filter"})
-    feature = STORAGE
-    filter_scope = Scope.CLUSTER
+    feature = STORAGE  # the plugin is skipped for Pods that use no storage
+    filter_scope = Scope.CLUSTER  # the result depends on more than the node and its Pods
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
+        # A cache version includes the table's ``label_epoch``, which grows whenever a node is added, removed or relabelled.
         self._limits: dict[str, tuple[tuple[int, ...], Any]] = {}  # by driver: (cache version, the limit of each row)
         self._attachments: tuple[tuple[int, ...], Any] = ((), None)  # (cache version, the number of VolumeAttachments of each row)
 
@@ -95,7 +96,8 @@ class NodeVolumeLimits(Plugin):
         """Return an empty list of filters for the compiled fast path if the Pod fits everywhere, or None to run ``filter``."""
         if self._missing_claim_number(pod):
             return None
-        volumes = dict.fromkeys(csi_volumes_of(pod, self.objects)) if self.objects.version("csinodes") else {}
+        csi_node_changes = self.objects.version("csinodes")  # 0 if there has never been a CSINode, and so no limit
+        volumes = dict.fromkeys(csi_volumes_of(pod, self.objects)) if csi_node_changes else {}
         return None if volumes and self._may_exceed_limit(volumes).any() else ()
 
     def _may_exceed_limit(self, volumes: Mapping[tuple[str, str], None]) -> Bools:
@@ -103,7 +105,8 @@ class NodeVolumeLimits(Plugin):
         limits = [limit_N for driver, _ in volumes if (limit_N := self._limits_of(driver)) is not None]
         if not limits:
             return np.zeros(self.table.row_count, bool)
-        return self._attachment_counts() + self.table.take(self.table.volume_count_N, None) + len(volumes) > reduce(np.minimum, limits)
+        all_rows = None
+        return self._attachment_counts() + self.table.take(self.table.volume_count_N, all_rows) + len(volumes) > reduce(np.minimum, limits)
 
     def _attachment_counts(self) -> Any:
         """Return the number of VolumeAttachments of each row."""
@@ -156,7 +159,7 @@ class NodeVolumeLimits(Plugin):
     def rejection(self, state: PodInfo, code: int) -> Rejection:
         if code == 1:
             return LIMIT_EXCEEDED
-        name = claim_uses(state)[code - 2].name
+        name = claim_uses(state)[code - 2].name  # code 2 means that the first claim is missing
         return Rejection(UNRESOLVABLE, (f"looking up PVC {state.namespace}/{name}: {not_found('persistentvolumeclaim', name)}",))
 
     def events(self) -> Mapping[ClusterEvent, Hint]:

@@ -69,6 +69,7 @@ class ScenarioRun:
 
     def __init__(self, scenario: Object, plugins: Iterable[type[Plugin]] = ()) -> None:
         self._scenario = scenario
+        # To make the result deterministic, ties go to the first node, and all nodes (100 percent) are scored and tried for preemption.
         config = SchedulerConfig(tie_break=FIRST)
         if "config" in scenario:
             config = replace(read_configuration(_parse_configuration(scenario["config"]), FIRST), percentage=100)
@@ -147,12 +148,14 @@ class ScenarioRun:
         infos = [self.engine.memo.info(pod) for pod in self._pending]
         if len({info.facts.priority for info in infos}) < 2 and not any(info.facts.gates for info in infos):
             return None
-        queue = SchedulingQueue(self.engine.config, lambda info: frameworks[info.facts.scheduler_name].gate(info), {})
+        # ``gate`` runs the PreEnqueue plugins. The queue needs no queueing hints, because no Pod is retried.
+        queue = SchedulingQueue(self.engine.config, lambda info: frameworks[info.facts.scheduler_name].gate(info), hints={})
         for now_ns, info in enumerate(infos):
             if info.facts.scheduler_name in frameworks:
                 queue.add(info, now_ns)
         order = []
-        while (queued := queue.pop(len(infos))) is not None:
+        end_ns = len(infos)  # later than every Pod's time of entry, which is its index
+        while (queued := queue.pop(end_ns)) is not None:
             order.append(queued.info.key)
         return order
 
@@ -170,7 +173,7 @@ class ScenarioRun:
         if record.get("nominatedNode") and self._mode != RECORD:
             self._nominate(info, record["nominatedNode"])
             if self._mode == EVICT:
-                for victim in self._victims:
+                for victim in self._victims:  # set by ``_describe_failure`` during the attempt
                     self.engine.cache.remove(victim.uid)
                 status = {**(pod.get("status") or {}), "nominatedNodeName": record["nominatedNode"]}
                 record["retry"] = self._attempt(self.engine.memo.info({**pod, "status": status}))
@@ -210,6 +213,7 @@ class ScenarioRun:
     # ---- describing ----------------------------------------------------------------------------------------------------------
 
     def _describe_filters(self, record: Object, info: PodInfo) -> None:
+        """Add the filters' rejections to ``record``. Keep the Pod's cycle state in ``_state`` for ``_describe_scores``."""
         state = self._state = self.engine.state(info.obj)
         diagnosis = state.diagnosis()
         if not self.engine.table.node_count:

@@ -39,10 +39,11 @@ class Failure(NamedTuple):
 def draw_schedule(seed: int) -> Schedule:
     """Generate a schedule. The same seed gives the same schedule."""
     stream = Stream(seed, "schedule")
-    operations = ["put", *_random_subset(stream, OPERATIONS[1:], one_in=3)]
+    operations = ["put", *_random_subset(stream, OPERATIONS[1:], one_in=3)]  # OPERATIONS[0] is "put", which every schedule may use
     faults = _random_subset(stream, FAULTS, one_in=4)
     fault_percent = stream.choice((15, 30, 50)) if faults else 0
     paces = stream.choice(((0, 1, 2), (1, 2, 3, 4), tuple(range(len(STEP_WAITS_NS)))))
+    # Target 0 (the leader, or the client that knows all members), and one to four random targets.
     targets = (0, *(stream.below(6) for _ in range(1 + stream.below(4))))
     keys_count = 1 + stream.below(8)
     scenes = _random_subset(stream, SCENES, one_in=2)
@@ -75,7 +76,7 @@ def _draw_settings(stream: Stream) -> ClusterSettings:
         duplication_percent=stream.choice((0, 0, 5)),
         reorder_percent=stream.choice((0, 0, 20)),
         jitter_ns=stream.choice((250 * MICROSECOND, 250 * MICROSECOND, 40 * MILLISECOND)),
-        in_turns=stream.choice((False, False, False, True)),
+        in_turns=stream.choice((False, False, False, True)),  # a member handles all input of one instant in a single Raft step
     )
 
 
@@ -83,7 +84,7 @@ def try_schedule(schedule: Schedule) -> tuple[Outcome | None, Failure | None]:
     """Run a schedule. Return (outcome, None) if it passes, (None, violation) if it fails, and (None, None) if it is abandoned."""
     try:
         return run_schedule(schedule), None
-    except Undecided:
+    except Undecided:  # abandoned, because duplicated messages caused too many events
         return None, None
     except Broken as broken:
         return None, Failure(broken.rule, str(broken), schedule)

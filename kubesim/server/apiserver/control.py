@@ -89,8 +89,9 @@ class Control:
 
     def _handle_faults(self, call: Call, number: int) -> Response:
         """Add, remove or list faults. ``number`` is the fault number in the path, or 0 if there is none."""
-        faults = self.faults.api
+        api_faults = self.faults.api  # the active faults of API requests, and their log
         if call.method == "POST":
+            # Each item is the new fault's number or, for an API fault without ``at`` or ``duration``, its rule for matching requests.
             added = self.faults.add(_parse_body(call))
             return _json_response({"faults": [{"number": each} if isinstance(each, int) else each.as_dict() for each in added]}, 201)
         if call.method == "DELETE":
@@ -101,14 +102,14 @@ class Control:
         if call.method != "GET":
             raise ApiError(405, "MethodNotAllowed", "the server does not allow this method on the requested resource", {})
         log_fields = ("time", "kind", "verb", "resource", "namespace", "name")
-        log = [dict(zip(log_fields, (format_micro_time(row[0]), *row[1:]))) for row in faults.log]
-        return _json_response({"faults": [fault.as_dict() for fault in faults.faults], "log": log})
+        log = [dict(zip(log_fields, (format_micro_time(row[0]), *row[1:]))) for row in api_faults.log]
+        return _json_response({"faults": [fault.as_dict() for fault in api_faults.faults], "log": log})
 
 
 def _parse_body(call: Call) -> Any:
     """Return the JSON body of a request or, if it has no body, its query parameters. Raises ApiError 400."""
     if not call.body:
-        return {key: value for key, value in call.query.items() if key != "timeout"}
+        return {key: value for key, value in call.query.items() if key != "timeout"}  # Kubernetes clients add their request timeout
     try:
         return orjson.loads(call.body)
     except orjson.JSONDecodeError as error:

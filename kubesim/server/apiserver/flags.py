@@ -148,7 +148,7 @@ class Flags:
     def _check_feature_gates_and_runtime_config(self) -> None:
         for flag, text in (("--feature-gates", self.feature_gates), ("--runtime-config", self.runtime_config)):
             try:
-                switches(text)
+                switches(text)  # parses "name=true,other=false", here only to validate it
             except ValueError as error:
                 raise BadFlags(f"{flag} {error}") from None
 
@@ -232,7 +232,7 @@ class Flags:
         return interval_ns or 10**6 * MINUTE
 
     def profile(self) -> tuple[str, ...]:
-        """The admission plugins that run, in order."""
+        """Return the admission profile: the names of the admission plugins that run, in order."""
         return serve_profile(_split_names(self.enable_admission_plugins), self.disabled_plugins())
 
     def disabled_plugins(self) -> frozenset[str]:
@@ -258,6 +258,7 @@ class Flags:
 
 
 def _controller_names() -> list[str]:
+    """Return the names of all controllers, including the cloud provider's and those whose output only external clients read."""
     return [controller.name for controller in all_controllers(for_clients=True, for_cloud=True)]
 
 

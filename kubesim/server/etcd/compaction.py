@@ -17,14 +17,18 @@ REVISION_INTERVAL_NS = 5 * MINUTE
 
 
 class Compactor:
-    """Proposes compactions while its member is the leader."""
+    """Proposes compactions while its member is the leader.
+
+    ``context`` gives access to the etcd member and its store. ``retention`` is in nanoseconds in mode ``periodic``, and otherwise in
+    revisions. The checks run on background timers, which do not keep the simulation from counting as idle.
+    """
 
     def __init__(self, context: Context, mode: str, retention: int) -> None:
         self._context = context
         self._mode = mode
         self._retention = retention
         self._samples: deque[tuple[int, int]] = deque()  # (time, revision)
-        self._last_target = 0
+        self._last_target = 0  # the revision of the last compaction that this member proposed
         interval_ns = max(min(retention, HOUR) // CHECKS_PER_PERIOD, 1) if mode == PERIODIC else REVISION_INTERVAL_NS
         self._interval_ns = interval_ns
         context.member.after_background(interval_ns, self._check)
@@ -39,8 +43,9 @@ class Compactor:
             target = revision - self._retention
         if target > max(self._last_target, 0) and target > self._context.state.store.compact_revision and member.is_leader:
             self._last_target = target
-            proposal = self._context.propose(Call(), "compaction", {"revision": target}, as_user=False)
-            start(proposal, lambda response, error: None)
+            anonymous_call = Call()  # an internal request has no credentials
+            proposal = self._context.propose(anonymous_call, "compaction", {"revision": target}, as_user=False)
+            start(proposal, done=lambda response, error: None)  # run the coroutine, and ignore its outcome
 
     def _periodic_target(self, now_ns: int, revision: int) -> int:
         """Return the revision from one retention time ago, once per period, and 0 in between."""

@@ -2,7 +2,8 @@
 
 The HTTP/1.1 server (``http1.py``) creates a ``UnaryCall`` or a ``StreamingCall`` for each request. Both decode the JSON and pass it to an
 ``Exchange``, which runs the gRPC method regardless of the transport. The exchange responds by calling their methods ``send`` and ``end``,
-and pauses while ``is_full`` is true.
+and pauses while ``is_full`` is true. ``context`` gives access to the etcd member and its settings, and ``method`` describes the gRPC method
+with its request and response types. A message is a dict (``Fields``).
 
 Upstream: grpc-gateway v2 and grpc-websocket-proxy as etcd sets them up.
 """
@@ -36,7 +37,8 @@ def call_metadata(headers: dict[str, str]) -> Call:
     token = headers.get("grpc-metadata-token", headers.get("authorization"))
     if token is None and headers.get("sec-websocket-protocol", "").startswith("Bearer"):
         token = headers["sec-websocket-protocol"].partition(",")[2].strip()
-    return Call(None if token is None else token.removeprefix("Bearer "), headers.get("grpc-metadata-hasleader") == "true")
+    needs_leader = headers.get("grpc-metadata-hasleader") == "true"
+    return Call(token=None if token is None else token.removeprefix("Bearer "), needs_leader=needs_leader)
 
 
 class UnaryCall:

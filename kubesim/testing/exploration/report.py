@@ -1,5 +1,7 @@
-"""The results of ``explore``: ``Coverage`` if all runs pass, and ``Violation`` if one fails. An oracle is one of the checks that are
-applied to a run.
+"""The results of ``explore``: ``Coverage`` if all runs pass, and ``Violation`` if one fails.
+
+``explore`` tests an operator by running a user's scenario once without faults, and then many times with injected faults. An *oracle* is one
+of the checks that are applied to each run. With the option ``keep_going``, the exploration continues after the first violation.
 """
 
 from collections import Counter
@@ -32,7 +34,7 @@ class Finding(NamedTuple):
 
 
 class ReportData(NamedTuple):
-    """The data from a run that its report needs."""
+    """The evidence from a run that its report needs."""
 
     timeline: list[str]
     last_error: str
@@ -81,8 +83,9 @@ class Violation(PicklableError, AssertionError):
             lines += [f"{heading}:", *(indent(str(item), "  ") for item in items)] if items else []
         if not self.log and self.last_error not in self.summary:
             lines.append(self.last_error)
-        is_surplus = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
-        if evidence.patience and self.oracle in TIMING_SENSITIVE_ORACLES and not is_surplus:
+        # A slow program does not explain a run in which every difference is more objects than expected.
+        has_only_extra_objects = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
+        if evidence.patience and self.oracle in TIMING_SENSITIVE_ORACLES and not has_only_extra_objects:
             lines.append(
                 f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s."
             )

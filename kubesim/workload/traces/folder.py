@@ -1,6 +1,7 @@
 """Find the files of a trace (a table of jobs, and optionally one of nodes) in a folder, and distinguish traces from manifests.
 
-Files are recognised by their *stem*: the lower-case name without table and compression suffixes.
+Files are recognised by their *stem*: the lower-case name without table and compression suffixes. Each job becomes a Pod, so the table of
+jobs is also called the *pod file*. A large table may be a folder of *parts*, such as ``part-00003-of-00500.csv.gz``, or of Parquet files.
 """
 
 import re
@@ -56,6 +57,7 @@ def _is_trace_file(path: Path) -> bool:
 
 
 def _entries(folder: Path) -> list[Path]:
+    """Return the entries of a folder that are not hidden. Shorter names come first, so that "2.csv" precedes "10.csv"."""
     return sorted((each for each in folder.iterdir() if not each.name.startswith(".")), key=lambda each: (len(each.name), each.name))
 
 

@@ -53,6 +53,7 @@ class Journal:
     """Persists one store in a data directory, which it locks until ``close``.
 
     At startup, call ``read``, then ``restore`` if there was anything to read, and then ``attach``. Each raises BadDataDir or OSError.
+    ``files`` replaces the real file system, for example with one that injects disk errors.
     """
 
     def __init__(self, directory: Path, files: FileSystem | None = None) -> None:
@@ -87,7 +88,7 @@ class Journal:
         """Load the saved keys into the empty etcd state ``state``, and grant their etcd leases anew."""
         records = [record_of(key.encode(), *rest) for key, *rest in saved.records]
         records.sort(key=lambda record: (record.mod_revision, record.sub))
-        state.load(StateDump(records, saved.revision, saved.revision, [], None), now_ns)
+        state.load(StateDump(records, revision=saved.revision, compact_revision=saved.revision, leases=[], auth=None), now_ns)
         store = state.store
         for revision, changes in groupby(saved.changes, lambda change: change[0]):
             if revision != store.revision + 1:
@@ -109,7 +110,7 @@ class Journal:
 
     def attach(self, store: RevisionStore, kernel: Kernel | None = None) -> None:
         """Start logging the changes of a store. Each batch is stamped with the time of ``kernel``, the simulation's clock."""
-        self._store, self._kernel = store, kernel or Kernel()
+        self._store, self._kernel = store, kernel or Kernel()  # the default is a clock that never advances
         self._queued_revision = self._durable_revision = store.revision
         if not self._directory.snapshots():
             self._directory.save_snapshot(*self._take_snapshot())
