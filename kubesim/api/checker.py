@@ -43,13 +43,13 @@ class Checker:
 
     def __init__(self, source: str = "", document: Document | None = None, *, any_case: bool = False) -> None:
         self.source, self.document = source, document
-        self._fold: Callable[[str], str] = str.lower if any_case else str
+        self._fold: Callable[[str], str] = str.lower if any_case else lambda name: name  # normalizes a field name
         self.problems: list[Problem] = []
 
     def problem(self, at: str, message: str) -> Problem:
         """Build a ``Problem`` with the file and line of ``at``, without recording it."""
         number, line = (self.document.number, self.document.line_of(at)) if self.document else (0, 0)
-        return Problem(self.source, f"{at}: {message}" if at else message, number, "", line)
+        return Problem(self.source, f"{at}: {message}" if at else message, document=number, line=line)
 
     def complain(self, at: str, message: str) -> None:
         """Record a problem."""
@@ -159,7 +159,7 @@ def mapping_of(shape: Any) -> Any:
 
 def choices(given: Any, known: list[str]) -> str:
     """Format the allowed words for an error message. A word that closely resembles ``given`` comes first."""
-    close = get_close_matches(str(given), known, 1, 0.75)
+    close = get_close_matches(str(given), known, n=1, cutoff=0.75)
     others = ", ".join(word for word in known if word not in close)
     if close:
         return f'"{close[0]}", or one of {others}' if others else f'"{close[0]}"'

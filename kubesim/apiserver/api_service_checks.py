@@ -13,7 +13,7 @@ from kubesim.apiserver.outbound import DEADLINE, Reply
 from kubesim.types import Object
 
 SERVICE_LABEL = "kubernetes.io/service-name"
-RESOURCES = "io.k8s.apimachinery.pkg.apis.meta.v1.APIResourceList"
+RESOURCES = "io.k8s.apimachinery.pkg.apis.meta.v1.APIResourceList"  # the OpenAPI schema of a discovery response
 ROUTED_TYPES = ("ClusterIP", "NodePort", "LoadBalancer")
 
 
@@ -62,7 +62,7 @@ def resolve_service(service: Object, port_number: int) -> tuple[str, str]:
 
 def failure(url: str, reply: Reply) -> str:
     """The error message for a failed discovery request; empty if it has succeeded."""
-    if reply.failure == DEADLINE:
+    if reply.failure == DEADLINE:  # Go's "context deadline exceeded"
         return f'Get "{url}": {DEADLINE} (Client.Timeout exceeded while awaiting headers)'
     if reply.failure:
         return f'Get "{url}": {reply.failure}'
@@ -77,6 +77,6 @@ def resources_of(reply: Reply) -> list[Object] | None:
         return None
     if not isinstance(document, dict) or document.get("kind") != "APIResourceList":
         return None
-    if any(problem.kind != "unknown" for problem in schema.check(document, RESOURCES)):
+    if any(problem.kind != "unknown" for problem in schema.check(document, RESOURCES)):  # unknown fields are tolerated
         return None
     return [entry for entry in schema.clean(document, RESOURCES).get("resources") or () if entry.get("name")]

@@ -48,7 +48,11 @@ class ElectionSettings:
 
 
 class LeaderElector:
-    """One candidate. ``on_started()`` is called when it becomes the leader, and ``on_stopped()`` when it loses the leadership."""
+    """One candidate. ``on_started()`` is called when it becomes the leader, and ``on_stopped()`` when it loses the leadership.
+
+    ``kernel`` is the simulation's event loop, and ``link`` the candidate's API client. ``name`` is the name of the Lease in kube-system,
+    and ``identity`` is what this candidate writes to its ``holderIdentity``.
+    """
 
     def __init__(
         self,

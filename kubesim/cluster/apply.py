@@ -48,7 +48,7 @@ def apply(apiserver: ApiClient, manifest: Manifest) -> list[Object]:
 
 
 class Applier:
-    """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``."""
+    """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``. ``call`` replaces ``apiserver.call`` for the writes."""
 
     def __init__(self, apiserver: ApiClient, kubelets: Kubelets | None = None, call: Callable[[Request], Any] | None = None) -> None:
         self._apiserver = apiserver
@@ -56,7 +56,8 @@ class Applier:
         self._kubelets = kubelets
         self._last_applied = LastApplied()
 
-    @eviction_suspended()  # the writes reuse the defaulting, admission and validation of their dry runs
+    # Keep all entries of the memoization caches, so that the writes reuse the defaulting, admission and validation of their dry runs.
+    @eviction_suspended()
     def apply(self, manifest: Manifest, warnings: list[Problem]) -> list[Object]:
         """Apply a manifest and append to ``warnings``. Return the stored objects (read-only) in the order of the manifest.
 
@@ -103,7 +104,7 @@ class Applier:
         options: Object = {} if given is kind else {"requestVersion": given.api_version}
         if kind.is_custom and given is not kind:
             options["apiVersion"] = given.api_version
-        if decoded.version.skips_webhook:
+        if decoded.version.skips_webhook:  # the kind needs a conversion webhook, but the user has supplied no implementation
             options["skipsConversion"] = True
         if live is None:
             return Request("create", *decoded.key, self._last_applied.create_body(decoded.object), options=options, user=USER)
@@ -125,6 +126,7 @@ class Applier:
                     # Its CustomResourceDefinition is not installed yet.
                     problems += _validate_offline(each) if request.verb == "create" else ()
                 elif applied_storage.replaces_built_in(self._apiserver, each):
+                    # It changes an immutable field of the built-in StorageClass, so a dry run of the patch would fail.
                     problems += _validate_offline(each)
                 else:
                     results.append(self._dry_run_object(each, request, warnings))
@@ -189,7 +191,7 @@ def _in_install_order(objects: Sequence[Decoded], functions: FunctionWebhooks) -
         is_webhook_configuration = decoded.key[0] in (MUTATING_HOOKS, VALIDATING_HOOKS)
         hooks = decoded.object.get("webhooks", ()) if is_webhook_configuration else ()
         for hook in hooks:  # ``functions`` are the webhooks that Python functions serve; they do not need the Service
-            call = webhook_request(hook["clientConfig"], {}, 0)
+            call = webhook_request(hook["clientConfig"], document={}, timeout_seconds=0)  # never sent; only its address is read
             if call.service is not None and call.service[:2] in services and not functions.knows(call):
                 return len(INSTALL_ORDER) + 1
         return INSTALL_ORDER.get(decoded.key[0], len(INSTALL_ORDER))

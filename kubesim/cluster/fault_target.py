@@ -16,19 +16,22 @@ if TYPE_CHECKING:
 
 
 class ClusterTarget:
-    """Implements ``faults.contract.Target``."""
+    """Implements ``faults.contract.Target``.
+
+    ``crash`` and ``pause`` take the control plane ``host`` on which to act; "" means every host that runs the component.
+    """
 
     def __init__(self, cluster: "Cluster") -> None:
         self._cluster = cluster
         self._control_plane = cluster.parts
         self.kernel = cluster.kernel
         self.kubelets = cluster.parts.kubelets
-        self.slow_disk = self._control_plane.slow_disk
+        self.slow_disk = self._control_plane.slow_disk  # a method that sets the fsync latency of a host's etcd member
         self._supervisor = cluster.supervisor  # runs the user's controllers
         self.api = cluster.supervisor.faults  # the interceptor that applies API faults to requests
-        self.effects = ActiveEffects()
-        self.nodes = NodeStates(self.kubelets, self.effects)
-        self.links = cluster._links
+        self.effects = ActiveEffects()  # reference-counts effects, so that one lasts until the last fault that causes it ends
+        self.nodes = NodeStates(self.kubelets, self.effects)  # tracks the active faults of each node
+        self.links = cluster._links  # the network links between nodes, which faults can cut
 
     @property
     def faults(self) -> Injector:

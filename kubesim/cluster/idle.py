@@ -9,6 +9,8 @@ Lease renewals, leader election polls, health checks and pings repeat forever, b
 Each timer resumes at its next regular due time, so a fail-over takes exactly as long as without skipping. Skipped renewals are not written
 to etcd, but readers see a Lease as if they had been.
 
+A *candidate* is a component that takes part in a leader election, and its *elector* is the ``LeaderElector`` that does so for it.
+
 Skipping also works while hosts or processes are down. It is off during a network fault, a disk fault or a pause, and while a client other
 than the controller manager watches the leader election Leases.
 """
@@ -156,6 +158,7 @@ class IdlePlane:
         for client in self._api_clients():
             if not client.is_idle or not self._is_connection_intact(client):
                 return False
+            # A client pings at a shorter interval just after a request, so ``has_short_ping_delay`` means that it was active recently.
             if client not in election_clients and (client.has_short_ping_delay or client.watches(LEASES, NAMESPACE)):
                 return False
         return True

@@ -29,7 +29,7 @@ class Drive(Protocol):
     """The function with which a ``Cluster`` advances time. It runs until ``until_ns``, or until the option ``predicate`` is true."""
 
     def __call__(self, until_ns: int, progress: None, **options: Any) -> str:
-        """Run the cluster, and return the reason why it stopped."""
+        """Run the cluster, and return the reason why it stopped. ``progress`` is a reporting callback, which a quorum never passes."""
 
 
 class ClusterDriver(Driver):
@@ -41,11 +41,11 @@ class ClusterDriver(Driver):
 
     def run_for(self, duration_ns: int) -> None:
         """Run the cluster."""
-        self._drive(self.kernel.now_ns + duration_ns, None)
+        self._drive(self.kernel.now_ns + duration_ns, progress=None)
 
     def run_until(self, predicate: Callable[[], object], timeout_ns: int) -> bool:
         """Run the cluster until the predicate holds; return False after the timeout."""
-        self._drive(self.kernel.now_ns + timeout_ns, None, predicate=predicate)
+        self._drive(self.kernel.now_ns + timeout_ns, progress=None, predicate=predicate)
         return bool(predicate())
 
 
@@ -93,6 +93,7 @@ def _encoded(record: KeyValue) -> KeyValue:
     if not record.key.startswith(REGISTRY) and isinstance(record.value, bytes | None):
         return record
     value = record.value if isinstance(record.value, bytes | None) else orjson.dumps(record.value)
+    # ``sub`` is etcd's sub-revision: the index of the change within its transaction.
     return record_of(record.key, value, record.create_revision, record.mod_revision, record.version, record.lease, record.sub)
 
 

@@ -32,7 +32,7 @@ from kubesim.types import Object
 ABSENT_CACHE_SIZE = 500
 
 
-@triggered_by(OWNER_GRAPH)
+@triggered_by(OWNER_GRAPH)  # the informer calls this only for events that ``OwnerGraph`` has flagged
 def enqueue_graph_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Return the work queue keys that ``OwnerGraph``, the index of owners and dependents, found this event to affect."""
     return view.derived(OwnerGraph).affected_keys
@@ -42,7 +42,7 @@ class GarbageCollector(ControllerBase):
     """Reconciles keys "delete <resource> <key>" and "orphan <resource> <key>"."""
 
     name = "garbage-collector-controller"
-    resource = ""
+    resource = ""  # it has no single resource; each key names its own
     watches: Mapping[str, Mapper] = dict.fromkeys(watched_resources(), enqueue_graph_keys)
     derived_views: Sequence[Callable[[Any], Any]] = (OwnerGraph,)
 
@@ -104,12 +104,12 @@ class GarbageCollector(ControllerBase):
         def on_found(owner: Object) -> Sequence[Action]:
             if owner["metadata"]["uid"] != uid:
                 self._mark_absent(uid)
-                return [Requeue(0)]
+                return [Requeue(delay_ns=0)]
             return [Requeue()]  # the cache is stale: retry with back-off
 
         def on_not_found(_: ApiError) -> Sequence[Action]:
             self._mark_absent(uid)
-            return [Requeue(0)]
+            return [Requeue(delay_ns=0)]
 
         return RequestBatch([request], on_found, on_not_found, expected=("NotFound",))
 

@@ -121,9 +121,9 @@ class NodeLifecycleController(ControllerBase):
     """Reconciles Nodes by name."""
 
     name = "node-lifecycle-controller"
-    component = "node-controller"
+    component = "node-controller"  # the source of its Events
     resource = "nodes"
-    derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)
+    derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)  # the indexes that it reads through ``view.derived``
 
     def __init__(self) -> None:
         self._zones = Zones()
@@ -132,7 +132,7 @@ class NodeLifecycleController(ControllerBase):
         self._halted: dict[str, None] = {}  # nodes in zones where evictions have stopped; any node event enqueues them again
         self.watches: Mapping[str, Mapper] = {"nodes": self._node_to_keys, LEASES: lease_to_node}
 
-    @reads_fields("metadata.labels", "spec", "status.conditions")
+    @reads_fields("metadata.labels", "spec", "status.conditions")  # the informer skips updates that change none of these fields
     def _node_to_keys(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         halted, self._halted = self._halted, {}
         return (*enqueue_own_key(view, old, new), *halted)

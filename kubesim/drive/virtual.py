@@ -49,7 +49,8 @@ def _run(
     progress: Callable[[], object] | None,
     until_idle: bool,
 ) -> str:
-    # Without a predicate there is nothing to check between instants, so the kernel drains many of them in one call.
+    # Without a predicate there is nothing to check between instants, so one call of ``kernel.drain`` covers many of them.
+    # That method runs the events that are due by a given time, and leaves the clock at the last of them.
     limit_ns = TIME_NS_MAX if until_ns is None else until_ns
     next_progress = kernel.dispatched_count + BATCH_EVENTS
     while True:
@@ -61,10 +62,11 @@ def _run(
         if next_event_ns < 0 or next_event_ns > limit_ns:
             if until_ns is None:
                 return QUIET
-            kernel.run_due(until_ns)
+            kernel.run_due(until_ns)  # no event is due, so this only advances the clock
             return DEADLINE
         if predicate is None:
-            kernel.drain(limit_ns, next_progress - kernel.dispatched_count, until_idle)
+            event_max = next_progress - kernel.dispatched_count
+            kernel.drain(limit_ns, event_max, until_idle)
         else:
             kernel.drain(next_event_ns)
         if kernel.stopped():

@@ -16,7 +16,8 @@ request                                        response
 ("delete_range", key, range_end)               DeleteResult
 ("txn", TxnRequest)                            TxnResponse; see ``txn.py``
 ("compact", revision)                          None
-("grant", ttl_seconds, lease)                  the lease's ID; the server chooses one if ``lease`` is missing or 0
+("grant", ttl_seconds, lease)                  the lease's ID. If ``lease`` is missing or 0, the caller of ``execute``
+                                               fills in a free ID
 ("keep_alive", lease)                          the TTL in seconds, or 0 if there is no such lease
 ("revoke", lease)                              the revision
 ("time_to_live", lease)                        (seconds left, granted TTL, keys), or (-1, 0, []) if there is no such lease
@@ -151,6 +152,7 @@ def _put_each(state: State, now_ns: int, writes: tuple[tuple[bytes, Any, int, in
 
 
 def _api(state: State, now_ns: int, message: dict[str, Any], encoded: bytes = b"") -> dict[str, Any]:
+    # ``encoded`` is the same message in protobuf. It is used only when the request is serialized for the Raft log.
     return apply(state, now_ns, message)
 
 

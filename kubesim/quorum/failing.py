@@ -70,10 +70,14 @@ class FaultMethods:
 
     def _inject_on_host(self, kind: str, host: HostLike, duration: Duration | None, **parameters: Any) -> int:
         name = name_of(host)
+        # ``host`` is the fault's target. ``name`` is the fault's own label, for which the host's name is used.
         return self.inject(kind, duration=duration, host=name, name=name, **parameters)
 
     def _target_process(self, host: HostLike) -> str:
-        """Return the name of the process to kill or pause on a host. Raises ValueError if the host has only clients."""
+        """Return the name of the process to kill or pause on a host: "etcd" for a member, or ``PROCESS`` for a spawned function.
+
+        Raises ValueError if the host has only clients.
+        """
         client_host = self._environment.client_hosts.get(name_of(host))
         if client_host is not None and client_host.program is None:
             raise ValueError(f"{client_host.name} is a client without a spawned function; it can be isolated, but not killed or paused")

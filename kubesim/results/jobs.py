@@ -25,9 +25,8 @@ from kubesim.workload.traces.trace import NEVER, Trace
 
 SLOWDOWN_BOUND_SECONDS = 10  # shorter jobs count as this long, as in Feitelson's bounded slowdown
 STATES = ("Pending", "Running", "Completed", "TimedOut", "Failed", "Deleted")
-PENDING, RUNNING, COMPLETED, TIMED_OUT_STATE, FAILED, DELETED = range(
-    6
-)  # indexes into STATES; an ended job has the highest state of its Pods
+# Indexes into STATES. An ended job has the highest state of its Pods.
+PENDING, RUNNING, COMPLETED, TIMED_OUT_STATE, FAILED, DELETED = range(len(STATES))
 LATEST = np.iinfo(np.int64).max  # stands for "has not happened" in a minimum or maximum of times
 
 
@@ -130,7 +129,7 @@ class Jobs:
         arrival_J, template_J = trace.arrival_ns_J[jobs], trace.template_J[jobs]
         duration_J, limit_J = seconds(trace.duration_ns_J[jobs]), seconds(trace.time_limit_ns_J[jobs])
         has_finished_J = np.isin(state_J, (COMPLETED, TIMED_OUT_STATE, FAILED))
-        completion_J = np.where(has_finished_J, seconds(ended_J, arrival_J), np.nan)  # the seconds from arrival to end
+        completion_J = np.where(has_finished_J, seconds(ended_J, since_ns=arrival_J), np.nan)  # the seconds from arrival to end
         bounded_runtime_J = np.maximum(np.fmin(duration_J, limit_J), SLOWDOWN_BOUND_SECONDS)  # fmin ignores a missing (NaN) value
         priorities = np.array([template.spec.get("priority", 0) for template in trace.templates], np.int64)
         labels = [" ".join(f"{key}={value}" for key, value in template.labels.items()) for template in trace.templates]
@@ -148,7 +147,7 @@ class Jobs:
             "started": partial(seconds, started_J),
             "ended": partial(seconds, ended_J),
             "state": DictEncoded(state_J, STATES),
-            "wait": seconds(started_J, arrival_J),
+            "wait": seconds(started_J, since_ns=arrival_J),
             "completion": completion_J,
             "slowdown": np.maximum(completion_J / bounded_runtime_J, 1),
             "attempts": np.bincount(self._job_A, minlength=self.count),
@@ -199,7 +198,7 @@ def by_owner(jobs: Table) -> Table:
     if not len(jobs):
         return Table({})
     owner = jobs.coded("owner")
-    if not owner.where(bool).any():
+    if not owner.where(bool).any():  # every owner's name is empty
         return Table({})
     needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith(("lost_", "suspensions"))))
     metric_inputs = Table({"state": jobs.coded("state"), **{name: jobs.array(name) for name in needed}})

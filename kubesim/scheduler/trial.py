@@ -42,6 +42,7 @@ class Trial:
         # With ``restores_selection_state``, the undo also restores the state of the engine's choices between nodes: the random number
         # generator that breaks ties, and the node at which the next search for feasible nodes starts.
         self._engine = engine
+        # The log holds the calls that revert each change. ``engine.recorder`` adds those that restore Pods and other objects.
         self._undo_log = engine.table.undo_log
         self._restores_selection_state = restores_selection_state
         self._undo_mark = 0
@@ -55,6 +56,7 @@ class Trial:
         self._engine.open_trials.append(self)
         if self._restores_selection_state:
             self._engine.save_selection_state()
+        # An undo also restores the set of Pods that wait in Permit.
         self._undo_log.record(self._engine.waiting.restore, self._engine.waiting.snapshot())
         return self
 
@@ -64,7 +66,7 @@ class Trial:
         if kind is not None or not self._is_kept:
             self._undo_log.undo(self._undo_mark)
         elif not self._engine.open_trials:
-            self._engine.recorder.keep_all()
+            self._engine.recorder.keep_all()  # the outermost trial is kept, so empty the undo log
 
     def _check_innermost(self) -> None:
         trials = self._engine.open_trials
@@ -153,10 +155,10 @@ class Trial:
 
     def reserve(self, pod: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
         """Run the Reserve plugins for a Pod, undoably. Return (plugin name, rejection) if one refuses. For the scheduler's own use."""
-        self._engine.recorder.save_pod(pod)
+        self._engine.recorder.save_pod(pod)  # an undo returns the Pod to its current state
         refusal = self._engine.reserve(pod, node_name)
         if refusal is None:
-            self._engine.recorder.after_reserve(pod)
+            self._engine.recorder.after_reserve(pod)  # an undo runs Unreserve
         return refusal
 
     # ---- queries -------------------------------------------------------------------------------------------------------------

@@ -46,6 +46,8 @@ class Lab:
         self._runs_optional_controllers = runs_optional_controllers
         self._client_class = client
         self._faulty = {controller.name: controller for controller in faulty}
+        # With this model, a kubelet's operations take no time unless a ``fake/`` annotation of the Pod gives one.
+        # The data for ``Cluster.results`` and ``Cluster.timeline`` is not collected.
         self.cluster = Cluster(nodes=nodes, seed=seed, model=RecordedModel(seed), record=False, timeline_entries_max=0)
         self._control_plane = cast(LocalControlPlane, self.cluster.parts)
         self.kernel, self.server, self.kubelets = self.cluster.kernel, self._control_plane.apiserver, self._control_plane.kubelets
@@ -65,7 +67,7 @@ class Lab:
 
     def stop_controllers(self) -> None:
         """Kill the controller manager."""
-        self._control_plane.crash(CONTROLLER_MANAGER, "")
+        self._control_plane.crash(CONTROLLER_MANAGER, host="")  # a local control plane has no hosts
 
     def restart_controllers(self) -> None:
         """Replace the controller manager by one with empty caches."""

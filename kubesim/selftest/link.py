@@ -25,9 +25,10 @@ class InterceptedLink:
     neither recorded nor subject to faults.
     """
 
-    event_sink: EventSink | None = None
+    event_sink: EventSink | None = None  # no in-process shortcut for Kubernetes Events, so they go through ``send``
 
     def __init__(self, inner: DirectLink, faults: Faults) -> None:
+        # ``start_lazy_lease`` writes a Lease that counts as renewed without further requests. Faults do not apply to it.
         self.user, self.start_lazy_lease = inner.user, inner.start_lazy_lease
         self.requests: list[Request] = []
         self._inner, self._faults = inner, faults
@@ -79,7 +80,7 @@ class _Watch(Cache):
 
     def __init__(self, link: DirectLink, faults: Faults, resource: str, subscriber: Any) -> None:
         info = RequestInfo("watch", resource, namespace="", name="", user=link.user)
-        super().__init__(link.kernel, resource, faults.on_watch(info), lambda time_ns: None)
+        super().__init__(link.kernel, resource, faults.on_watch(info), on_release=lambda time_ns: None)
         self.informer, self._interceptor = subscriber, faults
 
     def on_events(self, events: Sequence[WatchEvent]) -> None:
@@ -91,5 +92,5 @@ class _Watch(Cache):
 
     def release(self) -> None:
         """End the stall, and deliver the delayed events."""
-        self.close()
-        self._release(0)
+        self.close()  # only cancels the timer of the stall
+        self._release(interval_ns=0)

@@ -54,8 +54,8 @@ class PodReplacer(ControllerBase):
     """
 
     name = "stand-in-controller"
-    resource = ""
-    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
+    resource = ""  # it owns no resource; its keys come from ``watches``
+    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)  # the indexes that it reads; this one looks up the served kinds
 
     def __init__(self, owners: Collection[str], absent: Collection[str]) -> None:
         self._owners = owners
@@ -89,6 +89,7 @@ class PodReplacer(ControllerBase):
             del self._deleted_pods[key]
             return ()
 
+        # The ``expected`` errors do not count as failures.
         return Result([RequestBatch([create("pods", namespace_of(pod), copy)], on_success=done, expected=("AlreadyExists", "NotFound"))])
 
     def _has_owner(self, pod: Object, view: View) -> bool:

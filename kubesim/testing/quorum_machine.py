@@ -33,6 +33,8 @@ class QuorumMachine(HealingMachine):
     The inherited rules let time pass, and inject faults into the members, the network and the spawned functions. An example fails when
     a function raises or an invariant does not hold. Every example ends with ``heal``, ``quorum.check`` and ``check_converged``.
 
+    The base class ``HealingMachine`` draws the number of steps, and calls ``_finish`` after the last one.
+
     Attributes:
         members: The number of etcd members.
         quorum_options: Further arguments of ``Quorum``, such as ``snapshot_count``.
@@ -106,7 +108,7 @@ class QuorumMachine(HealingMachine):
         self._try_request(lambda: client.compact(client.revision))
 
     @precondition(lambda self: self.changes_members)
-    @rule(index=st.integers(0, 8))
+    @rule(index=st.integers(0, 8))  # picks the member to remove, modulo the number of members
     def change_members(self, index: int) -> None:
         """Try the next step of a replacement: add a learner, promote it, or remove a member."""
         quorum = self.quorum
@@ -148,14 +150,14 @@ class QuorumMachine(HealingMachine):
 
     def _finish(self) -> None:
         self.heal()
-        if self.quorum_options.get("record", True):
+        if self.quorum_options.get("record", True):  # ``check`` needs the recorded history of calls
             self.quorum.check()
         self.check_converged()
 
     def teardown(self) -> None:
         """Heal and check, unless the example has failed or ended already; then close the quorum."""
         try:
-            self._finish_unless_ended()
+            self._finish_unless_ended()  # inherited; calls ``_finish`` unless an exception has ended the example
         finally:
             if "quorum" in vars(self):
                 self.quorum.close()

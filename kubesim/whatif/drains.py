@@ -177,28 +177,32 @@ def drain(
     timeout_ns = duration_ns("timeout", timeout)
 
     def experiment(show_progress: Progress) -> Drain | Drains:
-        pods, competing_pods = pods_on(cluster, names), competing_pod_keys(cluster)
+        pods = pods_on(cluster, names)
+        competing_pods = competing_pod_keys(cluster)  # pending, terminating or finished; they matter if capacity is short
         model_warnings = placement_warnings(cluster, pods)  # about Pods whose current node the simulated scheduler would reject
         run = partial(_drain, cluster, ImpactTracker(cluster), rolling, timeout_ns, strict)
         answer: Drain | Drains = _drain_each(cluster, run, names, show_progress) if each else run(names, show_progress)
         has_pending_pods = any(one.pending for one in (answer.scenarios if isinstance(answer, Drains) else [answer]))
         answer.warnings += [*(autoscaler_caveat(cluster) if has_pending_pods else ()), *model_warnings]
-        add_warnings(
-            answer, cluster, pods, ("PodDisruptionBudget", "PersistentVolume"), [*names, *(competing_pods if has_pending_pods else ())]
-        )
+        # If the cluster was loaded from a dump, warn about missing kinds, and about the assumptions made for the objects involved.
+        involved_names = [*names, *(competing_pods if has_pending_pods else ())]
+        add_warnings(answer, cluster, pods, needed_kinds=("PodDisruptionBudget", "PersistentVolume"), names=involved_names)
         return answer
 
+    # If the cluster has a node autoscaler, it may add nodes for the evicted Pods.
     return run_on_copy(cluster, experiment, progress, autoscales=True)
 
 
 def drain_until_stalled(cluster: Cluster, names: Sequence[str]) -> Drained:
     """Drain nodes until they are empty or the drain makes no more progress."""
     cluster.cordon(*names)
+    # The timeout restarts whenever an eviction is accepted or a Pod disappears.
     return empty_nodes(cluster, names, STALL_TIMEOUT_NS, extends_timeout=True)
 
 
 def _drain_each(cluster: Cluster, run: partial[Drain], names: list[str], show_progress: Progress) -> Drains:
     def drain_alone(name: str, copy: Cluster) -> Drain:
+        # ``branch`` calls this in a forked process, where the cluster that ``run`` is bound to is the copy. No progress is shown.
         return run([name], lambda text: None)
 
     scenarios = []

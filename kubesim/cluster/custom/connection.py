@@ -55,8 +55,8 @@ class Connection:
         return self._caches[resource].informer
 
     def _subscribe(self, resource: str) -> Cache:
-        faults = self._faults.on_watch(RequestInfo("watch", resource, "", "", self.user))
-        cache = Cache(self.plane.kernel, resource, faults, self._progress.note)
+        faults = self._faults.on_watch(RequestInfo("watch", resource, namespace="", name="", user=self.user))
+        cache = Cache(self.plane.kernel, resource, faults, on_release=self._progress.note)  # the end of a delay counts as activity
         listing = self.call(Request("list", resource), version="0")
         cache.on_list(listing["items"], int(listing["metadata"]["resourceVersion"]))
         _, lag_ns = self._faults.lag_of(self.user)
@@ -86,7 +86,9 @@ class Connection:
         if self.is_closed:
             raise Crashed
         request.user = self.user
-        attempt = RequestInfo(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource, "", version)
+        attempt = RequestInfo(
+            request.verb, request.resource, request.namespace, request.name, self.user, request.subresource, version=version
+        )
         injected = self._faults.hit(attempt)  # the effects of the active faults on this request
         if injected.stale_read_revision and request.verb == "list":  # a stale read at an older revision
             request.options = {"resourceVersion": str(injected.stale_read_revision), "resourceVersionMatch": "Exact"}
@@ -112,7 +114,7 @@ class Connection:
         if self.is_remote:
             self._client.send_once(request, responses.append)
             self.plane.wait(lambda: bool(responses) or self.is_closed)
-        elif not self._client.is_halted:
+        elif not self._client.is_halted:  # an in-process client is halted while it is paused or disconnected
             self._client.send(request, responses.append)
         return responses[0] if responses else None
 
@@ -122,6 +124,6 @@ class Connection:
         if self.is_remote:
             self._client.close()
         else:
-            self._client.cut()
+            self._client.cut()  # disconnects an in-process client for good
         for cache in self._caches.values():
             cache.close()

@@ -34,6 +34,7 @@ class Controller:
         name: The user name of its API requests. Injected faults select it by this name (``user=``, ``component=``).
         last_error: The traceback of its last exception, or an operator's last error output.
         log: What an operator has logged or printed after its start-up, as pairs of the cluster's time in ns and a line.
+        is_deterministic: Whether two runs with the same seed and faults behave identically.
         patience: The longest retry delay to allow for, in seconds, if the controller runs on the real clock. Otherwise 0.
     """
 

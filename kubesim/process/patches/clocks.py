@@ -1,7 +1,9 @@
 """Patches that give a simulated process (user code that runs on the simulation's clock) virtual time and seeded randomness.
 
-Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the original function, followed by the call's arguments. The
-hooks for ``time.sleep`` and ``time.monotonic`` return ``NotImplemented`` to fall back to the original.
+Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the original function, followed by the call's arguments.
+
+``time.sleep`` and the monotonic clock are patched separately, by the compiled module ``clock_hooks``. Their hooks receive only the call's
+arguments, and return ``NotImplemented`` to fall back to the original.
 """
 
 import asyncio
@@ -46,7 +48,7 @@ def _redirect_wall_clock(stack: ExitStack) -> None:
     """
     is_travelling = time_machine.escape_hatch.is_travelling()
     outer_time_ns = time_machine.traveller_stack[-1].time_ns if is_travelling else time_machine.escape_hatch.time.time_ns
-    traveller = stack.enter_context(time_machine.travel(0, tick=False))
+    traveller = stack.enter_context(time_machine.travel(0, tick=False))  # the destination is irrelevant; it is overridden below
     vars(traveller)["time_ns"] = lambda: outer_time_ns() if current.thread is None else current.thread.runtime.clock.read_ns()
 
 
@@ -78,6 +80,7 @@ def _monotonic_ns() -> Any:
 
 def _new_event_loop(thread: ProcessThread, real: Function) -> Any:
     """Return an event loop that runs in virtual time, unless the process lets its threads run freely in real time."""
+    # The runtime schedules the process's threads in virtual time. With ``adopts_threads``, that includes the threads that they start.
     return ProcessLoop(thread.runtime) if thread.runtime.adopts_threads else real()
 
 

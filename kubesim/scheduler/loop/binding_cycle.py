@@ -148,6 +148,7 @@ class BindingCycles:
             for object_key in step.about or (ANY_OBJECT,):  # the objects that the condition depends on
                 self._blocked.setdefault(object_key, {})[binding] = None
             deadline_ns = self._kernel.now_ns + step.timeout_ns
+            # At the timeout, call ``_unblock(binding, is_met=False)``.
             binding.timer = self._kernel.at(deadline_ns, self._unblock, binding, False, priority=PRIORITY_BACKGROUND)
 
     def _unblock(self, binding: Binding, is_met: bool) -> None:
@@ -160,7 +161,7 @@ class BindingCycles:
         """Check the conditions of the PreBinds that wait for a changed object, or for any object."""
         for binding in (*self._blocked.get((resource, key), ()), *self._blocked.get(ANY_OBJECT, ())):
             if binding.blocked_on is not None and binding.blocked_on.holds():
-                self._unblock(binding, True)
+                self._unblock(binding, is_met=True)
 
     def _nominate(self, binding: Binding) -> None:
         """Set the nominated node of a Pod whose binding takes time, so that other components can see where it will run."""
@@ -174,10 +175,10 @@ class BindingCycles:
     def _bind(self, binding: Binding) -> None:
         extender_error = binding.framework.bind_by_extender(binding.info, binding.node_name) if binding.framework.extenders else None
         if extender_error:
-            self._undo(binding, "", "", Rejection(ERROR, (extender_error,)))
+            self._undo(binding, point="", plugin="", rejection=Rejection(ERROR, (extender_error,)))
             return
         if extender_error == "":  # an extender has bound the Pod, and the watch will report that
-            self._on_bind_response(binding, "", {})
+            self._on_bind_response(binding, plugin="", outcome={})
             return
         plugin, request = binding.framework.run_bind(binding.info, binding.row)
         self._client.send(request, partial(self._on_bind_response, binding, plugin))
@@ -207,6 +208,7 @@ class BindingCycles:
 
     def fail(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:
         """Report that a plugin refused a Pod at an extension point. The Pod is no longer assumed."""
+        # A ``Failure`` takes a message and the plugins that rejected the Pod. ``nominated=""`` clears the Pod's nominated node.
         if rejection.code == ERROR:
             prefix = f'running {point} plugin "{plugin}": ' if plugin else ""  # an extender's error has no such prefix
             self._on_failed(queued, Failure(prefix + ", ".join(rejection.reasons), (), is_error=True, nominated=""))

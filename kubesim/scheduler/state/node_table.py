@@ -2,7 +2,8 @@
 
 A node name has a row while its Node or any of its Pods exists; a new name gets the lowest free row. As in upstream's cache, a Pod can
 arrive before its Node (``alive_N`` is 0 then). ``node_log`` and ``pod_log`` record the rows that change, so that caches update only those.
-``undo_log`` reverts the changes of a *trial*, which is a tentative change such as a dry run of preemption.
+``undo_log`` reverts the changes of a *trial*, which is a tentative change such as a dry run of preemption. To save time, that log can
+defer a change and update only the used resources; ``undo_log.complete()`` makes the deferred changes in full.
 
 Array suffixes give the dimensions: N rows (``capacity``, of which ``row_count`` were ever used), and R resource columns. CPU is in
 millicores, and other resources are in their base units. A Pod's ``facts`` are its parsed spec.
@@ -161,6 +162,7 @@ class NodeTable:
         if demand is None:
             # The requests by name, and then two (cpu, memory) pairs for scoring, which have defaults in place of missing requests.
             requests, (cpu, memory), (scored_cpu, scored_memory) = facts.requests
+            # Columns 0 to 2 are the ``FIXED_COLUMNS``.
             columns, amounts = [0, 1, 2], [requests.get(CPU, 0), requests.get(MEMORY, 0), requests.get(EPHEMERAL_STORAGE, 0)]
             if not _STANDARD_RESOURCES.issuperset(requests):
                 for name in sorted(requests.keys() - _STANDARD_RESOURCES):
@@ -305,10 +307,9 @@ class NodeTable:
     def update_pod_index(self, info: PodInfo) -> None:
         """Update the Pod index after a Pod's labels or deletion timestamp changed."""
         key = info.group_key()
-        if (
-            info.indexed_group_key is not None and key != info.indexed_group_key
-        ):  # ``indexed_group_key`` is the key under which the index has the Pod
-            self.index_of_pods.add(info.row, info.indexed_group_key, NO_TERMS, -1)
+        # ``indexed_group_key`` is the key under which the index has the Pod. Its affinity terms are unchanged, so none are passed.
+        if info.indexed_group_key is not None and key != info.indexed_group_key:
+            self.index_of_pods.add(info.row, info.indexed_group_key, NO_TERMS, sign=-1)
             self.index_of_pods.add(info.row, key, NO_TERMS)
             info.indexed_group_key = key
             self.pod_log.append(info.row)
@@ -318,11 +319,11 @@ class NodeTable:
         row = info.row
         self.pod_accounting.remove_from_row(info)
         if info.facts.host_ports:
-            self.ports.add(row, info.facts.host_ports, -1)
+            self.ports.add(row, info.facts.host_ports, sign=-1)
         if info.facts.volume_count:
             self.volume_count_N[row] -= info.facts.volume_count
         if info.facts.claims:
-            self.claims.add(info.namespace, info.facts.claims, -1)
+            self.claims.add(info.namespace, info.facts.claims, sign=-1)
         self._release_if_empty(row)
 
     # ---- trials --------------------------------------------------------------------------------------------------------------
@@ -443,7 +444,7 @@ class NodeTable:
 
 
 def _whole_blocks(row_count: int) -> int:
-    """Round a number of rows up to a multiple of ``ROWS_PER_BLOCK``."""
+    """Round a number of rows up to a multiple of ``ROWS_PER_BLOCK``, because the compiled code groups rows into blocks of that size."""
     return -(-row_count // ROWS_PER_BLOCK) * ROWS_PER_BLOCK
 
 

@@ -22,8 +22,8 @@ def expired_expectations(faulty: bool) -> list[str]:
     lab = Lab(_kubernetes_version(faulty))
     lab.stall_watch("pods")
     lab.create(workload("ReplicaSet", "web", replicas=3))
-    lab.run(1)
-    lab.run(5 * 60 + 5)
+    lab.run(1)  # the controller creates the Pods
+    lab.run(5 * 60 + 5)  # its expectation to see them expires after five minutes
     lab.merge("replicasets.apps", "web", {"metadata": {"annotations": {"touched": "yes"}}})
     lab.run(5)
     count = len(lab.active_pods())
@@ -50,7 +50,7 @@ def duplicate_slices(faulty: bool) -> list[str]:
 def job_makes_one_more(faulty: bool) -> list[str]:
     """The watch of Jobs stalls just before the Pod succeeds. Meanwhile the Pod is counted, loses its finalizer and is deleted."""
     lab = Lab(_kubernetes_version(faulty))
-    lab.create(job("once", {"fake/run-for": "6"}))
+    lab.create(job("once", {"fake/run-for": "6"}))  # the Pod succeeds after 6 seconds
     lab.run_until(lambda: lab.get("jobs.batch", "once").get("status", {}).get("ready") == 1)
     lab.run(0.5)
     lab.stall_watch("jobs.batch")
@@ -75,7 +75,10 @@ def statefulset_storm(faulty: bool) -> list[str]:
 
 @scenario("k8s-54096", "a DaemonSet controller that restarts on an old list puts a second Pod on every node", DAEMONS, "design")
 def daemons_twice(faulty: bool) -> list[str]:
-    """The controller restarts after creating its Pods, and gets a stale list of Pods. KEP-5647 does not cover restarts."""
+    """The controller restarts after creating its Pods, and gets a stale list of Pods.
+
+    The fix in v1.36 (KEP-5647) does not help, because a restarted controller has forgotten which writes to wait for.
+    """
     lab = Lab()
     if faulty:
         lab.inject("stale-read", verb="list", resource="pods")

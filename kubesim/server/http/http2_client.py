@@ -35,7 +35,7 @@ class ClientStream(Stream):
     _connection: "ClientConnection"
 
     def __init__(self, connection: "ClientConnection", number: int, block: bytes) -> None:
-        super().__init__(connection, number, {}, 0)  # without a window, data stays queued until the stream starts
+        super().__init__(connection, number, headers={}, window=0)  # without a window, data stays queued until the stream starts
         self.unsent_headers: bytes | None = block
         self.was_refused = False  # the server has not processed it, so any request may be sent again
 
@@ -70,7 +70,7 @@ class ClientStream(Stream):
     def finish(self) -> None:
         """End the request body."""
         if not self.is_closed:
-            self._queue.append((b"", True))  # ``flush`` calls ``_finish`` when it reaches this entry
+            self._queue.append((b"", True))  # (bytes, is_trailers); ``flush`` calls ``_finish`` when it reaches trailers
             self.flush()
 
     def _finish(self, block: bytes) -> None:
@@ -130,7 +130,7 @@ class ClientConnection(Connection):
 
     def ping(self) -> None:
         """Send a PING. Any bytes received afterwards show that the server is alive."""
-        self.write(frame(PING, 0, 0, bytes(8)))
+        self.write(frame(PING, flags=0, stream=0, payload=bytes(8)))
 
     def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
         if kind == GOAWAY:  # the payload has the last stream id that the server processes, and an error code (RFC 9113, 6.8)

@@ -31,7 +31,8 @@ def start_nodes(kubelets: Kubelets, stored: Sequence[Object], requested: Sequenc
     if stored:
         healthy = {name_of(node) for node in requested if not is_down(node)}
         still_down = {name_of(node) for node in stored if is_down(node)} - healthy
-        kubelets.adopt_nodes((), down=still_down, only=by_name)
+        # Start a kubelet for each stored Node, and let it take over the Node's Pods, none of which is frozen in its stored state.
+        kubelets.adopt_nodes(frozen_pod_uids=(), down=still_down, only=by_name)
     for node in requested:
         if name_of(node) not in by_name:
             kubelets.add_node(node)

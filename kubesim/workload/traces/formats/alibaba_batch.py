@@ -40,7 +40,7 @@ COLUMNS = {
     **headers_for("disk"),
     **headers_for("memory", "memory", "plan_mem", unit=MACHINE_FRACTION),
     **ignored_headers(("task_type", "Unnamed: 0")),
-    "plan_cpu": Column("cpu", "m", 10),  # in percent of a core, so one unit is 10 millicores
+    "plan_cpu": Column("cpu", unit="m", factor=10),  # in percent of a core, so one unit is 10 millicores
 }
 # A file must have at least one field of each tuple.
 REQUIRED = (("job",), ("task",), ("arrival",), ("duration", "end"), ("cpu",), ("memory",))
@@ -82,7 +82,7 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the tasks. A task without a submit time arrives at its start, and each instance runs as long as the whole task did."""
     grid = _grid(content, context)
     # The 2018 trace, which has "task_name", gives memory in percent of a machine.
-    columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE_FRACTION, 0.01)} if "task_name" in grid.header else COLUMNS
+    columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE_FRACTION, factor=0.01)} if "task_name" in grid.header else COLUMNS
     frame = to_frame(grid, Layout(columns, REQUIRED), context.warn, context.mapping)
     if "end" in frame:
         _drop_incomplete(frame, context)
@@ -91,6 +91,7 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     has_dependencies = np.array([bool(re.match(r"[A-Z]\d+_\d", task)) for task in tasks])  # "M3_1_2" depends on tasks 1 and 2
     frame.warn_about_rows(has_dependencies, "the task's dependencies are not modelled", context.warn)
     if "name" not in frame:
+        # Name each job "JOB-TASK", as a DNS label of at most 63 characters. An ID may be written as a float, such as "12.0".
         names = (f"{job.removesuffix('.0')}-{task.removesuffix('.0')}".lower() for job, task in zip(frame.texts("job"), tasks))
         frame.set("name", [re.sub(r"[^a-z0-9]+", "-", name)[:63].strip("-") for name in names])
     deduplicate_names(frame)
@@ -116,6 +117,8 @@ def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     is_2018 = not cells[0].isdecimal()  # the 2017 file starts with a time, and the 2018 file with a machine's name
     header = MACHINES_2018 if is_2018 else MACHINES_2017
     frame = to_frame(content.headless_grid(header), Layout({each: Column(each) for each in header}), context.warn)
-    memory = frame.numbers("memory") / (100 if is_2018 else 1) * context.size("memory", content.name, "memory is a fraction of a machine")
+    memory_fraction = frame.numbers("memory") / (100 if is_2018 else 1)  # the 2018 file has percentages
+    # ``size`` returns the memory of one machine. ``where`` and ``what`` are for its error message if that is unknown.
+    memory = memory_fraction * context.size("memory", where=content.name, what="memory is a fraction of a machine")
     context.warn(f"{content.name}: every machine is there from the start, and none fails")
     return nodes_from_machines(frame, frame.numbers("cpu") * 1000, memory)
