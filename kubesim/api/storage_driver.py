@@ -103,7 +103,10 @@ DEFAULT = StorageDriver()
 
 def storage_driver(driver: Object | None) -> StorageDriver:
     """Read a CSIDriver's annotations, ignoring invalid values. None gives the default driver."""
-    return DEFAULT if driver is None else _read_cached(driver)[0]
+    if driver is None:
+        return DEFAULT
+    settings, _ = _read_cached(driver)
+    return settings
 
 
 def most_specific_topology_key(keys: Iterable[str], value_counts: Mapping[str, int]) -> str:
@@ -117,4 +120,5 @@ def most_specific_topology_key(keys: Iterable[str], value_counts: Mapping[str, i
 
 def check(driver: Object) -> Sequence[tuple[str, str]]:
     """Validate the annotations. Errors are (path, message) pairs."""
-    return _read(driver)[1]
+    _, problems = _read(driver)
+    return problems

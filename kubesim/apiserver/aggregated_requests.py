@@ -32,6 +32,8 @@ UNAVAILABLE = "the server is currently unable to handle the request"
 def handle(services: "ApiServices", request: Request) -> Generator[Any, Any, Any]:
     """Forward a request to the aggregated API server of its resource. Raises ApiError; 404 if none serves it.
 
+    ``services`` has the registered APIServices, and a ``Backend`` is the server behind one of them.
+
     Like every request handler, this is a generator. It yields ``("ask", HTTP request)`` and is resumed with the reply.
     """
     plural, _, group = request.resource.partition(".")
@@ -58,8 +60,8 @@ def _http_request(backend: "Backend", prefix: str, plural: str, request: Request
     path = "/".join(map(quote, parts))
     url = f"https://{service}.{namespace}.svc:{port}{prefix}/{path}{'?' if query else ''}{urlencode(query)}"
     user = options.get("userInfo") or {"username": request.user, "groups": ["system:authenticated"]}
-    type_ = PATCH_TYPES[options.get("patchType", "strategic")] if request.verb == "patch" else "application/json"
-    return backend.build_request(url, user, METHODS.get(request.verb, "DELETE"), request.obj, content_type=type_)
+    body_media_type = PATCH_TYPES[options.get("patchType", "strategic")] if request.verb == "patch" else "application/json"
+    return backend.build_request(url, user, METHODS.get(request.verb, "DELETE"), request.obj, content_type=body_media_type)
 
 
 def _decode_response(status: int, body: bytes) -> Object:

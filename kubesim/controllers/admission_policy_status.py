@@ -82,7 +82,7 @@ def warnings(spec: Object, view: View, now_ns: int) -> Iterator[Object]:
 
 def _environment(spec: Object, types: Mapping[str, DeclType]) -> Environment:
     """Build the CEL environment for the given types, with the policy's variables declared."""
-    environment = Environment(spec.get("paramKind") is not None, has_variables=True, types=types)
+    environment = Environment(has_params=spec.get("paramKind") is not None, has_variables=True, types=types)
     for variable in spec.get("variables") or ():
         try:
             environment.declare_variable(variable["name"], variable["expression"])
@@ -127,7 +127,7 @@ def _built_in_types() -> Mapping[tuple[str, str], tuple[GroupVersionKind, ...]]:
     """Return the built-in types by (version, resource name)."""
     by_resource: dict[tuple[str, str], tuple[GroupVersionKind, ...]] = {}
     for row in resource_table()["resources"]:
-        for name in {row["plural"]: None, row["singular"]: None}:
+        for name in dict.fromkeys((row["plural"], row["singular"])):  # once if the two are equal
             key = (row["version"], name)
             by_resource[key] = (*by_resource.get(key, ()), GroupVersionKind(row["group"], row["version"], row["kind"]))
     return by_resource
@@ -159,7 +159,8 @@ def _param_type(kind: Object) -> GroupVersionKind:
 
 def _cel_type(type_: GroupVersionKind, view: View, now_ns: int) -> DeclType | None:
     """Return the CEL type of a kind, or None without a schema. As upstream, the type name ends with the clock's nanoseconds."""
-    name = schema.name_of(*type_)
+    name = schema.name_of(*type_)  # the name of a built-in kind's OpenAPI definition
+    # ``structural`` returns that definition with its references inlined, and ``declared`` converts a schema to a CEL type.
     openapi_schema = structural(name) if name is not None else _custom_resource_schema(type_, view)
     return declared(openapi_schema, f"{type_.kind}{now_ns % SECOND}") if openapi_schema is not None else None
 

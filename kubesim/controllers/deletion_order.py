@@ -78,11 +78,11 @@ def _criteria_of(pod: Object, on_node: Mapping[str, int], now_ns: int) -> _Crite
 
 def _restarts(pod: Object) -> tuple[int, int]:
     """Return the highest restart count among the regular containers, and the highest among the sidecars."""
-    status, containers = pod.get("status") or {}, pod["spec"].get("initContainers") or ()
+    status, init_containers = pod.get("status") or {}, pod["spec"].get("initContainers") or ()
     regular = max([container.get("restartCount", 0) for container in status.get("containerStatuses") or ()], default=0)
-    if not containers:
+    if not init_containers:
         return regular, 0
-    sidecars = {container["name"] for container in containers if container.get("restartPolicy") == "Always"}
+    sidecars = {container["name"] for container in init_containers if container.get("restartPolicy") == "Always"}
     statuses = status.get("initContainerStatuses") or ()
     return regular, max([container.get("restartCount", 0) for container in statuses if container["name"] in sidecars], default=0)
 

@@ -16,12 +16,16 @@ Amounts = Mapping[str, int]
 
 
 class Allocation:
-    """Sums the resources of bound Pods. ``amounts_of(pod)`` gives a Pod's amounts: by default its requests, with CPU in millicores."""
+    """Sums the resources of bound Pods. The attribute ``columns`` names the values in each of ``rows``: two Pod counts, then the sums.
+
+    The argument ``columns`` names the resources to sum. ``amounts_of(pod)`` gives a Pod's amounts: by default its requests, with CPU in
+    millicores.
+    """
 
     def __init__(self, columns: Sequence[str], amounts_of: Callable[[Object], Amounts] | None = None) -> None:
         self.columns = ("pending", "bound", *columns)
         self._amounts_of = amounts_of or (lambda pod: pod_requests(pod["spec"]))
-        self._columns = tuple(columns)
+        self._columns = tuple(columns)  # only the resource columns
         self._bound: dict[str, Amounts] = {}  # by Pod uid
         self._pending: dict[str, None] = {}  # the uids of unscheduled Pods
         self._sums = dict.fromkeys(columns, 0)

@@ -36,7 +36,7 @@ class PodOutcome(NamedTuple):
 
 def amounts(resources: Mapping[str, int], gpu_share: int = 0) -> dict[str, int]:
     """Return the non-zero requests or capacities, with whole and shared GPUs as one resource "gpu", in thousandths."""
-    merged = {**resources, "gpu": resources.get(GPU, 0) * WHOLE + gpu_share}
+    merged = {**resources, "gpu": resources.get(GPU, 0) * WHOLE + gpu_share}  # WHOLE is 1000, one GPU in thousandths
     return {name: amount for name, amount in merged.items() if amount and name not in (GPU, SHARE_RESOURCE)}
 
 
@@ -46,10 +46,13 @@ def pod_amounts(pod: Object) -> dict[str, int]:
 
 
 def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOutcome:
-    """Summarise a Pod. ``unbound_status`` is its last status before it was bound."""
+    """Summarise a Pod. ``unbound_status`` is its last status before it was bound.
+
+    ``ended`` is true once the Pod has completed or was deleted. It counts as ``finished`` only if it was neither deleted nor disrupted.
+    """
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     owner = next((f"{each['kind']}/{each['name']}" for each in metadata.get("ownerReferences") or () if each.get("controller")), "")
-    scheduled = _find_condition(unbound_status or {}, "PodScheduled", "False")
+    unscheduled_condition = _find_condition(unbound_status or {}, "PodScheduled", "False")
     interruption = _interruption_reason(metadata, status) if ended else ""
     return PodOutcome(
         namespace=metadata["namespace"],
@@ -59,7 +62,7 @@ def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOu
         priority=spec.get("priority", 0),
         phase=status.get("phase", "Pending"),
         reason=(interruption or _exit_reason(status)) if ended else _unready_reason(spec, status),
-        wait_reason=_cause(scheduled.get("message") or scheduled.get("reason", "")),
+        wait_reason=_cause(unscheduled_condition.get("message") or unscheduled_condition.get("reason", "")),
         amounts=pod_amounts(pod),
         shared_gpu=next(iter(devices_of(pod)), None) if share_of(metadata.get("labels") or {}) else None,
         is_daemon=owner.startswith(("DaemonSet/", "Node/")),

@@ -133,15 +133,15 @@ def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, N
             continue
         # A return whose operation has not taken effect: undo the last choice.
         if len(stack) > len(longest):
-            longest = [entry.index for entry, _ in stack]
+            longest = [call.index for call, _ in stack]
         if not stack:
             ordered = set(longest)
             rest = tuple(op for index, op in enumerate(operations) if index not in ordered)
             return Verdict(False, tuple(operations[index] for index in longest), rest, len(seen))
-        entry, state = stack.pop()
-        applied_mask &= ~(1 << entry.index)
-        _unlift(entry)
-        node = entry.next
+        call, state = stack.pop()
+        applied_mask &= ~(1 << call.index)
+        _unlift(call)
+        node = call.next
     return Verdict(True, configurations_count=len(seen))
 
 
@@ -153,7 +153,7 @@ def check(model: Model, operations: Sequence[Operation], slices_max: int = 0) ->
     """
     partitions = model.partition(operations) if model.partition else (operations,)
     searches = [_explore(model, partition) for partition in partitions]
-    count = round_count = 0
+    configurations_total = round_count = 0
     while searches:
         round_count += 1
         if slices_max and round_count > slices_max:
@@ -165,11 +165,11 @@ def check(model: Model, operations: Sequence[Operation], slices_max: int = 0) ->
                 unfinished.append(search)
             except StopIteration as stop:
                 verdict: Verdict = stop.value
-                count += verdict.configurations_count
+                configurations_total += verdict.configurations_count
                 if not verdict.ok:
-                    return verdict._replace(configurations_count=count)
+                    return verdict._replace(configurations_count=configurations_total)
         searches = unfinished
-    return Verdict(True, configurations_count=count)
+    return Verdict(True, configurations_count=configurations_total)
 
 
 # -- two models

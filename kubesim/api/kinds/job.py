@@ -73,9 +73,9 @@ def _generated_labels(job: Object) -> dict[str, str]:
 
 
 def _without_shared_labels(job: Object) -> Object:
-    """Return the Job for metadata validation: without its labels if they are the template's own dict, and so were only defaulted.
+    """Return the Job to use for metadata validation.
 
-    Upstream defaults such labels again on read.
+    If its labels are the template's own dict, they were only defaulted. They are then left out, so that only the template reports errors.
     """
     labels = job["metadata"].get("labels")
     if not labels or labels is not get_in(job, "spec", "template", "metadata", "labels"):

@@ -123,8 +123,8 @@ class Karpenter(Autoscaler):
     def _solve(self, trial: Trial) -> Batch:
         """Schedule the pending Pods inside ``trial``, onto existing nodes or new claims."""
         batch = self.state.batch(trial, self.view.pending.values())
-        search = self.state.destinations()
-        batch.solve(lambda pod: search)  # all Pods may use the same existing nodes
+        existing_node_search = self.state.destinations()  # first fit over the ready nodes, and then the starting ones
+        batch.solve(lambda pod: existing_node_search)  # all Pods may use the same existing nodes
         return batch
 
     def provision(self) -> None:
@@ -148,7 +148,10 @@ class Karpenter(Autoscaler):
         self._plan_retry(batch)
 
     def _carry_out(self, batch: Batch, passed_over: Mapping[Claim, Mapping[str, str]]) -> None:
-        """Launch a solved batch's claims, and record what became of its Pods. ``passed_over`` has each claim's argument to ``launch``."""
+        """Launch a solved batch's claims, and record what became of its Pods.
+
+        ``passed_over`` explains, for each claim, why the NodePools before its own were not used.
+        """
         chosen = {pod: self.view.at[row] for pod, row in batch.placed.items()}
         for claim in batch.claims:
             if node := self.launch(claim, f"for {describe_pods(claim.pods)}", passed_over[claim]):
@@ -268,5 +271,6 @@ class Karpenter(Autoscaler):
 def _cheapest_in_each_zone(choices: list[Choice]) -> list[Choice]:
     """Return the first of the choices, which are sorted by price, and those that differ from it only in their zone."""
     cheapest = choices[0].offering
+    # An offering's ``pool`` is not a NodePool: it stands for the instance type.
     same_type_and_price = [each for each in choices if each.offering.pool is cheapest.pool and each.offering.price == cheapest.price]
     return [each for each in same_type_and_price if each.offering.capacity_type == cheapest.capacity_type]

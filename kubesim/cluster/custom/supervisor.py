@@ -29,7 +29,7 @@ class Supervisor:
         faults: The rules that inject faults into API requests. By default a new, empty set is created.
 
     Attributes:
-        progress: Counts the real changes to the cluster, ignoring heartbeats.
+        progress: Counts the real changes to the cluster, ignoring heartbeats. ``progress.note`` counts a start or a fault as one too.
         blocking: Work that waits for responses from the simulated network. It must run between kernel events, not inside one.
         response_observers: Called with each request of a controller that the apiserver has handled, and its error or None.
     """
@@ -48,7 +48,7 @@ class Supervisor:
         self.restarts_spawned_functions = False
         self._crash_counts: Counter[Controller] = Counter()  # the number of active crash faults of each controller
         self._ignore_timers_at_change_count = -1  # pending timers do not delay convergence while ``progress.count`` equals this
-        self._gc_deletions_before_lag = 0  # how many objects the garbage collector had deleted when no watch was last found lagging
+        self._gc_deletions_before_lag = 0  # the garbage collector's count of deletions, as of the last check without a watch lag
         self._failure: BaseException | None = None  # the exception given to ``fail``, until it is raised
         self._is_driving = False  # whether ``drive`` is running the simulation
 
@@ -113,7 +113,8 @@ class Supervisor:
     def restart(self, user: str, down_ns: int) -> None:
         """Kill the controller that runs as ``user``, if there is one, and start it again after ``down_ns``."""
         if user in self.controllers:
-            self.kernel.after(down_ns, self.crash(user))
+            start_again = self.crash(user)
+            self.kernel.after(down_ns, start_again)
 
     def simulate_concurrent_write(self, attempt: RequestInfo) -> None:
         """Simulate a concurrent writer: add a label to the object of a request and remove it again, which changes its resourceVersion.

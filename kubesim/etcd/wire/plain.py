@@ -117,7 +117,7 @@ def _unsigned_varint(number: int) -> bytes:
 def unpack(data: bytes) -> Any:
     """Decode a value. Raises DecodeError."""
     try:
-        value, offset = _unpack(data, 0, 0)
+        value, offset = _unpack(data, offset=0, depth=0)
     except (IndexError, TypeError, UnicodeDecodeError) as error:
         raise DecodeError(f"cannot decode the value: {error}") from None
     if offset != len(data):
@@ -153,38 +153,38 @@ def _read_bytes(data: bytes, offset: int) -> tuple[bytes, int]:
 def _unpack(data: bytes, offset: int, depth: int) -> tuple[Any, int]:
     if depth > DEPTH_MAX:
         raise DecodeError("an encoded value is nested too deeply")
-    kind = data[offset]
+    tag = data[offset]
     offset += 1
-    if kind == BYTES:
+    if tag == BYTES:
         return _read_bytes(data, offset)
-    if kind == POSITIVE:
+    if tag == POSITIVE:
         return _read_varint(data, offset)
-    if kind == NONE:
+    if tag == NONE:
         return None, offset
-    if kind == RECORD:
+    if tag == RECORD:
         number, offset = _read_varint(data, offset)
-        record = RECORDS.get(number)
-        if record is None:
+        record_type = RECORDS.get(number)
+        if record_type is None:
             raise DecodeError(f"no record has number {number}: it is from a newer version")
         items, offset = _unpack_items(data, offset, depth)
-        return record(*items), offset
-    if kind in (TUPLE, LIST):
+        return record_type(*items), offset
+    if tag in (TUPLE, LIST):
         items, offset = _unpack_items(data, offset, depth)
-        return (tuple(items) if kind == TUPLE else items), offset
-    if kind == TEXT:
+        return (tuple(items) if tag == TUPLE else items), offset
+    if tag == TEXT:
         text, offset = _read_bytes(data, offset)
         return text.decode("utf-8", "surrogateescape"), offset
-    if kind == API:
+    if tag == API:
         request, offset = _read_bytes(data, offset)
         return ("api", decode(INTERNAL_RAFT_REQUEST, request), request), offset
-    if kind == NEGATIVE:
+    if tag == NEGATIVE:
         number, offset = _read_varint(data, offset)
         return -number, offset
-    if kind == KEY_VALUE:
+    if tag == KEY_VALUE:
         return _unpack_key_value(data, offset, depth)
-    if kind in (FALSE, TRUE):
-        return kind == TRUE, offset
-    raise DecodeError(f"unknown value kind {kind}")
+    if tag in (FALSE, TRUE):
+        return tag == TRUE, offset
+    raise DecodeError(f"unknown value kind {tag}")
 
 
 def _unpack_items(data: bytes, offset: int, depth: int) -> tuple[list[Any], int]:

@@ -65,10 +65,10 @@ class BindingCycles:
         self._engine = engine
         self._on_bound = bound
         self._on_failed = failed
-        self._waiting: dict[str, Binding] = {}  # by Pod uid: the cycles that are in Permit or PreBind
+        self._bindings_by_uid: dict[str, Binding] = {}  # the cycles that are in Permit or PreBind
         # The cycles whose PreBind waits for a condition, by the (resource, key) of each object that the condition depends on.
         self._blocked: dict[tuple[str, str], dict[Binding, None]] = {}
-        engine.waiting.on_decided = self._on_permit_decided
+        engine.waiting.on_decided = self._on_permit_decided  # ``engine.waiting`` has the Pods that wait for Permit plugins
 
     def begin(self, queued: QueuedPod) -> None:
         """Start the binding cycle of an assumed and reserved Pod, and run it until it must wait."""
@@ -89,8 +89,9 @@ class BindingCycles:
     # ---- Permit --------------------------------------------------------------------------------------------------------------
 
     def _wait_for_permit(self, binding: Binding, plugins: dict[str, int]) -> None:
+        """Make the Pod wait for Permit. ``plugins`` has the deadline of each plugin that has yet to allow it."""
         pod = WaitingPod(binding.info, binding.row, plugins)
-        self._waiting[binding.info.uid] = binding
+        self._bindings_by_uid[binding.info.uid] = binding
         self._engine.waiting.add(pod)
         # A background timer does not count as pending work, so the simulation can become idle even if the Pod is never allowed.
         binding.timer = self._kernel.at(pod.deadline_ns, self._on_permit_timeout, binding, pod, priority=PRIORITY_BACKGROUND)
@@ -98,13 +99,13 @@ class BindingCycles:
 
     def _on_permit_timeout(self, binding: Binding, pod: WaitingPod) -> None:
         binding.timer = 0
-        plugin = min(pod.plugins, key=lambda name: pod.plugins[name])
+        plugin = min(pod.plugins, key=lambda name: pod.plugins[name])  # the plugin with the earliest deadline
         waited = format_duration(pod.plugins[plugin] - binding.since_ns)
         self._engine.waiting.reject(binding.info.uid, plugin, f"rejected due to timeout after waiting {waited} at plugin {plugin}")
 
     def _on_permit_decided(self, pod: WaitingPod) -> None:
         """Continue after all Permit plugins have allowed the Pod, or one has rejected it."""
-        binding = self._waiting.pop(pod.info.uid, None)
+        binding = self._bindings_by_uid.pop(pod.info.uid, None)
         if binding is None:
             return
         self._stop_waiting(binding)
@@ -123,17 +124,17 @@ class BindingCycles:
             return
         if not has_waited:
             self._nominate(binding)
-        self._waiting[binding.info.uid] = binding
+        self._bindings_by_uid[binding.info.uid] = binding
         self._resume_pre_bind(binding, None)
 
     def _resume_pre_bind(self, binding: Binding, result: Any) -> None:
         """Resume a PreBind until it has to wait, or is done."""
-        if self._waiting.get(binding.info.uid) is not binding or binding.pre_bind_generator is None:
+        if self._bindings_by_uid.get(binding.info.uid) is not binding or binding.pre_bind_generator is None:
             return  # the Pod was deleted meanwhile
         try:
             step = binding.pre_bind_generator.send(result)
         except StopIteration as end:
-            del self._waiting[binding.info.uid]
+            del self._bindings_by_uid[binding.info.uid]
             if end.value is not None:
                 self._undo(binding, "PreBind", *end.value)
             else:
@@ -142,7 +143,7 @@ class BindingCycles:
         if isinstance(step, Request):
             self._client.send(step, partial(self._resume_pre_bind, binding))
         elif step.holds():  # an ``Until`` whose condition is met already
-            self._resume_pre_bind(binding, True)
+            self._resume_pre_bind(binding, result=True)
         else:
             binding.blocked_on = step
             for object_key in step.about or (ANY_OBJECT,):  # the objects that the condition depends on
@@ -195,7 +196,7 @@ class BindingCycles:
 
     def drop(self, uid: str) -> None:
         """Unreserve a Pod that was deleted, or bound by another scheduler. Unknown Pods are ignored."""
-        binding = self._waiting.pop(uid, None) if self._waiting else None
+        binding = self._bindings_by_uid.pop(uid, None) if self._bindings_by_uid else None
         if binding is not None:
             self._engine.waiting.remove(uid)
             self._stop_waiting(binding)

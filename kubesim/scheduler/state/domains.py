@@ -51,11 +51,12 @@ class DomainCache:
         return found
 
     def mask(self, key: Hashable, codes: Callable[[], Ints | Bools]) -> tuple[Step, ...]:
-        """Return a tuple with one cached step, which rejects the rows where ``codes()`` is not zero. It is empty if there are none."""
+        """Return a cached tuple of one step, which rejects the rows where ``codes()`` is not zero, or () if there is no such row."""
         return self.cached(key, self._mask, codes)
 
     def _mask(self, codes: Callable[[], Ints | Bools]) -> tuple[Step, ...]:
         codes_N = codes()
+        # ``grown`` pads an array with zeros, here to the number of rows that the table has allocated.
         return (Reject(grown(codes_N != 0, self.table.capacity)),) if codes_N.any() else ()
 
     def of_key(self, key: str) -> Topology:
@@ -65,7 +66,8 @@ class DomainCache:
     def per_node(self) -> Topology:
         """The cached topology in which each node is a domain."""
         capacity = self.table.capacity
-        return self.cached(Topology, lambda: Topology(ids_N=np.arange(capacity), counted_N=np.ones(capacity, bool), has_key_N=None))
+        key = Topology  # the class serves as a cache key that cannot equal a label's name
+        return self.cached(key, lambda: Topology(ids_N=np.arange(capacity), counted_N=np.ones(capacity, bool), has_key_N=None))
 
     def build(self, key: str, ids_N: Any = None, counted_N: Bools | None = None) -> Topology:
         """Compute the domains of a topology key, without the cache. O(nodes).

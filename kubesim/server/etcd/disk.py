@@ -164,8 +164,8 @@ class FileDisk:
     def save_snapshot(self, index: int, make: Callable[[], Snapshot], keep_count: int) -> None:
         """Drop old entries from memory, and write a snapshot file once the log has grown by the size of the last one.
 
-        The last ``keep_count`` entries up to ``index`` stay in memory. A forked child process calls ``make`` and writes the snapshot, so
-        the member keeps running while the child sees the state as of the fork.
+        The last ``keep_count`` entries up to ``index`` stay in memory. A forked child process builds the snapshot with ``make()`` and
+        writes it, so the member keeps running while the child sees the state as of the fork.
         """
         storage = self.storage
         if not storage.snapshot_state.index < index <= storage.last_index:
@@ -223,7 +223,9 @@ class FileDisk:
     def format(self, entries: Iterable[Entry], hard_state: HardState) -> None:
         """Write the initial log of a member of a new cluster."""
         data, _ = wal.encode([*(_entry_record(entry) for entry in entries), _hard_state_record(hard_state)], crc=0)
-        self._directory.files.write_atomically(self._directory.segment_path(1), wal.begin(1) + data)
+        first_segment = 1
+        header = wal.begin(first_segment)
+        self._directory.files.write_atomically(self._directory.segment_path(first_segment), header + data)
 
     def recover(self) -> Recovered:
         """Read the snapshot and the log, cut off a torn tail, and load them into ``storage``. Raises BadDataDir for damaged data."""

@@ -56,6 +56,8 @@ class ProcessOperator(Operator, ExternalProgram):
             it applies only to the program's calls to other servers and to its subprocesses.
         patience: ``patience_seconds`` on the real clock, and 0 on the virtual clock.
         wall_clock_ns: Returns the program's time on the real clock. It is None on the virtual clock.
+        wakeup: Inherited. ``wakeup.set()`` schedules a turn at the current virtual time.
+        leases: The Leases that the program holds, as for leader election.
     """
 
     clock: Clock
@@ -78,7 +80,7 @@ class ProcessOperator(Operator, ExternalProgram):
         self._has_requested_resource = False  # reset for each new process
         self._progress_count = 0  # the value of ``supervisor.progress.count`` at the last write
         self._resource_request_count = 0
-        self._ports: frozenset[int] = frozenset()
+        self._ports: frozenset[int] = frozenset()  # the ports on which the program has been seen to listen
         self._last_lines: deque[str] = deque(maxlen=OUTPUT_LINES_MAX)  # unlike ``last_error``, these include debug lines
         supervisor.faults.observers.append(self._on_request)
         supervisor.plane.apiserver.audit.append(self._on_write)
@@ -133,7 +135,7 @@ class ProcessOperator(Operator, ExternalProgram):
         initial_request_count = self._resource_request_count
         while not self._clock_socket.accept(self.kernel.now_ns):
             self.serve_for(POLL_SECONDS_MAX / 2)
-            if not self.is_up and hasattr(self, "clock"):
+            if not self.is_up and hasattr(self, "clock"):  # it has exited; keep the clock that was chosen earlier
                 return
             if self._resource_request_count > initial_request_count or not self.is_up:
                 self.patience, self.wall_clock_ns = self.patience_seconds, time.time_ns
@@ -242,7 +244,7 @@ class ProcessOperator(Operator, ExternalProgram):
     def _on_request(self, request: RequestInfo, fault: str) -> None:
         if request.user != self.name:
             if request.resource == LEASES and self.leases.note_other_candidate(request.namespace, request.name):
-                self.wakeup.set()
+                self.wakeup.set()  # another client has requested a Lease that the program holds
             return
         if request.verb != "event":  # "event" is the delivery of a watch event, not a request of the program
             self._read_output()

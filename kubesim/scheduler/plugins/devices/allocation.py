@@ -64,7 +64,10 @@ class DevicesInUse(NamedTuple):
 
 
 class Constraint:
-    """A matchAttribute or distinctAttribute constraint on the named requests, or on all if none is named."""
+    """A matchAttribute or distinctAttribute constraint on the named requests, or on all if none is named.
+
+    ``body`` is entry number ``index`` of the constraints of the claim ``owner`` (namespace/name).
+    """
 
     def __init__(self, body: Mapping[str, Any], owner: str, index: int) -> None:
         self.requests = body.get("requests") or ()
@@ -159,7 +162,8 @@ class Allocator:
         if device_class is None:
             text = f'deviceclass.resource.k8s.io "{class_name}" not found'
             raise DeviceError(f"{where}: could not retrieve device class {class_name}: {text}")
-        device_request = DeviceRequest(name, parent_name, body, device_class, 1 if body.get("count") is None else body["count"])
+        count = 1 if body.get("count") is None else body["count"]
+        device_request = DeviceRequest(name, parent_name, body, device_class, count)
         if device_request.takes_all:
             for pool in self._pools:
                 if not pool.is_complete:
@@ -172,6 +176,7 @@ class Allocator:
         return device_request
 
     def _is_selectable(self, claim_index: int, device_request: DeviceRequest, device: Device) -> bool:
+        """Whether a device matches the CEL selectors of the request and its class. ``cel_value=None`` builds their input on demand."""
         spec, name = device_request.device_class.get("spec") or {}, device_request.device_class["metadata"]["name"]
         if not matches_selectors(device, cel_value=None, selectors=spec.get("selectors") or (), owner=f"class {name}"):
             return False

@@ -33,7 +33,7 @@ Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 
 
 class StreamingResponse(NamedTuple):
-    """A response whose body is sent as it is produced. If ``content_type`` is empty, only ``headers`` are sent."""
+    """A response whose body is sent as it is produced. If ``content_type`` is empty, no Content-Type is added to ``headers``."""
 
     chunks: AsyncIterator[bytes]
     content_type: str = TEXT

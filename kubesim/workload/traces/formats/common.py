@@ -78,18 +78,18 @@ def lines_of(text: str, key: str, count: int) -> Any:
 def set_labels(frame: Frame, fields: Iterable[str]) -> None:
     """Replace each of these fields by a Pod label, with the field's name as its key and the cell as its value."""
 
-    def labels(row: Row) -> str:
+    def label_text(row: Row) -> str:
         """Return the row's labels as ``key=value`` words. Each cell is reduced to a valid label value."""
         pairs = ((field, re.sub(r"[^\w.-]+", "-", text, flags=re.ASCII)[:63].strip("-_.")) for field, text in row.cells.items())
         return " ".join(f"{field}={text}" for field, text in pairs if field != "labels") + " " + row.cells.get("labels", "")
 
     if found := [field for field in fields if field in frame]:
-        frame.set("labels", frame.convert([*found, "labels"], labels, object))
+        frame.set("labels", frame.convert([*found, "labels"], label_text, dtype=object))
         frame.drop(*found)
 
 
 def deduplicate_names(frame: Frame) -> None:
-    """Make the job names unique by appending "-again-N" to repeats, for formats in which an id can be reused."""
+    """Make the job names unique, for formats in which an id can be reused. A repeat is cut to 48 characters and gets "-again-N"."""
     if "name" not in frame:
         return
     names, seen = values.names(frame, "name"), Counter[str]()
