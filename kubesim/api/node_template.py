@@ -71,15 +71,16 @@ class NodeTemplate:
 
         if self.drivers:
             add(CSI_NODES, "CSINode", {"name": name}, spec={"drivers": [{**each, "nodeID": name} for each in self.drivers]})
-        pools = list(dict.fromkeys(spec["pool"]["name"] for spec in self.slices))
+        device_pool_names = list(dict.fromkeys(spec["pool"]["name"] for spec in self.slices))
         for number, spec in enumerate(self.slices):
-            pool = {**spec["pool"], "name": name if len(pools) == 1 else f"{name}-{pools.index(spec['pool']['name'])}"}
-            add(SLICES, "ResourceSlice", {"name": f"{name}-{number}"}, spec={**spec, "nodeName": name, "pool": pool})
+            pool_name = name if len(device_pool_names) == 1 else f"{name}-{device_pool_names.index(spec['pool']['name'])}"
+            device_pool = {**spec["pool"], "name": pool_name}
+            add(SLICES, "ResourceSlice", {"name": f"{name}-{number}"}, spec={**spec, "nodeName": name, "pool": device_pool})
         for number, each in enumerate(self.capacities):
             metadata = {"name": f"{name}-{number}", "namespace": namespace_of(each), "annotations": dict(annotations_of(each))}
             topology = {"matchLabels": {key: labels.get(key, value) for key, value in each["nodeTopology"]["matchLabels"].items()}}
-            sizes = {"capacity": annotations_of(each)[TOTAL], "storageClassName": each["storageClassName"]}
-            add(CAPACITIES, "CSIStorageCapacity", metadata, nodeTopology=topology, **sizes)
+            storage = {"capacity": annotations_of(each)[TOTAL], "storageClassName": each["storageClassName"]}
+            add(CAPACITIES, "CSIStorageCapacity", metadata, nodeTopology=topology, **storage)
         return objects
 
 
@@ -159,8 +160,8 @@ class NodeTemplates:
         if 2 * len(published) < len(nodes):
             return []
         specs = _median(published, lambda each: sum(len(spec.get("devices", ())) for spec in each))
-        pools = _group_by_key(((spec["driver"], spec["pool"]["name"]), spec["pool"].get("generation", 0)) for spec in specs)
-        current = (spec for spec in specs if spec["pool"].get("generation", 0) == max(pools[spec["driver"], spec["pool"]["name"]]))
+        generations = _group_by_key(((spec["driver"], spec["pool"]["name"]), spec["pool"].get("generation", 0)) for spec in specs)
+        current = (spec for spec in specs if spec["pool"].get("generation", 0) == max(generations[spec["driver"], spec["pool"]["name"]]))
         return [{**spec, "devices": list(map(_untainted, spec["devices"]))} if "devices" in spec else spec for spec in current]
 
     def _typical_capacities(self, nodes: Sequence[Object]) -> list[Object]:

@@ -57,7 +57,10 @@ class AutoscalerSettings:
         scheduler: SchedulerConfig | None = None,
         plugins: Iterable[type[Plugin]] = (),
     ) -> "Autoscaler":
-        """Create the autoscaler. It starts without nodes or Pods, and uses the filters of ``scheduler`` to decide where Pods fit."""
+        """Create the autoscaler. It starts without nodes or Pods, and carries out its decisions through ``environment``.
+
+        It decides where Pods fit with the filters of ``scheduler``, which may include the custom ``plugins``.
+        """
         from kubesim.autoscaler.ca.autoscaler import ClusterAutoscaler
         from kubesim.autoscaler.karpenter.autoscaler import Karpenter
         from kubesim.autoscaler.view import View
@@ -95,7 +98,8 @@ def configure_autoscaler(name: Any, options: Mapping[str, Any] | None, pools: Se
     settings = AutoscalerSettings(
         name, read_options(name, options or {}, _node_pools), tuple(pools), ignored_flags=no_effect_flags(options or {})
     )
-    for problem in _contradictions(settings):
+    problem = next(_contradictions(settings), None)
+    if problem is not None:
         raise ValueError(problem)
     return settings
 

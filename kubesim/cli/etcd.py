@@ -21,7 +21,7 @@ Command = Callable[..., Any]
 def _flag_option(name: str, help_text: str) -> Callable[[Command], Command]:
     """Return the option ``--name``, with the type and the default of the matching field of ``Flags``."""
     default = getattr(DEFAULTS, name.replace("-", "_"))
-    if isinstance(default, bool):
+    if isinstance(default, bool):  # as in Go, the value is optional: both --name and --name=false are accepted
         return click.option(f"--{name}", type=bool, is_flag=False, flag_value=True, default=default, help=help_text)
     return click.option(f"--{name}", type=type(default), default=default, show_default=True, help=help_text)
 
@@ -165,7 +165,7 @@ def snapshot_restore(file: Path, skip_hash_check: bool, **flag_values: Any) -> N
 
     flags = Flags(**flag_values)
     with _exit_on_bad_input(f"kubesim etcd snapshot restore {file}"):
-        restore(file, flags, not skip_hash_check)
+        restore(file, flags, verify_hash=not skip_hash_check)
     print(f"restored {file} to {flags.directory} for the member {flags.name}", file=sys.stderr)
 
 
@@ -184,7 +184,7 @@ def snapshot_status(file: Path, skip_hash_check: bool, write_out: str, as_json: 
     from kubesim.server.etcd.restore import status
 
     with _exit_on_bad_input(f"kubesim etcd snapshot status {file}"):
-        info = status(file, not skip_hash_check)
+        info = status(file, verify_hash=not skip_hash_check)
         if as_json or write_out == "json":
             print(json.dumps({"hash": info.hash, "revision": info.revision, "totalKey": info.total_key, "totalSize": info.total_size}))
         else:

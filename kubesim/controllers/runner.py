@@ -53,12 +53,13 @@ class ControllerManager:
         if mode not in MODES:
             raise ValueError(f"mode is {mode!r}; expected one of {', '.join(MODES)}")
         self.mode = mode
-        self.reads_own_writes = mode == MODES[0]
+        self.reads_own_writes = mode == "1.36"  # a key is not reconciled until the caches show its writes
         self.kernel = kernel
         self.link = link
         self.busy_ns = busy_ns
         self.new_rate_limiter: Callable[[], RateLimiter] = partial(RateLimiter, updates_per_second, updates_burst)
         self.informers = InformerFactory(link)
+        # ``when_needed(resources, set_up)`` calls ``set_up`` with each resource's informer, now or when that informer is created.
         self.caches = Caches(self.informers.informer, self.informers.when_needed)
         self.observers: list[Observer] = []  # called before each reconcile
         self.workers = [Worker(self, controller) for controller in controllers]

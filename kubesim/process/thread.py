@@ -89,7 +89,8 @@ class ProcessThread:
     def begin_real_wait(self) -> None:
         """Announce a real-time wait for another thread or program, so that the simulated servers keep running meanwhile."""
         if not self.is_in_real_wait:
-            self.is_in_real_wait = self.runtime.has_real_time_helpers = True
+            self.is_in_real_wait = True
+            self.runtime.has_real_time_helpers = True  # the process now depends on code that runs outside virtual time
             self.runtime.notify(self)
 
     def can_run(self, now_ns: int) -> bool:
@@ -117,7 +118,7 @@ class ProcessThread:
         if self._kill_count > KILLS_MAX:
             self.is_finished = True
             self._yield_to_scheduler()
-            self._resume_lock.acquire()
+            self._resume_lock.acquire()  # blocks forever, because a finished thread is never resumed
         if self._kill_count > KILLS_BEFORE_TRACING:
             _raise_in_next_handler()
         raise Killed

@@ -10,7 +10,7 @@ it is bound), and runs Reserve and Permit. ``schedule_all`` does the same faster
 batch. In a cluster, ``Scheduler`` (scheduler.py) drives the same engine.
 
 An ``info`` is the ``PodInfo`` of one Pod, and its ``facts`` are the parsed spec, which all Pods of a template share. A *row* is a node's
-index in the node table, which stores the nodes as arrays.
+index in the node table, which stores the nodes as arrays. An array whose name ends in ``_N`` has one item per row.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -106,7 +106,8 @@ class SchedulingEngine(EngineState):
             for problem in self.warnings:
                 warn(str(problem), stacklevel=2)
 
-        # The base class stores the nodes, Pods and other objects. Its ``recorder`` saves what is needed to undo a ``trial``.
+        # The base class stores the nodes, Pods and other objects. Its ``recorder`` saves what is needed to undo a ``trial``, and its
+        # ``_sampler`` knows the order in which nodes are searched and where the next search starts.
         percentages = {  # each profile's percentageOfNodesToScore
             profile.scheduler_name: self.config.percentage if profile.percentage is None else profile.percentage
             for profile in self.config.profiles
@@ -168,7 +169,7 @@ class SchedulingEngine(EngineState):
         )
         other._fill_from(self)
         other.warnings = list(self.warnings)
-        other._set_random_state(*self._random_state())
+        other._set_selection_state(*self._selection_state())
         return other
 
     def __copy__(self) -> "SchedulingEngine":
@@ -179,13 +180,13 @@ class SchedulingEngine(EngineState):
 
     def save_selection_state(self) -> None:
         """Save the state of the random tie-break and of node sampling in the undo log, so that undoing a trial restores it."""
-        self.table.undo_log.record(self._set_random_state, *self._random_state())
+        self.table.undo_log.record(self._set_selection_state, *self._selection_state())
 
-    def _random_state(self) -> tuple[bytes, int]:
+    def _selection_state(self) -> tuple[bytes, int]:
         position = self._stream.position if self._stream else b""
         return position, self._sampler.next_start
 
-    def _set_random_state(self, position: bytes, next_start: int) -> None:
+    def _set_selection_state(self, position: bytes, next_start: int) -> None:
         if self._stream:
             self._stream.position = position
         self._sampler.next_start = next_start

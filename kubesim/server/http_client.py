@@ -1,4 +1,4 @@
-"""A small JSON client of the Kubernetes API for tests, built on the standard library. ``Embedded.client`` is an instance of it.
+"""A small JSON client of the Kubernetes API for tests, built on the standard library.
 
 It exists because the official client takes a second to import, which is too long for a test that runs in a few milliseconds.
 """

@@ -28,7 +28,7 @@ INTERMEDIATE_OWNERS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}  #
 
 def admission_profile(snapshot: Snapshot | None) -> Sequence[str | Plugin]:
     """The admission plugins of a cluster that starts from a snapshot, if any."""
-    if snapshot is None or snapshot.kinds is None:  # a saved cluster that did not start from a dump
+    if snapshot is None or snapshot.kinds is None:  # only a dump of a real cluster lists the ``kinds`` that were dumped
         return DEFAULT_PROFILE
     learned = LearnedAdmission(snapshot)
     optional = ["ExtendedResourceToleration"] if learned.tolerates_extended_resources() else []
@@ -42,9 +42,9 @@ class LearnedAdmission:
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
-        self._owners = dumped_workloads(snapshot)
+        self._workloads_by_uid = dumped_workloads(snapshot)
         self._workloads_by_namespace: defaultdict[str, dict[str, DumpedWorkload]] = defaultdict(dict)  # by namespace, then Kind/name
-        for workload in sorted(self._owners.values(), key=lambda workload: workload.newest["metadata"]["creationTimestamp"]):
+        for workload in sorted(self._workloads_by_uid.values(), key=lambda workload: workload.newest["metadata"]["creationTimestamp"]):
             self._workloads_by_namespace[namespace_of(workload.object)][workload_name(workload.object)] = workload
         self._replaced_owners = snapshot.replaced_owners
         self._mutations_by_namespace: dict[str, PodMutations | None] = {}
@@ -56,7 +56,7 @@ class LearnedAdmission:
         # Skip mirror Pods, and replacements that are copies of dumped Pods and so have the mutations already.
         if MIRROR in annotations_of(pod) or reference.get("uid") in self._replaced_owners:
             return pod
-        workload = self._owners.get(reference.get("uid", "")) or self._find_workload_by_name(pod, attributes.namespace, cluster)
+        workload = self._workloads_by_uid.get(reference.get("uid", "")) or self._find_workload_by_name(pod, attributes.namespace, cluster)
         if workload:
             return workload.changes(_pod_being_replaced(workload, pod, cluster)).apply_to(pod)
         if attributes.namespace not in self._mutations_by_namespace:
@@ -88,7 +88,7 @@ class LearnedAdmission:
 
     def tolerates_extended_resources(self) -> bool:
         """Whether admission added a toleration for a resource that a Pod requests, as ExtendedResourceToleration does."""
-        for workload in self._owners.values():
+        for workload in self._workloads_by_uid.values():
             spec = workload.newest["spec"]
             template_tolerations = workload.object["spec"]["template"]["spec"].get("tolerations", ())
             if any(each.get("key") in pod_requests(spec) and each not in template_tolerations for each in spec.get("tolerations", ())):
@@ -135,11 +135,11 @@ def _additions(mutations: PodMutations) -> dict[tuple[str, ...], object]:
     """Return what admission added to a Pod spec, keyed by (field, identifying values...) so that workloads can be compared."""
     before, after = mutations.template["spec"], mutations.pod["spec"]
     found: dict[tuple[str, ...], object] = {}
-    for field in ("containers", "initContainers") if before else ():
+    for field in ("containers", "initContainers") if before else ():  # without a template, added containers cannot be identified
         names = {each["name"] for each in before.get(field, ())}
         found |= {(field, each["name"]): each for each in after.get(field, ()) if each["name"] not in names}
     found |= {("tolerations", repr(each)): each for each in after.get("tolerations", ()) if each not in before.get("tolerations", ())}
     selector = after.get("nodeSelector", {})
     found |= {("nodeSelector", key, value): {key: value} for key, value in selector.items() if key not in before.get("nodeSelector", ())}
-    names = {"priorityClassName", "runtimeClassName"}
-    return found | {(field, after[field]): after[field] for field in after if field in names and field not in before}
+    class_fields = {"priorityClassName", "runtimeClassName"}
+    return found | {(field, after[field]): after[field] for field in after if field in class_fields and field not in before}

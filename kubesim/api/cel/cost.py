@@ -3,7 +3,8 @@
 The apiserver uses the estimate to reject validation rules that could be too expensive. The estimator walks the syntax tree and gives each
 node an ``Estimate``: the range of its cost, and the range of its value's size (the length of a string, list or map). Sizes matter because
 they drive costs. For example, ``self.ports.all(p, p > 0)`` costs one loop iteration per port, and the number of ports is bounded by
-``maxItems`` at the path ``("self", "ports")`` of the schema.
+``maxItems`` at the path ``("self", "ports")`` of the schema. For a list or map that the expression builds itself, ``Estimate.entries`` has
+the size ranges of its keys and of its values.
 
 Upstream: cel-go checker/cost.go.
 """
@@ -94,7 +95,7 @@ class _Estimator:
         if is_optional or not overload_ids or self._type(operand_node).name == "optional":
             return Estimate(cost, None)
         path = _child_path(operand, "@items" if overload_ids[0] == "index_list" else "@values")
-        _, value_size = operand.entries or (None, None)  # the sizes of its keys and values, known if the expression builds the container
+        _, value_size = operand.entries or (None, None)
         return Estimate(cost, value_size, path)
 
     # ---- aggregates ----------------------------------------------------------------------------------------------------------
@@ -102,7 +103,7 @@ class _Estimator:
     def _list(self, node: Node, scope: Locals) -> Estimate:
         cost = exactly(LIST_BASE)  # the cost of creating a list
         item_size = EMPTY_RANGE if node.parts else exactly(0)
-        for item_node, _ in node.parts:
+        for item_node, _is_optional in node.parts:
             item = self.estimate_node(item_node, scope)
             cost = cost.plus(item.cost)
             item_size = item_size.union(item.size_bounds)
@@ -111,7 +112,7 @@ class _Estimator:
     def _map(self, node: Node, scope: Locals) -> Estimate:
         cost = exactly(MAP_BASE)
         key_size = value_size = EMPTY_RANGE if node.parts else exactly(0)
-        for key_node, value_node, _ in node.parts:
+        for key_node, value_node, _is_optional in node.parts:
             key = self.estimate_node(key_node, scope)
             value = self.estimate_node(value_node, scope)
             cost = cost.plus(key.cost).plus(value.cost)
@@ -120,9 +121,9 @@ class _Estimator:
         return Estimate(cost, size=exactly(len(node.parts)), entries=(key_size, value_size))
 
     def _struct(self, node: Node, scope: Locals) -> Estimate:
-        _, fields = node.parts
+        _type_name, fields = node.parts
         cost = exactly(STRUCT_BASE)
-        for _, value, _, _ in fields:
+        for _field_name, value, _is_optional, _position in fields:
             cost = cost.plus(self.estimate_node(value, scope).cost)
         return Estimate(cost, None)
 
@@ -147,23 +148,23 @@ class _Estimator:
         if function == "dyn" and receiver is None:
             operand = operands[0]
             return Estimate(ONE.plus(operand.cost), operand.size, entries=operand.entries)
-        target = self.estimate_node(receiver, scope) if receiver is not None else None
+        receiver_estimate = self.estimate_node(receiver, scope) if receiver is not None else None
         arguments_cost = FREE
         for each in operands:
             arguments_cost = arguments_cost.plus(each.cost)
         types = [self._type(each) for each in arguments]
-        item = self._receiver_item(receiver, target)
+        item = self._receiver_item(receiver, receiver_estimate)
         cost = EMPTY_RANGE
         size: Range | None = None
         entries: tuple[Range, Range] | None = None
         for overload in self._checked.overloads.get(id(node), ()):
-            candidate = call_cost(Call(function, overload, target, operands, arguments, types, item))
+            candidate = call_cost(Call(function, overload, receiver_estimate, operands, arguments, types, item))
             cost = cost.union(candidate.cost if overload in INCLUDES_ARGUMENT_COST else candidate.cost.plus(arguments_cost))
             entries = candidate.entries or entries
             if candidate.size is not None:
                 size = candidate.size if size is None else size.union(candidate.size)
-        if target is not None:
-            cost = cost.plus(target.cost)
+        if receiver_estimate is not None:
+            cost = cost.plus(receiver_estimate.cost)
         return Estimate(cost, size, entries=entries)
 
     def _receiver_item(self, receiver: Node | None, target: Estimate | None) -> tuple[Type, Range] | None:

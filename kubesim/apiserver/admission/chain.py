@@ -16,7 +16,7 @@ from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterRead
 from kubesim.types import Object
 
 CACHE_SIZE_MAX = 4096
-PROFILES_MAX = 16  # for how many distinct lists of plugins the tables are kept
+PROFILES_MAX = 16  # the most profiles (lists of enabled plugins) whose ``_Tables`` are cached
 PluginGroups = tuple[tuple[bool, tuple[Plugin, ...]], ...]  # consecutive mutating plugins, as (whether they are cacheable, the plugins)
 
 
@@ -172,7 +172,7 @@ def _with_admitted_spec(obj: Object, template: Any, admitted: Any) -> Object:
 
 
 def _validating_plugins(plugins: Iterable[Plugin], operation: str, resource: str) -> Iterable[Plugin]:
-    """The plugins that validate an operation on a resource."""
+    """The plugins that validate an operation on a resource. ``plugin.validates`` may limit a plugin to some such pairs."""
     for plugin in plugins:
         if plugin.validate is not None and (not plugin.validates or (operation, resource) in plugin.validates):
             yield plugin

@@ -43,7 +43,7 @@ PROVIDER_LABELS = (
     "karpenter.k8s.aws/",
     "karpenter.azure.com/",
     "eks.amazonaws.com/",
-    "topology.k",
+    "topology.k",  # covers topology.kubernetes.io/ and topology.k8s.aws/
     "node.kubernetes.io/",
     "kubernetes.io/",
 )
@@ -89,7 +89,10 @@ class Selection(NamedTuple):
 
 
 class Catalogue:
-    """The choices of one NodePool, as arrays. ``index`` identifies the NodePool in the per-node array ``Columns.group_N``."""
+    """The choices of one NodePool, as arrays.
+
+    ``view`` is the autoscaler's model of the cluster. ``index`` identifies the NodePool in the per-node array ``Columns.group_N``.
+    """
 
     def __init__(self, view: View, pool: NodePool, index: int, selection: Selection, now_ns: int) -> None:
         self.pool, self.index, self._view, self._selection = pool, index, view, selection
@@ -111,6 +114,7 @@ class Catalogue:
         capacities = [{**capacity_of(each.template.node), NODE_COUNT: 1} for each in self.choices]
         self.capacity = {name: np.array([each.get(name, 0) for each in capacities], np.int64) for name in pool.limits}
         self.free_pod_slots_C = view.table.pod_count_max_N[self.rows_C] - view.table.pod_count_N[self.rows_C]
+        # The scheduler's record of the used share of each GPU; None unless Pods can share GPUs.
         self.shared_gpus = None if view.filters.gpu_checker is None else view.table.gpus
         self.gpu_column = -1 if self.shared_gpus is None else view.table.column(GPU)
 
@@ -285,11 +289,11 @@ def _is_optional(key: str, known: Collection[str]) -> bool:
     return key in known and any(part in key for part in OPTIONAL_FEATURE_LABELS)
 
 
-def _effect_of_missing(key: str, pool_names: Collection[str], known: Collection[str]) -> str:
+def _effect_of_missing(key: str, type_names: Collection[str], known: Collection[str]) -> str:
     if key not in known:
         return f"no pool has the label {key}, so the requirement on it is ignored"
     effect = "it does not launch those" if _is_optional(key, known) else "the requirement on it is ignored there"
-    return f"the label {key} is missing from {list_briefly(pool_names)}, so {effect}"
+    return f"the label {key} is missing from {list_briefly(type_names)}, so {effect}"
 
 
 def open_keys(pools: Sequence[NodePool]) -> set[str]:

@@ -49,7 +49,7 @@ class LeaseStream:
         while self._task is None or self._task.is_over:
             if not self._requests:
                 if self._is_half_closed:
-                    self._is_half_closed = False
+                    self._is_half_closed = False  # so that ``end`` is called only once
                     self._end(None)
                 return
             self._task = start(lease.keep_alive(self._context, self._call, self._requests.popleft()), self._on_renewed)

@@ -54,9 +54,9 @@ def parse_amount(field: str, text: str) -> Amount:
     """Parse a quantity or a percentage. Raises a ValueError that names ``field``."""
     if text.endswith("%"):
         number = text[:-1]
-        share = float(number) if number.replace(".", "", 1).isdigit() else -1.0
-        if 0 <= share <= 100:
-            return Amount(0, round(share * 10_000)) if share else Amount(0)
+        percent = float(number) if number.replace(".", "", 1).isdigit() else -1.0
+        if 0 <= percent <= 100:
+            return Amount(absolute=0, millionths=round(percent * 10_000))
     elif quantity.is_quantity(text) and quantity.value(text) >= 0:
         return Amount(quantity.value(text))
     raise ValueError(f'{field}: {text!r}: expected a quantity that is not negative, or a percentage from "0%" to "100%"')
@@ -74,7 +74,7 @@ def parse_thresholds(
     for signal in RESOURCES:
         min_reclaim = parse_amount(f"evictionMinimumReclaim[{signal}]", reclaim.get(signal, "0"))
         if signal in hard:
-            thresholds.append(Threshold(signal, parse_amount(f"evictionHard[{signal}]", hard[signal]), 0, min_reclaim))
+            thresholds.append(Threshold(signal, parse_amount(f"evictionHard[{signal}]", hard[signal]), grace_ns=0, reclaim=min_reclaim))
         if signal in soft:
             if signal not in soft_grace:
                 raise ValueError(f"evictionSoftGracePeriod: {signal!r}: missing: a soft threshold needs a grace period")

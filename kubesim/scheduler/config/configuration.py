@@ -25,7 +25,7 @@ from kubesim.types import ReadOnlyObject
 API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
 ALL = "*"
 NO_OP_PLUGINS = frozenset({"NodeDeclaredFeatures"})  # upstream plugins that a configuration may name, but kubesim does not implement
-WEIGHT_MAX = 2**63 - 1
+WEIGHT_MAX = (2**63 - 1) // 100  # a weight times the highest score, 100, must fit into an int64
 PluginClasses = Mapping[str, type[Plugin]]
 
 
@@ -120,7 +120,7 @@ def merge_multi_point(custom: ReadOnlyObject) -> list[ReadOnlyObject]:
 
 
 def expand_multi_point(multi_point: Sequence[ReadOnlyObject], point: ReadOnlyObject) -> tuple[str, ...]:
-    """Return the plugin names of one extension point in upstream's order.
+    """Return the plugin names of one extension point in upstream's order. ``point`` has its ``enabled`` and ``disabled`` lists.
 
     First come the plugins that both the point and multiPoint enable, then those only in multiPoint, then those only in the point.
     """
@@ -264,6 +264,6 @@ def _plugin_errors(entries: ReadOnlyObject, path: str, point: str, plugin_classe
         if name in seen:
             errors.append(f'{path}: plugin "{name}" already registered')
         seen.add(name)
-        if not isinstance(weight, int) or not 0 <= weight <= WEIGHT_MAX // 100:
+        if not isinstance(weight, int) or not 0 <= weight <= WEIGHT_MAX:
             errors.append(f'{path}: score plugin "{name}" has an invalid weight {weight}')
     return errors

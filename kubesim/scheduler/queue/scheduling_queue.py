@@ -34,7 +34,10 @@ SortKey = Callable[[PodInfo, int], Any]  # (Pod, when it was queued) -> its sort
 
 
 class SchedulingQueue(Queue):
-    """The compiled queue, with a check of its invariants. The 30 s intervals of the periodic retry count from ``start_ns``."""
+    """The compiled queue, with a check of its invariants. The 30 s intervals of the periodic retry count from ``start_ns``.
+
+    ``hints`` are the plugins' queueing hints, which say whether an event may help a waiting Pod, or a function that returns them.
+    """
 
     __slots__ = ()
 
@@ -72,7 +75,7 @@ class SchedulingQueue(Queue):
         entries = [entry for entry in waiting.entries if entry is not None]
         assert set(entries) == {*singles, *waiting.cohorts}
         assert waiting.members == {queued.slot: queued for queued in pods if queued.slot >= 0}
-        if waiting.backlog is not None:
+        if waiting.backlog is not None:  # the backlog identifies a cohort by its ``sequence`` number
             slots = [slot for cohort in (*waiting.cohorts, *requeued) for slot in waiting.backlog.slots(cohort.sequence)]
             assert len(slots) == len(set(slots)) == len(waiting.backlog) and waiting.members.keys() <= set(slots)
         times = [entry.timestamp_ns for entry in entries]

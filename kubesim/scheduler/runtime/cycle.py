@@ -65,7 +65,7 @@ class SignatureState:
 
         # A filter's scope says what it reads: the Node object (NODE), also the node's Pods (ROW), or also other nodes (CLUSTER).
         self._cluster_scoped = [(plugin, state) for plugin, state in all_filters if plugin.filter_scope is Scope.CLUSTER]
-        self._reads_cluster = is_rejected
+        self._reads_cluster = is_rejected  # a rejection by PreFilter may depend on any node or Pod
         self.filter_kernels: list[tuple[Plugin, Any, FitKernel]] = []
         self.reads_only_resource_totals = True
         for plugin, state in self.filters:
@@ -122,7 +122,7 @@ class SignatureState:
         ]
         # ``group_key`` is the Pod's namespace, labels and terminating state. ``array_epoch`` changes when the table reallocates its
         # arrays, and ``generation`` when it drops Pod counters to which the plugins' states may refer.
-        cluster_version = (table.node_log.end, table.pod_log.end, pod.group_key()) if self._reads_cluster else False
+        cluster_version = (table.node_log.end, table.pod_log.end, pod.group_key()) if self._reads_cluster else None
         return table.array_epoch, table.index_of_pods.generation, versions, cluster_version
 
     def refresh(self, pod: PodInfo) -> None:
@@ -253,5 +253,5 @@ class SignatureStateCache(dict[Hashable, SignatureState]):
         for state in list(self.values()):
             kept = self.of(state.framework, state.pod).diagnosis()
             fresh = SignatureState(state.framework, state.pod, bypasses_caches=True).diagnosis()
-            assert kept.message("") == fresh.message(""), state.pod
+            assert kept.message(post_filter_message="") == fresh.message(post_filter_message=""), state.pod
             assert all(kept.rejection(row) == fresh.rejection(row) for row in state.table.node_rows()), state.pod

@@ -37,7 +37,10 @@ def operation_of(server: ApiServer, call: Call, operation: str, body: Object) ->
         resource = Resource(kind, prefix="")  # it has no keys in etcd
     request_options = {"userInfo": call.user.info, "warnings": call.warnings, "dryRun": call.is_dry_run}
     namespace = target.namespace if resource.namespaced else ""
-    request = Request(operation.lower(), resource.name, namespace, target.name, None, target.subresource, request_options, call.user.name)
+    request = Request(
+        operation.lower(), resource.name, namespace, target.name,
+        obj=None, subresource=target.subresource, options=request_options, user=call.user.name,
+    )  # fmt: skip
     return Operation(operation, resource, request, obj=body, old=None)
 
 

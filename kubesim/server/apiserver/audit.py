@@ -23,13 +23,14 @@ from kubesim.types import Object
 API_VERSION = "audit.k8s.io/v1"
 NONE, METADATA, REQUEST, REQUEST_RESPONSE = LEVELS = ("None", "Metadata", "Request", "RequestResponse")
 RECEIVED, STARTED, COMPLETE, PANIC = STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
-# The schema of a policy file.
+# The schema of a policy file. A ``checker.Record`` describes a mapping with known fields.
 OMIT_FIELDS = {"omitManagedFields": bool, "omitStages": list_of(STAGES)}
 RESOURCE = checker.Record({"group": str, "resourceNames": list[str], "resources": list[str]})
 FILTER_FIELDS = dict.fromkeys(("namespaces", "nonResourceURLs", "userGroups", "users", "verbs"), list[str])
-RULE = checker.Record({"level": LEVELS, "resources": list_of(RESOURCE), **FILTER_FIELDS, **OMIT_FIELDS}, ("level",))
+RULE = checker.Record({"level": LEVELS, "resources": list_of(RESOURCE), **FILTER_FIELDS, **OMIT_FIELDS}, required=("level",))
 POLICY = checker.Record(
-    {"apiVersion": (API_VERSION,), "kind": ("Policy",), "metadata": dict, "rules": list_of(RULE), **OMIT_FIELDS}, ("apiVersion", "kind")
+    {"apiVersion": (API_VERSION,), "kind": ("Policy",), "metadata": dict, "rules": list_of(RULE), **OMIT_FIELDS},
+    required=("apiVersion", "kind"),
 )
 LOGGED_BODY_BYTES_MAX = 1 << 20  # a longer request or response body is left out of the event
 

@@ -60,7 +60,7 @@ class Call:
         self._next_result = 0  # the index in ``_results`` for the next ``run_once``
         self.certificate = certificate  # the verified TLS client certificate
         self.body = b""
-        self.decoded: Object | None = None  # the body as it was sent, if decoding dropped anything, such as empty lists
+        self.decoded: Object | None = None  # the parsed body before its empty lists and maps were dropped; None if nothing was dropped
         self.stale_read_revision = 0  # the old revision to read at, if a fault injects a stale read; otherwise 0
         self.user: User = ANONYMOUS_USER
         self.authenticated: User = ANONYMOUS_USER  # the real sender, when ``user`` is impersonated

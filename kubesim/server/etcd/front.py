@@ -31,7 +31,7 @@ class TimerDriver(Protocol):
 
 
 class ClientListener:
-    """The client connections of one member, and what they share: the state of its API (``context``) and its clock."""
+    """The client connections of one member. They share the state of its API (``context``) and the driver of its timers (``clock``)."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: TimerDriver) -> None:
         self.loop = loop
@@ -171,7 +171,7 @@ class ClientConnection(asyncio.Protocol):
             self._transport.write(out[0] if len(out) == 1 else b"".join(out))
 
     def pause_reading(self, is_paused: bool) -> None:
-        """Stop or resume reading from the client."""
+        """Stop reading from the client if ``is_paused`` is true, and otherwise resume reading."""
         if not self._transport.is_closing():
             if is_paused:
                 self._transport.pause_reading()

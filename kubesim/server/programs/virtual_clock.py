@@ -1,7 +1,7 @@
 """Runs a Go program from ``kubesim go build`` on the cluster's clock. Whenever the program is idle, both clocks jump to its next timer.
 
 A turn is one exchange in which the program gets the time and its watch events, and its requests are served until it is idle.
-``timers.py`` decides when the next turn is due.
+``timers.py`` decides when the next turn is due. A *request* goes to the simulated API server, and a *call* to any other server.
 """
 
 import math
@@ -32,11 +32,11 @@ class VirtualClock(Clock):
         self._timers = PendingTimers(self._now_ns)
         self._start_ns = self._now_ns
         self._run_end_ns = 0  # where the current ``run_*`` call of the cluster ends
-        self._last_distinct_count = -1  # ``RequestMiddleware.distinct_count`` at the last turn
+        self._last_distinct_count = -1  # the program's number of requests at the last turn, not counting repeats on an unchanged cluster
         self._call_age_seconds = math.inf  # the real age of the program's latest unanswered call to another server
         self._known_processes = operator.process_ids  # present from the start, such as a wrapper script; these are not waited for
         self._gave_up_at_seconds = 0.0  # when a wait last timed out, in real time; older calls are not waited for again
-        operator.wakeup.set()
+        operator.wakeup.set()  # schedules the first turn
 
     def seconds(self) -> float:
         return (max(self._now_ns, self._kernel.now_ns) - self._start_ns) / SECOND

@@ -4,7 +4,8 @@ A trace stores its jobs as numpy arrays, and Pods and jobs are identified by the
 an interrupted Pod is created again. A *gang* is a job whose Pods must be scheduled together. ``NEVER`` stands for a duration without end,
 or for a time limit that does not exist.
 
-The suffix of an array names its axes: ``_J`` has an entry per job, ``_P`` per Pod, and ``_PR`` per Pod and resource.
+The suffix of an array names its axes: ``_J`` has an entry per job, ``_P`` per Pod, and ``_PR`` per Pod and resource. ``trace.size_J``
+is each job's number of Pods.
 """
 
 from functools import cached_property
@@ -51,7 +52,7 @@ class TracePods:
     def deadline_ns_J(self) -> Any:
         """Each job's time limit, rounded up to whole seconds for ``activeDeadlineSeconds``; NEVER if the job ends within it."""
         limit_ns_J, duration_ns_J = self._trace.time_limit_ns_J, self._trace.duration_ns_J
-        rounded_ns_J = np.maximum(-(-limit_ns_J // SECOND), 1) * SECOND
+        rounded_ns_J = np.maximum(-(-limit_ns_J // SECOND), 1) * SECOND  # -(-a // b) divides and rounds up
         exceeds_limit_J = (rounded_ns_J < duration_ns_J) | (duration_ns_J == NEVER)
         return np.where((limit_ns_J != NEVER) & exceeds_limit_J, rounded_ns_J, NEVER)
 

@@ -13,6 +13,7 @@ from kubesim.types import Object
 KOPF_AGENT = "kopf/"
 LOST_FINALIZER = "kopf-lost-finalizer-patch"
 SPLIT_STATUS = "kopf-split-status-patch"
+# The texts of the warnings. "Is not tried" means that ``explore`` injects no crash between those two writes.
 EXPLANATIONS = {
     LOST_FINALIZER: "if the response to its finalizer patch is lost, kopf skips the handlers until the object changes again",
     SPLIT_STATUS: "kopf marks a handler as done before it stores the handler's status; a crash between loses that status, and is not tried",
@@ -62,9 +63,9 @@ class SplitPatches:
         """Record one of kopf's patches, which is request ``number`` of the run. ``has_fault`` is true if a fault was injected into it."""
         key = request[1:5]  # resource, namespace, name and user
         object_patch_number, is_retry = self._patches.pop(key, (None, False))
-        if not request.subresource:
+        if not request.subresource:  # a patch of the object starts an interval; a retry keeps the first attempt's number
             self._patches[key] = (object_patch_number if is_retry else number), has_fault
-        elif object_patch_number is not None:
+        elif object_patch_number is not None:  # a patch of the status ends the interval
             self.spans.append(range(object_patch_number, number))
-            if has_fault:
+            if has_fault:  # kopf retries the status patch, so the interval continues
                 self._patches[key] = object_patch_number, False

@@ -25,7 +25,7 @@ class FaultPoint(NamedTuple):
 
     request: RequestInfo
     after: int  # the number of earlier points with the same user, verb and resource
-    events: int  # earlier events of the same user and resource
+    events: int  # the number of earlier watch events with the same user and resource
     step: int
     revision: int
     number: int  # its position among all requests and events of the run
@@ -97,7 +97,7 @@ class Trace:
         self.last_fault_step = -1  # the step of the last one
         self._cluster = cluster
         self._progress = cluster.supervisor.progress  # counts the writes that really change the cluster
-        self._progress_count = -1
+        self._progress_count = -1  # ``_progress.count`` at the previous write
         self._change_count_by_request: dict[RequestInfo, int] = {}  # ``_progress.count`` when each request was last seen
         # By user and resource: the last write request, if it was left out of ``points`` as a repeat.
         self._omitted_writes: dict[tuple[str, str], FaultPoint] = {}

@@ -79,7 +79,7 @@ class Trials:
             return Outcome(plan, no_verdict_reason="inconclusive")
         has_lasting_fault = any(each.through for each in plan)  # ``through`` is the scenario step until which a fault lasts, or 0
         outcome = self._with_extensions(run) if 0 < len(plan) < FAULTS_MAX and not has_lasting_fault else Outcome(plan)
-        # Surplus objects are those that a controller created and deleted again, beyond the ones in the run without faults.
+        # ``find_surplus`` warns if a controller created and deleted more objects than in the run without faults.
         warnings = (*run.uncompared, *oracles.find_surplus(self._checker.trace, run.trace, run.setup.ignore))
         return outcome._replace(no_verdict_reason="uncompared" if run.uncompared else "", warning_findings=warnings)
 
@@ -87,8 +87,13 @@ class Trials:
         """Whether the first fault hit at another point than planned, because an external program's requests varied."""
         return not self._checker.reference.is_deterministic and programs.is_fault_misplaced(run, self._checker.trace)
 
+    def _violation_of(self, plan: Plan) -> Violation | None:
+        """Run a plan, and return its violation, or None if it passes."""
+        _, violation = self._checker.run_plan(plan)
+        return violation
+
     def _recurs(self, violation: Violation) -> bool:
-        again = (self._checker.run_plan(violation.faults)[1] for _ in range(ATTEMPTS_MAX))
+        again = (self._violation_of(violation.faults) for _ in range(ATTEMPTS_MAX))
         return any(each is not None and each.oracle == violation.oracle for each in again)
 
     def _with_extensions(self, run: Run) -> Outcome:
@@ -107,21 +112,23 @@ class Trials:
     def _shrink(self, violation: Violation) -> Violation:
         """Leave out faults for as long as the run still fails."""
         plan = violation.faults
-        for index in range(len(plan) if len(plan) > 1 else 0):
+        if len(plan) <= 1:
+            return violation
+        for index in range(len(plan)):
             later_faults = plan[index + 1 :]
             # Without the removed fault, its request is not retried, so later requests of the same kind come one position earlier.
             shifted_faults = tuple(
                 each._replace(after=max(each.after - 1, 0)) if _target(each) == _target(plan[index]) else each for each in later_faults
             )
             for tail in dict.fromkeys((later_faults, shifted_faults)):
-                if (smaller := self._checker.run_plan(plan[:index] + tail)[1]) is not None:
+                if (smaller := self._violation_of(plan[:index] + tail)) is not None:
                     return self._shrink(smaller)
             # A restarted controller repeats its first requests. If the removed fault was a crash, the later faults may work on those.
             faults_at_first_request = tuple(each._replace(after=0) if each.verb else each for each in later_faults)
             smaller = (
                 None
                 if faults_at_first_request in (later_faults, shifted_faults)
-                else self._checker.run_plan(plan[:index] + faults_at_first_request)[1]
+                else self._violation_of(plan[:index] + faults_at_first_request)
             )
             if smaller is not None and smaller.name.rpartition("/")[0] == violation.name.rpartition("/")[0]:  # same oracle and symptom
                 return self._shrink(smaller)

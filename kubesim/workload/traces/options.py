@@ -67,7 +67,7 @@ def _column_with_unit(name: str, text: str) -> Column:
     """Parse the ``UNIT`` of the field ``name``: an optional factor and an optional unit, such as ``0.01``, ``ms`` or ``%``."""
     units = _UNITS.get(name, ())
     parts = _UNIT.fullmatch(text)
-    factor_text, unit = parts.groups("1") if parts is not None else ("", "")
+    factor_text, unit = parts.groups(default="1") if parts is not None else ("", "")  # a missing factor is 1
     if parts is not None and factor_text.count(".") <= 1 and factor_text != ".":
         factor = float(factor_text)
         if unit == "%" and MACHINE_FRACTION in units:
@@ -83,14 +83,14 @@ def _as_row(option: str, texts: dict[str, str]) -> Row:
 
 
 def read_machine(machine: Pairs) -> dict[str, int]:
-    """Return a machine's cpu (millicores), memory (bytes), gpu and id, as far as they are given."""
+    """Return a machine's cpu (millicores), memory (bytes), gpu and id (a machine type of Azure's packing trace), where given."""
     found = {}
     for name, value in _parse_pairs(machine, "machine", "cpu=64,memory=256Gi"):
         row = _as_row("machine", {name: str(value)})
         if name in ("cpu", "memory"):
             found[name] = (quantity.milli_value if name == "cpu" else quantity.value)(cells.amount(row, name))
         elif name in ("gpu", "id"):
-            found[name] = cells.integer(row, name, 0, 10**9)
+            found[name] = cells.integer(row, name, low=0, high=10**9)
         else:
             raise ValueError(f"machine has {name!r}; expected cpu, memory, gpu or id")
         if not found[name] and name != "id":
@@ -136,7 +136,12 @@ class ReadContext:
         """Return the amount of cpu, memory or gpu in ``machine``, or else the distinct amounts of the target nodes, ascending."""
         if resource in self.machine:
             return [self.machine[resource]]
-        nodes = self.target() if callable(self.target) else from_count(0 if self.target is None else 1)
+        if callable(self.target):
+            nodes = self.target()
+        elif self.target is None:
+            nodes = []
+        else:  # a number of nodes of the default size, for which one stands
+            nodes = from_count(1)
         statuses = {id(node["status"]): node["status"] for node in nodes}.values()  # a status that nodes share is parsed only once
         return sorted({amounts_of(status.get("allocatable")).get(GPU if resource == "gpu" else resource, 0) for status in statuses} - {0})
 

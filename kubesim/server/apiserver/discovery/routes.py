@@ -62,14 +62,14 @@ class Routes:
         self.groups: list[dict[str, Any]] = list(table["groups"])
         self.backends: Mapping[tuple[str, str], Backend] = {}
         self._routes: dict[tuple[str, str, str], Route] = {}
-        for row in table["resources"]:
-            self.add(route_of(row))
+        for route in map(route_of, table["resources"]):
+            self._routes[route.group, route.version, route.plural] = route
         self.generation = 0  # changes with any route, to invalidate derived caches
 
     def add(self, route: Route) -> None:
         """Add a route, replacing any other for the same group, version and plural."""
         self._routes[route.group, route.version, route.plural] = route
-        self.generation = getattr(self, "generation", 0) + 1
+        self.generation += 1
 
     def remove(self, group: str, version: str, plural: str) -> None:
         """Stop serving a route."""
@@ -111,7 +111,7 @@ class Routes:
         if route.is_custom:
             return _resolve_custom(route, target)
         parts = target.parts  # the resource, then the name and the subresource if there are any
-        # The deprecated form of a watch has "watch" in its path.
+        # The deprecated form of a watch has "watch" after the version: /api/v1/watch/... or /apis/GROUP/VERSION/watch/...
         if target.verb == "watch" and "watch" in target.path.split("/")[2:5] and "watch" not in route.verbs:
             raise no_such_resource()
         if not route.namespaced and target.namespace and route.plural != "namespaces":

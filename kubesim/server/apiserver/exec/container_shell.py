@@ -27,7 +27,10 @@ _KEYWORDS = frozenset(("if", "for", "while", "until", "case", "function", "{"))
 
 
 class Shell(Session):
-    """Runs commands in a container."""
+    """Runs commands in a container. ``now_text`` is what ``date`` prints.
+
+    The base class keeps the state between commands: the ``variables``, the working directory and the last exit status (``code``).
+    """
 
     wants_session = False  # the command started a shell without a script, so an interactive session should follow
     _depth = 0  # how many shells and built-ins are running inside one another
@@ -217,7 +220,7 @@ def _tokenize(text: str) -> list[tuple[bool, str]] | None:
 
 
 def is_session(command: Sequence[str]) -> bool:
-    """Whether a command is a shell that takes its lines from standard input."""
+    """Whether a command starts an interactive shell, which takes its lines from standard input."""
     return len(command) == 1 and command[0].rpartition("/")[2] in SHELLS
 
 
