@@ -81,7 +81,7 @@ class Resource(StorageDescriptor):
         self.api_version = kind.api_version
         self.list_kind = f"{kind.kind}List"
         self.returns_deleted = name in RETURNS_DELETED
-        self.whole_range = _range_of(prefix)
+        self.whole_range = _range_of(prefix)  # the etcd key range of its objects in all namespaces
 
     def key_of(self, obj: Object) -> bytes:
         """The etcd key of ``obj``."""
@@ -158,7 +158,7 @@ class Registry:
         try:
             return self.by_type.get((obj["apiVersion"], obj["kind"]))
         except (TypeError, KeyError):
-            return None  # not an API object, such as the record of node ports
+            return None  # not an API object, such as the etcd value that lists the allocated node ports
 
 
 def no_such_resource() -> ApiError:

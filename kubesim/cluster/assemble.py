@@ -30,7 +30,7 @@ from kubesim.snapshot import restore
 from kubesim.snapshot.admission import admission_profile
 
 CONTROLLER_MANAGER = "kube-controller-manager"
-SERVERS = ("kube-apiserver", "etcd")
+SERVERS = ("kube-apiserver", "etcd")  # the components whose outage stops every client
 CRASHED, PAUSED = "crashed", "paused"
 STORAGE_CLASS, STORAGE_DRIVER = "standard", "csi.kubesim.dev"
 
@@ -40,7 +40,7 @@ class LocalControlPlane:
     """A ``ControlPlane`` in one process, without a network or Raft.
 
     A crashed component is disconnected permanently, and a new instance replaces it on restart. An apiserver or etcd outage is modelled by
-    pausing every client, because real clients retry until the outage ends.
+    pausing every client, because real clients retry until the outage ends. ``crash`` and ``pause`` ignore ``host``, as there are no hosts.
     """
 
     kernel: Kernel
@@ -94,6 +94,7 @@ class LocalControlPlane:
         # Kill it even if it has crashed already: kubesim's self-tests may have started a replacement in the meantime.
         self._kill(component)
         # ``hold(key, begin, undo)`` marks a fault as active, and returns the function that ends it. Equal faults may overlap.
+        # Here ``begin`` does nothing, because the component has just been killed.
         return self._active_faults.hold((CRASHED, component), lambda: None, self._sync_with_faults)
 
     def _kill(self, component: str) -> None:

@@ -45,7 +45,7 @@ class Demand:
         self._kernel = kernel
         self._replica_capacity: float | None = None  # the configured load that one Pod can serve
         self._capacities: dict[str, int] = {}  # in thousandths, by uid; only serving Pods whose capacity is limited
-        self._capacity = 0  # their sum
+        self._capacity = 0  # the total capacity of all serving Pods: the sum of ``_capacities``
         self._timer = 0  # the kernel's handle of the next ``_sample``; 0 if none is scheduled
         group.listeners += (self._on_pod,)
 
@@ -87,6 +87,7 @@ class Demand:
             self._log_and_notify()
 
     def _call(self, function: Function, offset_ns: int) -> float:
+        """Return the demand that the user's function gives for a time. Raises ValueError if that is not a valid amount."""
         result = function(offset_ns / SECOND)
         try:
             return read_amount(result)

@@ -100,15 +100,16 @@ def _encoded(record: KeyValue) -> KeyValue:
 def _writes_registry(request: Request) -> bool:
     """Return whether an etcd request, a tuple of (operation name, arguments...), writes a key under /registry/."""
     if request[0] == "txn":
-        return _operation_writes(request[1])
+        return _operation_writes_registry(request[1])
     if request[0] == "put":
-        return _operation_writes(PutRequest(request[1]))
-    return request[0] == "delete_range" and _operation_writes(DeleteRequest(*request[1:]))
+        return _operation_writes_registry(PutRequest(request[1]))
+    return request[0] == "delete_range" and _operation_writes_registry(DeleteRequest(*request[1:]))
 
 
-def _operation_writes(operation: object) -> bool:
+def _operation_writes_registry(operation: object) -> bool:
     if isinstance(operation, TxnRequest):
-        return any(map(_operation_writes, operation.success + operation.failure))
+        return any(map(_operation_writes_registry, operation.success + operation.failure))
     if isinstance(operation, DeleteRequest) and operation.range_end is not None:
-        return operation.key < REGISTRY_END and (operation.range_end == b"\0" or operation.range_end > REGISTRY)
+        is_open_ended = operation.range_end == b"\0"  # etcd's notation for all keys from ``key`` on
+        return operation.key < REGISTRY_END and (is_open_ended or operation.range_end > REGISTRY)
     return isinstance(operation, PutRequest | DeleteRequest) and operation.key.startswith(REGISTRY)

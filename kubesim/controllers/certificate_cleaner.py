@@ -16,7 +16,7 @@ DECIDED_TTL_NS, PENDING_TTL_NS = HOUR, 24 * HOUR
 
 
 class CertificateCleaner(CertificateController):
-    """Reconciles CertificateSigningRequests by name."""
+    """Reconciles CertificateSigningRequests by name. The inherited ``authority``, if one is set, parses X.509 certificates."""
 
     name = "certificatesigningrequest-cleaner-controller"
 
@@ -30,7 +30,7 @@ class CertificateCleaner(CertificateController):
             return DONE
         if expiry_ns < now_ns:
             return Result([delete(REQUESTS, "", key)])
-        return Result(requeue_after_ns=expiry_ns + 1 - now_ns)
+        return Result(requeue_after_ns=expiry_ns + 1 - now_ns)  # the first instant after the expiry
 
     def _expiry_ns(self, request: Object) -> int | None:
         """Return when a CSR expires, or None if it never does (approved but not issued)."""

@@ -31,7 +31,7 @@ class EphemeralVolumeController(ControllerBase):
     """Reconciles Pods by ``namespace/name``."""
 
     name = "ephemeral-volume-controller"
-    component = "ephemeral_volume"
+    component = "ephemeral_volume"  # the source of its Events
     resource = "pods"
     watches: Mapping[str, Mapper] = {"pods": pod_to_key, CLAIMS: deleted_claim_to_pods}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}

@@ -44,7 +44,7 @@ _process_states = [_ProcessState()]  # one per ancestor process; the last is thi
 
 def in_child(function: Callable[[Progress], Result], progress: Progress | None = None) -> Result:
     """Call ``function(report)`` in a child process, and return its result or raise its exception. ``progress`` gets the reported lines."""
-    return in_children([lambda: function(report)], 1, progress)[0]
+    return in_children([lambda: function(report)], workers=1, progress=progress)[0]
 
 
 def in_children(functions: Iterable[Callable[[], Result]], workers: int, progress: Progress | None = None) -> list[Result]:
@@ -71,8 +71,9 @@ def in_children(functions: Iterable[Callable[[], Result]], workers: int, progres
                 running.pop(child.connection).end()
             elif kind == ERROR:
                 failure = value
-                for later in [each for each in running.values() if each.index >= child.index]:
-                    running.pop(later.connection).end()
+                # End this child and the later ones. The earlier ones continue, because an exception of theirs would take precedence.
+                for unneeded in [each for each in running.values() if each.index >= child.index]:
+                    running.pop(unneeded.connection).end()
             elif kind == IMPORTED:
                 _preload(value)
             elif progress is not None:

@@ -9,8 +9,9 @@
     cpu added       0         +2          +1          -2        |  0         +4
     cpu in state    0                     3           1         |  0         4
 
-The suffix of an array's name says what it is indexed by: N nodes, V versions of Node objects, A Pod objects, X changes (or resizes),
-E states, T distinct times, R resources, and G the GPUs of a node that Pods share.
+The suffix of an array's name says what it is indexed by: N nodes, V versions of Node objects, A Pod objects, X changes,
+E states, T distinct times, R resources, and G the GPUs of a node that Pods share. In ``pods.resizes``, ``extra_X`` and
+``_is_bound_resize_X``, X counts only the resizes. Despite its name, a ``NodeState`` is a version, and not a state in the above sense.
 """
 
 from collections.abc import Mapping, Sequence
@@ -37,7 +38,7 @@ class NodeHistory:
 
     def __init__(self, nodes: Mapping[str, Sequence[NodeState]], pods: PodColumns, begin_ns: int, end_ns: int) -> None:
         # The properties of each version. The extra last version, at index -1, stands for a node that does not exist yet.
-        versions = [*(state for states in nodes.values() for state in states), NodeState(0, None, False)]
+        versions = [*(state for states in nodes.values() for state in states), NodeState(time_ns=0, node=None, ready=False)]
         self.present_V = np.array([state.node is not None for state in versions], np.int64)
         self.ready_V = np.array([state.ready for state in versions], np.int64)
         self.price_V = np.array([round((price_of(each.node) or 0) * PRICE_SCALE) if each.node else 0 for each in versions], np.int64)
@@ -69,7 +70,7 @@ class NodeHistory:
         The changes are in this order: versions of nodes, bindings of Pods, ends of Pods, and resizes. The list has further times at its
         end, at which only the number of pending Pods changed.
         """
-        node_A = pods.node.codes
+        node_A = pods.node.codes  # the index of each Pod's node
         has_known_node_A = (node_A >= 0) & (node_A < node_count)  # spec.nodeName may name a node that never existed
         self._is_bound_A = has_known_node_A & (pods.bound_ns_A != NEVER)
         self._has_left_A = self._is_bound_A & (pods.ended_ns_A != NEVER)

@@ -32,10 +32,11 @@ cdef class ViewBase:
 
     cpdef int put_pod(self, PodBase pod, node_name, bint is_unschedulable, nominated, int64_t now_ns) except -1:
         """Add a Pod, or replace it by its new state."""
-        cdef PodBase old = self.pods.get((<PodBase?> pod).uid)
+        cdef PodBase old = self.pods.get((<PodBase?> pod).uid)  # the checked cast raises TypeError for None
         if old is not None:
             pod.last_fit_row = old.last_fit_row  # the node on which the Pod last fitted
-            pod.order = pod.order[:2] + old.order[2:]  # the new cpu and memory, with the old creation time and sequence number
+            # The sort key is (-cpu, -memory, creation time, sequence number). Keep the last two.
+            pod.order = pod.order[:2] + old.order[2:]
             self.remove_pod(pod.uid, now_ns)
         self.pods[pod.uid] = pod
         self.version += 1
@@ -199,7 +200,7 @@ cdef class AutoscalerBase:
 
     cdef int restart_loop_detection(self) except -1:
         """Restart the check for nodes being launched and removed in an endless loop, because the workload has changed."""
-        if self.history.has_acted:
+        if self.history.has_acted:  # a node was added or chosen for removal since the last restart
             self.history.restart()
         return 0
 

@@ -8,6 +8,9 @@ A Pod that fitted nowhere can fit only on a node that has changed since. If Pods
 2. ``joined`` concatenates slots into a *sequence*. This list is stored as a treap (a randomized binary tree) and identified by its root.
 3. ``cut`` searches a sequence in order. Each subtree stores its minimum requests, and is skipped if even those fit on no changed node.
 
+A class's *plane* says which resources its Pods can use: the free ones (FREE_PLANE), or also those of lower-priority Pods (PREEMPTED_PLANE).
+A class is *local* if its mask omits some filters, which then run during the search.
+
 A *row* is a node's index in the node table. Array suffixes give the shape: S slots, C classes, N rows, K changed rows, and W resource
 columns, of which the last two are GPUs and the number of Pods. The reference implementation is in tests/scheduler/test_backlog_search.py.
 """
@@ -147,7 +150,7 @@ cdef class Backlog:
         self.counts_C[RETRY_CLASS] += 1
         for index in range(self.width):
             self.amounts_S2W[slot, REQUESTS, index] = 0
-        self.amounts_S2W[slot, REQUESTS, self.width - GPU_FROM_END] = gpu_need
+        self.amounts_S2W[slot, REQUESTS, self.width - GPU_FROM_END] = gpu_need  # the GPU column is the last but one
         if demand is not None:
             add_demand(&self.amounts_S2W[slot, REQUESTS, 0], self.width, demand, sign=1)
         self.update_subtree_min(slot)
@@ -252,7 +255,7 @@ cdef class Backlog:
     cdef int begin_search(self, int64_t priority, int64_t since, int64_t sequence) except -1:
         """Collect in ``changed_rows_K`` the rows that changed after ``since`` and on which a Pod of the sequence might fit.
 
-        PREEMPTED_PLANE selects what a row would have free without its Pods of lower priority, which is the most that a Pod can get.
+        The test uses PREEMPTED_PLANE for all classes, because that is the most that any Pod can get.
         """
         cdef Py_ssize_t column, class_index, count = 0, row = self.changes.newest
         cdef const int64_t *available

@@ -19,11 +19,12 @@ cdef enum:
 
 def skip_lines(str text not None, Py_ssize_t start, Py_ssize_t count):
     """Skip up to ``count`` lines from ``start``. Return the position after them, and the number of lines skipped."""
-    cdef Py_ssize_t found = 0, size = len(text)
-    while found < count and 0 <= start < size:
-        start = PyUnicode_FindChar(text, "\n", start, size, 1) + 1 or size  # a last line without a newline ends at ``size``
-        found += 1
-    return start, found
+    cdef Py_ssize_t skipped = 0, size = len(text)
+    while skipped < count and 0 <= start < size:
+        # The last argument means "search forward". The call returns -1 if there is no newline, and then the line ends at ``size``.
+        start = PyUnicode_FindChar(text, "\n", start, size, 1) + 1 or size
+        skipped += 1
+    return start, skipped
 
 
 def split_columns(str lines not None, Py_UCS4 separator):

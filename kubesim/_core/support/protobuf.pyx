@@ -19,7 +19,7 @@ from kubesim._core.store.records cimport KeyValue
 DEF STACK_BUFFER_BYTES = 512
 DEPTH_MAX = 100  # messages that are nested deeper are refused, as by Google's library
 
-cdef enum:  # wire types, which are the low three bits of a tag
+cdef enum:  # wire types, which are the low three bits of a tag: ``tag & 7``
     WIRE_VARINT = 0
     WIRE_64 = 1
     WIRE_BYTES = 2
@@ -102,13 +102,13 @@ cdef int put_sized(Writer* writer, bytes data) except -1:
 
 cdef int put_size_before(Writer* writer, Py_ssize_t start) except -1:
     """Insert a length prefix at ``start``, for the bytes that were written since that position."""
-    cdef Py_ssize_t size = writer.size - start, more = 1
+    cdef Py_ssize_t size = writer.size - start, prefix_size = 1
     cdef uint64_t number = size
     while number > 0x7F:
         number >>= 7
-        more += 1
-    reserve(writer, more)
-    memmove(writer.data + start + more, writer.data + start, size)
+        prefix_size += 1
+    reserve(writer, prefix_size)
+    memmove(writer.data + start + prefix_size, writer.data + start, size)
     writer.size = start
     put_varint(writer, size)
     writer.size += size
@@ -267,17 +267,17 @@ cdef int store_field(dict value, Field field, object item) except -1:
     return 0
 
 
-cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth):
+cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t message_end, int depth):
     cdef dict value = {}, nested
     cdef Field field
     cdef uint64_t tag, size
-    cdef Py_ssize_t end
-    cdef const char* errors = "surrogateescape"
+    cdef Py_ssize_t field_end
+    cdef const char* utf8_handler = "surrogateescape"
     if layout.is_proto2:
-        errors = "replace"  # Kubernetes objects must also be valid JSON
+        utf8_handler = "replace"  # Kubernetes objects must also be valid JSON
     if depth > DEPTH_MAX:
         raise DecodeError("the message is nested too deeply")
-    while reader.at < stop:
+    while reader.at < message_end:
         tag = read_varint(reader)
         field = layout.by_tag.get(tag)
         if field is None:
@@ -295,25 +295,25 @@ cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth
             store_field(value, field, from_number(field, read_varint(reader)))
             continue
         size = read_varint(reader)
-        if reader.at > stop or size > <uint64_t> (stop - reader.at):
+        if reader.at > message_end or size > <uint64_t> (message_end - reader.at):
             raise DecodeError("unexpected EOF")
-        end = reader.at + <Py_ssize_t> size
+        field_end = reader.at + <Py_ssize_t> size
         if field.kind == BYTES:
-            store_field(value, field, PyBytes_FromStringAndSize(<const char*> reader.data + reader.at, end - reader.at))
-            reader.at = end
+            store_field(value, field, PyBytes_FromStringAndSize(<const char*> reader.data + reader.at, field_end - reader.at))
+            reader.at = field_end
         elif field.kind == STRING:
-            store_field(value, field, PyUnicode_DecodeUTF8(<const char*> reader.data + reader.at, end - reader.at, errors))
-            reader.at = end
+            store_field(value, field, PyUnicode_DecodeUTF8(<const char*> reader.data + reader.at, field_end - reader.at, utf8_handler))
+            reader.at = field_end
         elif field.kind == MESSAGE:
-            nested = read_message(reader, field.message, end, depth + (not field.is_map))  # a map entry does not count as a level
+            nested = read_message(reader, field.message, field_end, depth + (not field.is_map))  # a map entry does not count as a level
             if not field.is_repeated and field.from_wire is None and not field.is_inline and field.name in value:
                 nested = {**<dict> value[field.name], **nested}  # protobuf merges repeated occurrences of a message field
             store_field(value, field, nested)
         else:  # packed numbers
-            while reader.at < end:
+            while reader.at < field_end:
                 store_field(value, field, from_number(field, read_varint(reader)))
-            reader.at = end
-    if reader.at != stop:
+            reader.at = field_end
+    if reader.at != message_end:
         raise DecodeError("unexpected EOF")
     return value
 

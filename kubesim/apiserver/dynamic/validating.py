@@ -60,7 +60,7 @@ def validations_of(spec: Mapping[str, Any]) -> Iterator[Validation]:
         yield Validation(config, expression(config.get("valueExpression", "")), None, config.get("key", ""))
 
 
-Bind = Callable[[Invocation], Object]  # returns the CEL variables of an invocation
+Bind = Callable[[Invocation], Object]  # returns the CEL variables of an invocation; unrelated to a policy's binding
 
 
 def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind) -> None:
@@ -131,7 +131,7 @@ def _denials(policy: Policy, cel_variables: Mapping[str, Any], without_authorize
     failed: list[tuple[int, Validation, str]] = []  # (index, validation, the evaluation error or "")
     activation, budget = with_variables(cel_variables)
     for index, validation in enumerate(policy.rules):
-        if not validation.key:
+        if not validation.key:  # ``policy.rules`` also has the audit annotations, which are the entries with a key
             try:
                 if validation.rule.evaluate(activation, budget) is not True:
                     failed.append((index, validation, ""))
@@ -139,15 +139,16 @@ def _denials(policy: Policy, cel_variables: Mapping[str, Any], without_authorize
                 failed.append((index, validation, str(error)))
     activation, budget = with_variables(without_authorizer, budget)
     denials = []
-    for index, validation, problem in failed:
-        reason = ""
-        if not problem:
+    for index, validation, evaluation_error in failed:
+        message, reason = evaluation_error, ""
+        if not evaluation_error:
             try:
-                problem, reason = _message(validation, activation, budget), validation.config.get("reason") or INVALID
+                message = _message(validation, activation, budget)
+                reason = validation.config.get("reason") or INVALID
             except OutOfBudget as error:
-                problem = f"failed messageExpression: {error}"
+                message = f"failed messageExpression: {error}"
         if reason or policy.fails_closed:  # an evaluation error has no reason, and counts only under ``failurePolicy: Fail``
-            denials.append(Denial(index, problem, reason))
+            denials.append(Denial(index, message, reason))
     return denials
 
 

@@ -196,7 +196,7 @@ class Reconciler(Controller):
     def _requeue(self, key: str, result: Any, changes_before: int, has_failed: bool) -> None:
         """Requeue a key according to the result of its reconcile: True retries with back-off, and a duration requeues after that time.
 
-        ``changes_before`` is ``_change_count`` at its start. ``has_failed`` is true if one of its requests had a transient error.
+        ``changes_before`` is ``_change_count`` from before the reconcile. ``has_failed`` means that an API request had a transient error.
         """
         now_ns, requeue = self._kernel.now_ns, self._requeues.get(key)
         is_idle_poll = False
@@ -204,7 +204,7 @@ class Reconciler(Controller):
             is_idle_poll = requeue.change_count == changes_before and not has_failed  # a failed request has left work undone
             del self._requeues[key]
         if result is True:
-            # Cancel any timer of an earlier poll. Idle detection ignores such timers, so the cluster would not wait for this retry.
+            # Cancel any earlier timed requeue. It is a background timer, so the cluster would count as idle while the retry is pending.
             self._queue.set_after(key, delay_ns=None)
             self._queue.add_rate_limited(key)
             return
@@ -215,7 +215,8 @@ class Reconciler(Controller):
         if delay_ns := _delay_ns(result):
             self._queue.add_after(key, delay_ns, is_background=True)
             if delay_ns <= AWAITED_TIMER_NS_MAX:  # convergence does not wait for a longer timer, such as an hourly resync
-                requeue = _Requeue(now_ns + delay_ns, is_idle_poll and delay_ns >= HOT_LOOP_GAP_NS, changes_before)
+                is_rapid = delay_ns < HOT_LOOP_GAP_NS  # convergence waits for rapid polls, so that they are detected as a hot loop
+                requeue = _Requeue(now_ns + delay_ns, is_idle_poll and not is_rapid, changes_before)
                 self._requeues[key] = min(self._requeues.get(key, requeue), requeue)  # keep the one that is due first
 
     def _check_hot_loop(self, key: str) -> None:

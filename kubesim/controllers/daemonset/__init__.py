@@ -1,6 +1,6 @@
 """The DaemonSet controller: runs one Pod on every eligible node.
 
-Each reconcile performs only the first of these steps that has work to do:
+Each reconcile (upstream calls it a *sync*) performs only the first of these steps that has work to do:
 
 1. adopt or release Pods and ControllerRevisions;
 2. create or renumber the current template's revision;
@@ -85,7 +85,7 @@ def selector_of(daemon_set: Object) -> Selector:
     return from_object(daemon_set["spec"]["selector"])
 
 
-# The decorators skip this function while there are no DaemonSets, and for Node events that ``state.py`` has not flagged as relevant.
+# The decorators skip this function while there are no DaemonSets, and for Node events that cannot affect a DaemonSet.
 @only_while_any(RESOURCE)
 @triggered_by(DAEMON_NODES)
 def node_to_sets(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -253,7 +253,7 @@ class _Sync:
     def result(self) -> Result:
         """Refresh the per-node states and return the actions that they require."""
         self.refresh()
-        state = self.state
+        state = self.state  # ``create`` has the nodes that need a Pod, and ``delete`` maps a node to the keys of the Pods to delete
         nodes_needing_pod = list(islice(state.create, BURST_REPLICAS))
         keys_to_delete = [key for keys in state.delete.values() for key in keys][:BURST_REPLICAS]
         if not nodes_needing_pod and not keys_to_delete and self.rolling is not None:
@@ -261,8 +261,8 @@ class _Sync:
         requeue_ns = min(state.recheck_times.values(), default=0) - self.now_ns if state.recheck_times else None
         if nodes_needing_pod or keys_to_delete:
             return Result([*self.events, *self.create_and_delete_pods(nodes_needing_pod, keys_to_delete)], requeue_ns)
-        status = self.status_update()
-        return Result([*self.events, *(status or self.trim_history())], requeue_ns)
+        status_requests = self.status_update()
+        return Result([*self.events, *(status_requests or self.trim_history())], requeue_ns)
 
     def refresh(self) -> None:
         """Recompute the state of each dirty node, or of all nodes if the template or strategy changed."""
@@ -297,7 +297,7 @@ class _Sync:
                 return NO_POD_NEEDED
             return NodeState(desired=True, create=True, rolling=NONE if self.has_surge else UNAVAILABLE)
         if len(pods) == 1 and should_run and self.is_decided_by_readiness(pods[0]):
-            return READY if is_ready(pods[0]) else STARTING
+            return READY if is_ready(pods[0]) else STARTING  # constant ``NodeState`` values
         pods.sort(key=_oldest_bound_first)
         keys_to_delete, backoff_end_ns = self.pods_to_delete(name, pods, should_keep_running)
         rolling, old_pod, rolling_check_ns = self.rolling_update_state(pods, should_run)
@@ -446,13 +446,14 @@ class _Sync:
         """Create and delete Pods. The status is written now on a failure, else by the reconcile that observes the changes."""
         actions: list[Action] = []
 
-        def after(error: ApiError | None) -> Sequence[Action]:
+        def update_status_on_error(error: ApiError | None) -> Sequence[Action]:
             return self.status_update() if error is not None else ()
 
         if nodes:
             requests = [create("pods", self.namespace, self.template.pod_for(node)) for node in nodes]
             on_failure = self.failure_callback("Create", "creating")
-            actions.append(RequestBatch(requests, on_failure=on_failure, after=after, event=self.success_event("Create", "Created")))
+            event = self.success_event("Create", "Created")
+            actions.append(RequestBatch(requests, on_failure=on_failure, after=update_status_on_error, event=event))
         if keys_to_delete:
             deletes: list[Request] = []
             for key in keys_to_delete:
@@ -461,7 +462,8 @@ class _Sync:
                 options = {"preconditions": {"uid": pod["metadata"]["uid"]}} if pod is not None else {}
                 deletes.append(delete("pods", namespace, name, **options))
             on_failure = self.failure_callback("Delete", "deleting")
-            actions.append(RequestBatch(deletes, on_failure=on_failure, after=after, event=self.success_event("Delete", "Deleted")))
+            event = self.success_event("Delete", "Deleted")
+            actions.append(RequestBatch(deletes, on_failure=on_failure, after=update_status_on_error, event=event))
         return actions
 
     def success_event(self, verb: str, past_tense: str) -> RecordEvent:

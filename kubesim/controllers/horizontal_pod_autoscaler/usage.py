@@ -1,7 +1,7 @@
 """The metrics source of the HorizontalPodAutoscaler controller.
 
-The base class reads Pods' ``kubesim.dev/usage-*`` annotations, which give usage as a curve over the Pod's age. A simulated cluster replaces
-it with a subclass that queries the kubelets and adds each Pod's share of the *demand*, the simulated load on its workload.
+``Usage`` reads Pods' ``kubesim.dev/usage-METRIC[.CONTAINER]`` annotations, which give usage as a curve over the Pod's age. A simulated
+cluster uses a subclass instead, which queries the kubelets and adds each Pod's share of the *demand*, the simulated load on its workload.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -71,7 +71,7 @@ class Usage:
 
 
 def _curves(pod: Object) -> Iterator[tuple[str, str, Curve]]:
-    """Yield (resource, container, curve) for each usage annotation of a Pod. Invalid ones are skipped; the kubelet reports them."""
+    """Yield (metric, container or "", curve) for each usage annotation of a Pod. Invalid ones are skipped; the kubelet reports them."""
     for key, text in (pod["metadata"].get("annotations") or {}).items():
         if key.startswith(ANNOTATION_PREFIX):
             name, _, container = key.removeprefix(ANNOTATION_PREFIX).partition(".")

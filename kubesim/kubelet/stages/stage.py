@@ -146,13 +146,13 @@ class _StageParser:
             return tuple(self.parse_step(f"spec.steps[{index}]", each, each.get("patch"), "patch") for index, each in numbered)
         next_spec = spec.get("next") or {}
         patches = list(next_spec.get("patches") or ())
-        path = "patches[0]"
+        patch_field = "patches[0]"
         if not patches and next_spec.get("statusTemplate"):
             as_user = {"impersonation": next_spec["statusPatchAs"]} if next_spec.get("statusPatchAs") else {}
             subresource = next_spec.get("statusSubresource", "status")
             patches = [{"root": "status", "subresource": subresource, "template": next_spec["statusTemplate"], **as_user}]
-            path = "statusTemplate"
-        first = self.parse_step("spec.next", next_spec, patches[0] if patches else None, path)
+            patch_field = "statusTemplate"
+        first = self.parse_step("spec.next", next_spec, patches[0] if patches else None, patch_field)
         if first.deletes:
             return (first,)
         rest = enumerate(patches[1:], 1)
@@ -172,8 +172,8 @@ class _StageParser:
         template = self.compile_template(path if path.endswith("Template") else f"{path}.template", given.get("template") or "")
         if template is None:
             return None
-        is_core = self.spec["resourceRef"]["kind"] in ("Pod", "Node")
-        type_ = given.get("type") or ("strategic" if is_core else "merge")
+        is_pod_or_node = self.spec["resourceRef"]["kind"] in ("Pod", "Node")
+        type_ = given.get("type") or ("strategic" if is_pod_or_node else "merge")
         user = (given.get("impersonation") or {}).get("username", "")
         return Patch(template, type_, given.get("root") or "", given.get("subresource") or "", user)
 
@@ -194,8 +194,8 @@ def _expression_predicate(given: Object) -> Predicate:
     """Compile one of ``matchExpressions``: a jq requirement or a CEL condition. Raises ValueError."""
     source = given.get("expression") or (given.get("cel") or {}).get("expression")
     if source:
-        outputs = compile_cel(source)
-        return lambda obj: outputs(obj) == [True]
+        evaluate = compile_cel(source)
+        return lambda obj: evaluate(obj) == [True]
     by_jq = given.get("jq") or given
     return requirement(by_jq.get("key") or "", by_jq.get("operator") or "", by_jq.get("values") or ())
 
@@ -205,8 +205,8 @@ def read_stage(stage: Object, functions: Functions) -> tuple[Stage | None, list[
 
     The Stage is None if there are errors, and also if it has no selector, which is not an error.
     """
-    reader = _StageParser(stage, functions)
-    return reader.read(), reader.problems
+    parser = _StageParser(stage, functions)
+    return parser.read(), parser.problems
 
 
 def choose(stages: Sequence[Stage], obj: Object, stream: Stream) -> Stage | None:

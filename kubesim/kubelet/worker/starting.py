@@ -74,12 +74,12 @@ def _start_from(
         index = container.index
         if container.env_refs and not node.kubelets.caches_synced(container.env_refs):
             schedule_resume = partial(node.kernel.at, time_ns, _resume, worker, worker.sync_id, ip, indexes, position, results)
-            node.kubelets.factory.when_synced(schedule_resume)
+            node.kubelets.factory.when_synced(schedule_resume)  # waits for the informer caches to sync
             return
         has_image = node.images.has_image(image, time_ns)
         failure = _config_error(worker, container, has_image) if container.creation_can_fail else None
         if failure:
-            results.append((index, time_ns, "", "", None, *failure))
+            results.append((index, time_ns, "", "", None, *failure))  # a failure has no container ID, image ID or ready delay
             position += 1
             continue
         if not has_image or container.pull_policy == "Always":
@@ -103,8 +103,8 @@ def _start_from(
         if error:
             results.append((index, time_ns, "", "", None, reason, error, time_ns + CONFIG_RETRY_NS))
         else:
-            ready_ns = 0 if worker.behaviour.is_default else worker.behaviour.of(container.name).ready_after_ns
-            results.append((index, time_ns, container_id, node.images.image_ref(image), ready_ns, "", message, NO_RETRY_TIME))
+            ready_delay_ns = 0 if worker.behaviour.is_default else worker.behaviour.of(container.name).ready_after_ns
+            results.append((index, time_ns, container_id, node.images.image_ref(image), ready_delay_ns, "", message, NO_RETRY_TIME))
         position += 1
     node.kernel.at(time_ns, _finish, worker, worker.sync_id, ip, results)
 
@@ -117,7 +117,7 @@ def _resume(worker: PodContext, sync_id: int, ip: str | None, indexes: tuple[int
             _after_start(worker, results)
             if sync_id != worker.sync_id:
                 return
-            ip = None
+            ip = None  # the IP is reported only once
         _start_from(worker, ip, indexes, position, worker.node.kernel.now_ns, [])
 
 

@@ -20,7 +20,7 @@ ELLIPSIS = " ..."
 
 
 class ApiPublisher(Publisher):
-    """Sends requests to the apiserver. ``recorders`` has the Event recorder of each scheduler name."""
+    """Publishes through the API client ``link``. ``Scheduler`` sets ``recorders``, the Event recorder of each scheduler name."""
 
     def __init__(self, kernel: Kernel, link: Link) -> None:
         self._kernel = kernel

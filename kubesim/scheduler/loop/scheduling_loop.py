@@ -90,7 +90,7 @@ class SchedulingLoop:
 
     def _new_queue(self) -> SchedulingQueue:
         frameworks = self.engine.frameworks.values()
-        # Queueing hints are collected lazily, except with custom plugins, so that an error in one of those is raised now.
+        # The queue takes the queueing hints, or a function that collects them later. Collect now if a custom plugin might raise an error.
         hints = self._hints() if any(framework.custom for framework in frameworks) else self._hints
         sort = next(iter(frameworks)).queue_sort  # all profiles have the same
         sort_key = None if sort is None or type(sort) is PrioritySort else sort.sort_key
@@ -167,7 +167,7 @@ class SchedulingLoop:
     def _attempt(self, queued: QueuedPod, count_max: int) -> int:
         """Schedule a popped Pod, together with its gang or with identical Pods that follow it. Return the number of Pods handled.
 
-        ``count_max`` limits the number of identical Pods that are scheduled together.
+        ``count_max`` limits the number of identical Pods that are scheduled together. ``engine.alike`` gives the test for such Pods.
         """
         if self.batches.may_pause:
             self.paused_pod, self.batches.is_busy = queued, True
@@ -240,7 +240,7 @@ class SchedulingLoop:
 
     def _apply(self, queued: QueuedPod, decision: ScheduleResult | None) -> None:
         """Hand a decision to ``Outcomes``. A Pod that was deleted during its cycle is dropped."""
-        if queued.place == GONE:
+        if queued.place == GONE:  # the Pod has been removed from the queue
             self.engine.cache.forget(queued.info)
         elif decision is None:
             self.publisher.skipped(queued.info)
@@ -319,11 +319,11 @@ class SchedulingLoop:
 
         If preemption frees enough resources for the required members, nominate them and evict the victims.
         """
-        leader, decision = trial.rejection()
-        # If ``trial.copies`` is not 0, the retry is delayed until that many Pods like the leader fit.
-        self.queue.fail(leader, decision.unschedulable_plugins, self.kernel.now_ns, trial.copies)
+        representative, decision = trial.rejection()
+        # If ``trial.copies`` is not 0, the retry is delayed until that many Pods like the representative fit.
+        self.queue.fail(representative, decision.unschedulable_plugins, self.kernel.now_ns, trial.copies)
         for queued in members:
-            if queued is not leader:
+            if queued is not representative:
                 self.queue.park(queued)
             nominated = trial.nomination(queued)  # a node's name, "" to clear the nomination, or None to keep it
             if nominated == "":

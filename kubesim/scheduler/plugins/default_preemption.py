@@ -56,9 +56,9 @@ class DefaultPreemption(Plugin):
         percentage, absolute = arguments.get("minCandidateNodesPercentage"), arguments.get("minCandidateNodesAbsolute")
         if percentage is None:
             percentage = PERCENTAGE_DEFAULT
-        self.percentage: int = 100 if handle.tries_all_nodes else percentage
+        self.percentage: int = 100 if handle.tries_all_nodes else percentage  # a kubesim setting that overrides the argument
         self.absolute: int = ABSOLUTE_DEFAULT if absolute is None else absolute
-        self._nominator = Nominator(self.table) if handle.nominated is None else handle.nominated
+        self._nominator = Nominator(self.table) if handle.nominated is None else handle.nominated  # tracks the nominated Pods
         self.evictable = EvictablePodsCache(
             handle.availability or AvailabilityCache(self.table, self._nominator), DisruptionBudgets(self.objects)
         )
@@ -103,7 +103,7 @@ class DefaultPreemption(Plugin):
             if failures:
                 return PostFilterResult(f"preemption: {', '.join(failures)}", code=ERROR)
             return PostFilterResult(f"preemption: {self._failure_message(diagnosis, rejections)}", clears_nomination=True)
-        return PostFilterResult("", found.chosen.node_name, "Success", preemption=found)
+        return PostFilterResult(message="", node_name=found.chosen.node_name, code="Success", preemption=found)
 
     def _ineligibility_reason(self, pod: PodInfo, diagnosis: Diagnosis) -> str:
         """Return the reason why the Pod may not preempt, or "" if it may."""
@@ -133,7 +133,7 @@ class DefaultPreemption(Plugin):
         """
         wanted = min(max(len(rows) * self.percentage // 100, self.absolute), len(rows))
         dry_runs = DryRuns(state, pod, self.evictable, rows)
-        if self.handle.below is not None and len(rows) > wanted and dry_runs.search(1) is not None:
+        if self.handle.below is not None and len(rows) > wanted and dry_runs.search(wanted=1) is not None:
             dry_runs = DryRuns(state, pod, self.evictable, np.roll(rows, -self.handle.below(len(rows))))
         return dry_runs, dry_runs.search(wanted)
 

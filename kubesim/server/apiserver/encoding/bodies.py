@@ -1,8 +1,9 @@
 """Decode the body of an HTTP request (``Call``) as JSON, YAML or protobuf, according to its Content-Type.
 
-``kubesim.apiserver.decoding`` does the parsing and checks the result against the schema; this module selects the decoder. Its functions
-``decoded`` and ``decoded_part`` check an already parsed value (a stored kind, or a type that is never stored), and ``report`` warns of or
-rejects unknown and duplicate fields. If decoding drops anything, ``call.set_decoded`` saves the body as it was sent in ``call.decoded``.
+This module selects the decoder, and ``kubesim.apiserver.decoding`` parses the body and checks it against the schema. For a value that is
+already parsed, ``decoding.decoded`` checks an object of a stored kind, and ``decoding.decoded_part`` one of a type that is never stored.
+``decoding.report`` warns of or rejects unknown and duplicate fields. If decoding drops anything, ``call.set_decoded`` saves the original
+body in ``call.decoded``, despite that name.
 """
 
 import re
@@ -41,12 +42,12 @@ def media_of(call: Call) -> str:
 
 def patch_type(call: Call) -> str:
     """The patch type for a Content-Type. Raises ApiError 415."""
-    found = PATCH_TYPES.get(content_type_of(call.headers.get("content-type", "")))
-    if found is None:
+    type_name = PATCH_TYPES.get(content_type_of(call.headers.get("content-type", "")))
+    if type_name is None:
         raise unsupported_patch()
-    if found == "strategic" and call.route is not None and call.route.is_custom:  # custom resources have no merge keys
+    if type_name == "strategic" and call.route is not None and call.route.is_custom:  # custom resources have no merge keys
         raise unsupported_body(tuple(media for media, name in PATCH_TYPES.items() if name != "strategic"))
-    return found
+    return type_name
 
 
 def decode_object(call: Call, kind: Kind) -> Object:
@@ -102,11 +103,11 @@ def decode_subresource_body(call: Call, api_version: str, kind: str) -> Object:
     value, schema = body.value, SCHEMAS[api_version, kind]
     if not isinstance(value, dict):
         return {}
-    found = decoding.decoded_part(value, api_version, kind, schema)
+    checked_body = decoding.decoded_part(value, api_version, kind, schema)
     validation = call.query.get("fieldValidation", "")
     if validation != decoding.IGNORE and (value.get("kind") or kind) == kind:
         decoding.report(kind, api_version.rpartition("/")[2], body.strict_errors(schema), validation, call.warn)
-    return found
+    return checked_body
 
 
 def decode_delete_options(call: Call) -> Object:

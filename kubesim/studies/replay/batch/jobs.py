@@ -49,7 +49,9 @@ class Job(NamedTuple):
 
 
 class JobColumns:
-    """The attributes of all jobs of a trace, as arrays. ``pods.work_ns_J`` has how long each job runs, up to its time limit.
+    """The attributes of all jobs of a trace, as arrays.
+
+    Of the argument ``pods``, only ``work_ns_J`` is read: how long each job runs, up to its time limit. A missing time is ``NEVER`` (-1).
 
     Attributes:
         states: Tracks which jobs wait or run, and their progress.

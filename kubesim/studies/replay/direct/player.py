@@ -30,7 +30,7 @@ from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
-LATENCIES_NS = (0, MILLISECOND)  # the supported watch latencies: the defaults with and without a batch job queue
+LATENCIES_NS = (0, MILLISECOND)  # the supported watch latencies; the default is 0 with a batch job queue, and otherwise 1 ms
 # A simulated cluster takes this long, plus one watch latency, to start. Direct mode starts the trace at the same clock time, because
 # scheduling back-offs end on whole seconds, and a different start would change the results.
 BOOT_NS = 10 * MILLISECOND
@@ -92,6 +92,7 @@ class DirectPlayer(Player):
     def results(self, warnings: Iterable[object] = ()) -> Results:
         """Return the results of the run so far."""
         *columns, shared_gpu_A = self._store.columns() if self.done else self._store.columns().copy()
+        # ``Attempts`` has the store's columns in the same order, with the list of wait reasons before the last one.
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
         if self.autoscaler is None or self._stall_detector is None:
             return tabulate_replay(self.trace, attempts, self._node_history, self.now_ns, warnings)
@@ -140,7 +141,8 @@ class DirectPlayer(Player):
             states = self._node_history[name]
             # A simulated cluster records a new state only if the node's allocatable resources, labels or annotations change.
             # If they are the same, replace the last state but keep its time.
-            is_same = recorded_node_fields(old) in (recorded_node_fields(new), recorded_node_fields({**node, "status": old["status"]}))
+            without_defaults = {**node, "status": old["status"]}  # ``old`` may have been stored without the default labels
+            is_same = recorded_node_fields(old) in (recorded_node_fields(new), recorded_node_fields(without_defaults))
             since_ns = states.pop().time_ns if is_same else self.now_ns
             states.append(NodeState(since_ns, new, ready=True))
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, old, new)
