@@ -33,7 +33,7 @@ SUMMARY_BYTES_MAX = 30
 STRICT_ERRORS_MAX = 100
 _TYPE_META = 'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
 _UNKNOWN_METADATA_PREFIX = 'unknown field "metadata.'
-_NO_VERSION = "couldn't get version/kind; json parse error: "
+_PARSE_ERROR_PREFIX = "couldn't get version/kind; json parse error: "
 
 
 class Body:
@@ -70,11 +70,11 @@ def read(raw: bytes, media: str) -> Body:
         return Body(_loads(raw), raw, ())
     document = next(iter(read_documents(raw.decode("utf-8", "replace"))), None)
     if document is None:
-        return Body(None, b"", ())
+        return Body(value=None, raw=b"", duplicates=())
     if is_too_deep(document.value):
         raise bad_request(TOO_DEEP)
     try:
-        value = Interner()(document.value)  # YAML has values that JSON lacks: NaN, integers beyond 64 bits
+        value = Interner()(document.value)  # copies the value, and rejects what only YAML allows: NaN, integers beyond 64 bits
     except NotJson as error:
         raise bad_request(f"error converting YAML to JSON: {error}") from None
     return Body(value, b"", [f'line {line}: key "{key}" already set in map' for line, key in document.duplicates])
@@ -99,7 +99,7 @@ def decode_object(
     try:
         body = read(raw, media)
     except JsonError as error:
-        raise unrecognized(kind.kind, f"{_NO_VERSION}{error}", raw) from None
+        raise unrecognized(kind.kind, f"{_PARSE_ERROR_PREFIX}{error}", raw) from None
     except TextError as error:
         raise unrecognized(kind.kind, error.go_message, raw) from None
     obj = body.value
@@ -107,17 +107,17 @@ def decode_object(
         obj = {}
     if not isinstance(obj, dict):
         what = f"json: cannot unmarshal {json_kind(obj)} into Go value of type {_TYPE_META}"
-        raise unrecognized(kind.kind, _NO_VERSION + what, raw)
+        raise unrecognized(kind.kind, _PARSE_ERROR_PREFIX + what, raw)
     for name in ("apiVersion", "kind"):
         if obj.get(name) is not None and not isinstance(obj[name], str):
             what = f"json: cannot unmarshal {json_kind(obj[name])} into Go struct field .{name} of type string"
-            raise unrecognized(kind.kind, _NO_VERSION + what, raw)
+            raise unrecognized(kind.kind, _PARSE_ERROR_PREFIX + what, raw)
     if kind.is_custom:
         _check_custom_type(kind, obj, raw, warn)
         obj = _with_checked_metadata(kind, obj)
-    version, name = obj.get("apiVersion") or kind.api_version, obj.get("kind") or kind.kind
-    if (version, name) != (kind.api_version, kind.kind):
-        _check_as_declared_kind(obj, version, name, kind)
+    declared_version, declared_kind = obj.get("apiVersion") or kind.api_version, obj.get("kind") or kind.kind
+    if (declared_version, declared_kind) != (kind.api_version, kind.kind):
+        _check_as_declared_kind(obj, declared_version, declared_kind, kind)
         return obj
     if kind.is_custom:
         body = _parsed_without_schema(body, raw, media)
@@ -158,12 +158,12 @@ def _check_custom_type(kind: Kind, obj: Object, raw: bytes, warn: Warn | None) -
                 warn(f'unknown field "{key}"')
 
 
-def _check_as_declared_kind(obj: Object, version: str, name: str, kind: Kind) -> None:
+def _check_as_declared_kind(obj: Object, version: str, declared_kind: str, kind: Kind) -> None:
     """Raise 400 for a type error in a body of the wrong kind. Upstream decodes it as its declared kind before rejecting it."""
-    other = KINDS.find_gvk(version, name)
+    other = KINDS.find_gvk(version, declared_kind)
     problems = [problem for problem in schema.check(obj, other.schema) if problem.kind == "type"] if other else []
     if problems:
-        head = f'{name} in version "{version.rpartition("/")[2]}" cannot be handled as a {kind.kind}: '
+        head = f'{declared_kind} in version "{version.rpartition("/")[2]}" cannot be handled as a {kind.kind}: '
         raise bad_request(head + problems[0].message)
 
 
@@ -317,13 +317,13 @@ def decode_delete_options(raw: bytes, media: str = JSON) -> Object:
     try:
         options = read(raw, media).value
     except JsonError as error:
-        raise bad_request(f"{_NO_VERSION}{error}") from None
+        raise bad_request(f"{_PARSE_ERROR_PREFIX}{error}") from None
     except TextError as error:
         raise bad_request(error.go_message) from None
     if options is None:
         return {}
     if not isinstance(options, dict):
-        raise bad_request(f"{_NO_VERSION}json: cannot unmarshal {json_kind(options)} into Go value of type {_TYPE_META}")
+        raise bad_request(f"{_PARSE_ERROR_PREFIX}json: cannot unmarshal {json_kind(options)} into Go value of type {_TYPE_META}")
     if (options.get("kind") or "DeleteOptions") != "DeleteOptions":
         scheme = "k8s.io/apimachinery/pkg/apis/meta/internalversion/scheme/register.go:27"
         version = options.get("apiVersion", "")

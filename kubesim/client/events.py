@@ -37,13 +37,13 @@ class EventRecorder(Correlator):
     __slots__ = ("_patches", "component")
 
     def __init__(self, link: Link, component: str, host: str = "", user: str = "") -> None:
-        template = {
+        prototype = {  # what all Events of this recorder share; the base class fills in the metadata and ``FIELDS``
             "kind": "Event", "apiVersion": "v1", "metadata": None, "involvedObject": None, "reason": "", "message": "",
             "source": {"component": component, "host": host} if host else {"component": component},
             "firstTimestamp": "", "lastTimestamp": "", "count": 1, "type": "", "eventTime": None,
             "reportingComponent": component, "reportingInstance": host,
         }  # fmt: skip
-        super().__init__(link, user or link.user, f"{component}/{host}", template, FIELDS)
+        super().__init__(link, user or link.user, f"{component}/{host}", prototype, FIELDS)
         self.component = component
         self._patches: dict[str, list[Object]] = {}  # name of an Event with a patch in flight -> its later versions, in order
 
@@ -85,12 +85,12 @@ class SeriesRecorder(SeriesCorrelator):
 
     def __init__(self, link: Link, component: str, instance: str = "") -> None:
         instance = instance or component
-        template: Object = {
+        prototype: Object = {
             "kind": "Event", "apiVersion": "v1", "metadata": None, "involvedObject": None, "reason": "", "message": "", "source": {},
             "firstTimestamp": None, "lastTimestamp": None, "type": "", "eventTime": "", "action": "",
             "reportingComponent": component, "reportingInstance": instance,
         }  # fmt: skip
-        super().__init__(link, link.user, f"{component}/{instance}", template, SERIES_FIELDS)
+        super().__init__(link, link.user, f"{component}/{instance}", prototype, SERIES_FIELDS)
         self.component = component
 
     def on_series_start(self, namespace: str, name: str) -> None:

@@ -78,7 +78,7 @@ class Applier:
         stored: dict[int, Object] = {}
         written: dict[Key, Decoded] = {}
         for each in _in_install_order([*definitions, *objects], self._apiserver.outbound_client.functions):
-            name = each.key[2]  # empty for an object with generateName
+            _, _, name = each.key  # the name is empty for an object with generateName
             if name and each.key in written and written[each.key].object != each.object:
                 warnings.append(each.item.warning(f"also defined, differently, in {written[each.key].item.source}; the later one counts"))
             written[each.key] = each
@@ -93,17 +93,18 @@ class Applier:
         install_bundled_crds(self._apiserver, [item.object for item in items])
         crd_positions = {position for position, item in enumerate(items) if item.object["kind"] == "CustomResourceDefinition"}
         definitions = Decoder(self._apiserver, items).decode(sorted(crd_positions), warnings)
-        pending = self._dry_run(definitions, {each.position: self._request(each) for each in definitions}, warnings)
+        pending_crds = self._dry_run(definitions, {each.position: self._request(each) for each in definitions}, warnings)
         others = (position for position in range(len(items)) if position not in crd_positions)
-        return definitions, Decoder(self._apiserver, items, pending).decode(others, warnings)
+        return definitions, Decoder(self._apiserver, items, pending_crds).decode(others, warnings)
 
     def _request(self, decoded: Decoded) -> Request:
         """Build the request that applies an object: a create if the object is new, otherwise a three-way patch."""
-        live = self._apiserver.peek(*decoded.key) if decoded.key[2] else None
-        kind, given = decoded.version.stored, decoded.version.manifest_kind
-        options: Object = {} if given is kind else {"requestVersion": given.api_version}
-        if kind.is_custom and given is not kind:
-            options["apiVersion"] = given.api_version
+        _, _, name = decoded.key
+        live = self._apiserver.peek(*decoded.key) if name else None
+        kind, manifest_kind = decoded.version.stored, decoded.version.manifest_kind
+        options: Object = {} if manifest_kind is kind else {"requestVersion": manifest_kind.api_version}
+        if kind.is_custom and manifest_kind is not kind:
+            options["apiVersion"] = manifest_kind.api_version
         if decoded.version.skips_webhook:  # the kind needs a conversion webhook, but the user has supplied no implementation
             options["skipsConversion"] = True
         if live is None:
@@ -156,8 +157,9 @@ class Applier:
             except ApiError as error:
                 if _awaits_controller(error):
                     sleep(kernel, delay_ns)
-                elif error.reason != "AlreadyExists":  # the response to a create was lost, or a controller was faster
+                elif error.reason != "AlreadyExists":
                     raise
+            # Rebuild the request. It becomes a patch if the object exists now, because a response was lost or a controller created it.
             request = self._request(decoded)
         return self._call(request)
 
@@ -188,13 +190,14 @@ def _in_install_order(objects: Sequence[Decoded], functions: FunctionWebhooks) -
     services = {each.key[1:] for each in objects if each.key[0] == "services"}  # (namespace, name)
 
     def rank(decoded: Decoded) -> int:
-        is_webhook_configuration = decoded.key[0] in (MUTATING_HOOKS, VALIDATING_HOOKS)
+        resource, _, _ = decoded.key
+        is_webhook_configuration = resource in (MUTATING_HOOKS, VALIDATING_HOOKS)
         hooks = decoded.object.get("webhooks", ()) if is_webhook_configuration else ()
         for hook in hooks:  # ``functions`` are the webhooks that Python functions serve; they do not need the Service
             call = webhook_request(hook["clientConfig"], document={}, timeout_seconds=0)  # never sent; only its address is read
             if call.service is not None and call.service[:2] in services and not functions.knows(call):
                 return len(INSTALL_ORDER) + 1
-        return INSTALL_ORDER.get(decoded.key[0], len(INSTALL_ORDER))
+        return INSTALL_ORDER.get(resource, len(INSTALL_ORDER))
 
     return sorted(objects, key=rank)
 
@@ -207,7 +210,8 @@ def _awaits_controller(error: ApiError) -> bool:
 def _may_pass_later(error: ApiError, decoded: Decoded, prerequisites: set[Key]) -> bool:
     """Return whether a rejected create may succeed once the manifest's Namespaces, classes and ServiceAccounts exist."""
     if error.code == 404:
-        return ("namespaces", "", decoded.key[1]) in prerequisites
+        _, namespace, _ = decoded.key
+        return ("namespaces", "", namespace) in prerequisites
     return error.code == 403 and (bool(prerequisites) or _awaits_controller(error))
 
 

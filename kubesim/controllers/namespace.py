@@ -20,10 +20,10 @@ from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
 
-GRACE_NS = 5 * SECOND
+GRACE_NS = 5 * SECOND  # the delay before a deletion pass; unrelated to the Pods' grace periods
 FINALIZER_ESTIMATE_SECONDS = 15
 PODS = "pods"
-NOT_FOUND = ("NotFound",)
+NOT_FOUND = ("NotFound",)  # as ``expected`` of a ``RequestBatch``: this error does not fail the reconcile
 # The (type, reason, message) of each deletion condition when its status is False, which means that there is no problem.
 OK_CONDITIONS = (
     ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
@@ -133,7 +133,7 @@ class _DeletionPass:
         self.list_responses.append(list_response)
         if len(self.list_responses) < len(self.kinds):
             return ()
-        return self.finish(_count_remaining(list(zip(self.kinds, self.list_responses, strict=True)), self.name, estimate=0))
+        return self.finish(_count_remaining(list(zip(self.kinds, self.list_responses, strict=True)), self.name, wait_seconds=0))
 
     def finish(self, remaining: Remaining) -> Sequence[Action]:
         """Update the conditions, then finalize the namespace or requeue it."""
@@ -155,24 +155,27 @@ def _grace_seconds(pods: Sequence[Object]) -> int:
     return max((pod["spec"].get("terminationGracePeriodSeconds") or 0 for pod in running), default=0)
 
 
-def _count_remaining(lists: Sequence[tuple[Kind | ServedKind, Object]], name: str, estimate: int) -> Remaining:
-    """Count the remaining objects. Objects that remain without a finalizer or a grace period are an error."""
+def _count_remaining(lists: Sequence[tuple[Kind | ServedKind, Object]], namespace: str, wait_seconds: int) -> Remaining:
+    """Count the objects that remain in a namespace. ``wait_seconds`` is the grace period that they may still need.
+
+    If it is 0, objects of a kind that remain without any finalizer are an error.
+    """
     resources: dict[str, int] = {}
     finalizers: dict[str, int] = {}
     errors = []
     for kind, list_response in lists:
         items = list_response["items"]
         item_finalizers = [finalizer for item in items for finalizer in item["metadata"].get("finalizers") or ()]
-        if items and not estimate and not item_finalizers:
+        if items and not wait_seconds and not item_finalizers:
             gvr = f"{kind.group}/{kind.version}, Resource={kind.plural}"
-            errors.append(f"unexpected items still remain in namespace: {name} for gvr: {gvr}")
+            errors.append(f"unexpected items still remain in namespace: {namespace} for gvr: {gvr}")
         elif items:
             resources[f"{kind.plural}.{kind.group}"] = len(items)
             for finalizer in item_finalizers:
                 finalizers[finalizer] = finalizers.get(finalizer, 0) + 1
     if finalizers:
-        estimate = max(estimate, FINALIZER_ESTIMATE_SECONDS)
-    return Remaining(resources, finalizers, errors, estimate)
+        wait_seconds = max(wait_seconds, FINALIZER_ESTIMATE_SECONDS)
+    return Remaining(resources, finalizers, errors, wait_seconds)
 
 
 def _finalize(namespace: Object) -> Request:

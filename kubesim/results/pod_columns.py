@@ -143,7 +143,7 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
     phases, reasons, finished = zip(*(STATES[state] for state in State))
     # An attempt that never became ready is not reported as Running. It gets the phase of an unscheduled Pod instead.
     has_running_phase_A = np.array([phase == "Running" for phase in phases])[state_A]
-    ended_unready_A = has_running_phase_A & (attempts.ready_ns_A == NEVER)
+    never_ready_A = has_running_phase_A & (attempts.ready_ns_A == NEVER)
 
     def constant(value: Any) -> Any:
         return np.broadcast_to(value, len(pod_A))
@@ -158,7 +158,7 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
         ready_ns_A=attempts.ready_ns_A,
         ended_ns_A=attempts.ended_ns_A,
         node=DictEncoded(attempts.node_A, node_names),
-        phase=DictEncoded(np.where(ended_unready_A, State.UNSCHEDULED, state_A).astype(np.int8), phases),
+        phase=DictEncoded(np.where(never_ready_A, State.UNSCHEDULED, state_A).astype(np.int8), phases),
         reason=DictEncoded(state_A, reasons),
         wait_reason=DictEncoded(attempts.wait_reason_A, attempts.wait_reasons),
         finished_A=np.array(finished)[state_A],

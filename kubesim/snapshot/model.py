@@ -103,13 +103,15 @@ class Snapshot:
 
     def with_identity(self, resource: str, obj: Object) -> Object:
         """Return the object with a deterministic uid and a creation time added, where it lacks them."""
-        generated = {"uid": Stream(0, f"snapshot/{resource}/{key_of(obj)}").uuid(), "creationTimestamp": format_time(self.now_ns)}
+        stream = Stream(0, f"snapshot/{resource}/{key_of(obj)}")  # random numbers with the fixed seed 0, so only the name determines them
+        generated = {"uid": stream.uuid(), "creationTimestamp": format_time(self.now_ns)}
         return {**obj, "metadata": {**generated, **obj["metadata"]}}
 
     def warn(self, assumption: str, names: Iterable[str], *, general: bool = False, minor: bool = False) -> None:
         """Add one warning for an assumption, with examples from ``names``. Do nothing if ``names`` is empty.
 
-        A what-if analysis shows the warning if it involves these objects. It always shows a ``general`` warning, and never a ``minor`` one.
+        A what-if analysis shows the warning only if one of the named objects matters to its answer. A ``general`` warning is always shown,
+        and a ``minor`` one is only listed among the answer's assumptions.
         """
         if distinct := sorted(set(names)):
             self.warnings.append(f"{assumption}: {list_briefly(distinct)}")

@@ -28,7 +28,7 @@ def add_service_network(snapshot: Snapshot) -> None:
         snapshot.warn("the Service CIDR is taken to be the range that covers the dumped Services", [snapshot.service_cidr], minor=True)
     ipv6_services = (key_of(service) for service in services if any(":" in ip for ip in service["spec"].get("clusterIPs", ())))
     snapshot.warn("new Pods and Services get IPv4 addresses only, although Services have IPv6 ones", ipv6_services, minor=True)
-    # The API server's own Service, "kubernetes", gets the first free address if the dump lacks it.
+    # The API server's own Service, "kubernetes", gets the first free address if the dump lacks it, or is headless if none is free.
     first_free_ip = next((str(ip) for ip in IPv4Network(snapshot.service_cidr).hosts() if str(ip) not in allocated_ips), "None")
     ports = [{"name": "https", "port": 443, "targetPort": APISERVER_PORT}]
     spec = {

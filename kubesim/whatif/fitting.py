@@ -115,6 +115,7 @@ def capacity(
         requested_workloads = {template.workload for template in templates}
         # One existing Pod of each requested workload that already runs in the cluster.
         existing_samples = {name: pod for pod in filler.existing if (name := workload_of(cluster, pod)) in requested_workloads}
+        # For a workload without an existing Pod, include the warnings about its Namespace.
         involved_keys += [namespace_of(template.pod) for template in templates if template.workload not in existing_samples]
         involved_keys += map(name_of, cluster.objects("nodes"))
         add_warnings(
@@ -158,7 +159,7 @@ class _Filler:
         answer.runs_out = dict(Counter(counts).most_common())
 
     def _place_set(self, templates: Sequence[WorkloadTemplate], limit: int) -> Iterator[tuple[WorkloadTemplate, Object]]:
-        """Create and yield one Pod, or all Pods of one set. Stop at the first Pod that does not fit."""
+        """Create and yield one Pod, or one set with at most ``limit`` Pods per workload. Stop at the first Pod that does not fit."""
         placed_in_set: list[tuple[WorkloadTemplate, Object]] = []
         is_set = len(templates) > 1
         template_per_pod = (each for each in templates for _ in range(min(each.replicas, limit) if is_set else 1))

@@ -27,7 +27,7 @@ def run_on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], prog
     """
 
     def prepare_and_run(cluster: Cluster) -> Result:
-        cluster.__enter__()  # also works on a closed cluster
+        cluster.__enter__()  # reopens the copy if the original was already closed
         cluster.callbacks.clear()
         if cluster.autoscaler is not None:
             cluster.autoscaler.adds_nodes, cluster.autoscaler.removes_healthy_nodes = autoscales, False
@@ -38,7 +38,7 @@ def run_on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], prog
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
         _stop_endpoint_controllers(cluster)
         run_until_idle(cluster, SETTLE_TIMEOUT)
-        return experiment(report)
+        return experiment(report)  # ``report`` sends a line of progress to the parent process
 
     return cluster.branch(prepare_and_run, progress=progress)
 
@@ -56,7 +56,7 @@ def _stop_endpoint_controllers(cluster: Cluster) -> None:
 
 
 class SimulationRunner:
-    """Runs the simulations of a search, each on a new copy of the cluster, and counts them. ``show`` reports progress."""
+    """Runs the simulations of one analysis, each on a new copy of the cluster, and counts them. ``show`` reports progress."""
 
     def __init__(self, cluster: Cluster, show: Progress) -> None:
         self._cluster = cluster

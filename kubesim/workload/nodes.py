@@ -27,7 +27,7 @@ MACHINE_SPECIFIC_FIELDS = {
     "status": ("addresses", "conditions", "volumesAttached", "volumesInUse"),
     "status.nodeInfo": ("machineID", "systemUUID", "bootID"),
 }
-NODES_MAX = NODE_COUNT_MAX
+NODES_MAX = NODE_COUNT_MAX  # a cluster can have only as many nodes as the simulated network has addresses for
 # The schema of a group in a nodes file. ``whole(a, b)`` is an integer from a to b.
 GROUP = Record({"count": whole(0, NODES_MAX), "template": dict, "prefix": str}, required=("count",))
 CAPACITY = {"cpu": "8", "ephemeral-storage": "100Gi", "memory": "32Gi", "pods": "110"}  # the default capacity of a node
@@ -96,8 +96,8 @@ def with_zones(nodes: Sequence[Object], zones: int) -> list[Object]:
 
 def not_ready_warnings(nodes: Iterable[Object]) -> list[Problem]:
     """Return a warning for each node whose manifest says that it is unhealthy. Such a node either stays down or starts healthy."""
-    suspects = (node for node in nodes if node.get("spec") or "conditions" in (node.get("status") or ()))
-    return [Problem(f"Node {node['metadata'].get('name')}", text) for node in suspects if (text := _health_warning(node))]
+    with_spec_or_conditions = (node for node in nodes if node.get("spec") or "conditions" in (node.get("status") or ()))
+    return [Problem(f"Node {node['metadata'].get('name')}", text) for node in with_spec_or_conditions if (text := _health_warning(node))]
 
 
 def _health_warning(node: Object) -> str:

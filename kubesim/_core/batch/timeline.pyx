@@ -26,7 +26,7 @@ from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS
 
 import numpy as np
 
-cdef enum:  # the columns of ``booked``
+cdef enum:  # the columns of ``Timeline.booked``, which lists the reservations with one entry for each node that they use
     ROW, START_NS, END_NS, AMOUNTS
 
 
@@ -109,7 +109,7 @@ cdef class Timeline:
     cdef int fits_around(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns) noexcept:
         """Return where a unit can run from now for ``length_ns`` without delaying a reservation: NOWHERE, ANYWHERE or WITHIN_LIMITS.
 
-        The unit's Pods may differ in size: ``lower`` treats them all as the smallest, and ``upper`` normally as the largest. This sets
+        The unit's Pods may differ in size: ``lower`` treats them all as the smallest, and ``upper`` as the largest. This sets
         ``resources.limits`` to the number of the unit's Pods that each node can take. WITHIN_LIMITS means that on some node a reservation
         makes that number less than what fits now.
         """

@@ -41,7 +41,7 @@ cdef class Recorder:
     """The base class of the correlators: it names, builds and sends the Events of the component ``source``.
 
     ``link`` is the component's API client, and ``user`` is the API user that creates the Events. ``prototype`` is an Event with every
-    field, and ``fields`` names the fields that vary.
+    field, and ``fields`` names the fields that vary. An ``EventTemplate`` combines these with a namespace.
     """
 
     cdef readonly object link
@@ -163,7 +163,7 @@ cdef class History:
             self.take_token(event.time_ns)
 
     cdef bint is_aggregated(self, tuple key, int64_t now_ns) except -1:
-        """Record the message of ``key``, and return whether its Event must be aggregated.
+        """Record the message of an Event whose ``repeat_key_of`` is ``key``, and return whether the Event must be aggregated.
 
         Aggregation begins with the 10th distinct message of one type and reason. The count restarts after 600 s without such an Event.
         """
@@ -189,12 +189,12 @@ cdef class History:
         return True
 
 
-cdef bint is_exempt_from_rules(tuple first_events, tuple key) except -1:
-    """Whether an Event with this key can be sent as it is: the object has few earlier Events, and it repeats none."""
+cdef bint is_exempt_from_rules(tuple first_events, tuple repeat_key) except -1:
+    """Whether an Event with this ``repeat_key`` can be sent as it is: the object has few earlier Events, and it repeats none."""
     cdef LazyEvent event
-    reason = key[1]
+    reason = repeat_key[1]  # of (type, reason, message, field path)
     for event in first_events:
-        if event.values[REASON] == reason and repeat_key_of(event) == key:  # comparing the reasons first is cheaper
+        if event.values[REASON] == reason and repeat_key_of(event) == repeat_key:  # comparing the reasons first is cheaper
             return False
     return len(first_events) < SIMILAR_MAX
 
@@ -215,6 +215,7 @@ cdef class Correlator(Recorder):
             self.correlate(obj, (type_, reason, message, field_path))
 
     cdef int correlate(self, obj, tuple key) except -1:
+        """Apply the three rules to an Event, and send it unless it is spam. ``key`` is (type, reason, message, field path)."""
         cdef int64_t now_ns = self.begin_event()
         cdef History history = None
         type_, reason, message, field_path = key

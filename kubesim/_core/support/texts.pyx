@@ -33,7 +33,7 @@ cdef bint read_ipv4(const unsigned char* chars, Py_ssize_t size, uint64_t* numbe
             dots += 1
             number[0] = number[0] << 8 | <uint64_t> octet
             octet = -1
-        elif c"0" <= chars[index] <= c"9" and octet:  # a digit after a leading zero is refused
+        elif c"0" <= chars[index] <= c"9" and octet != 0:  # a digit after a leading zero is refused
             octet = max(octet, 0) * 10 + chars[index] - c"0"
             if octet > 255:
                 return False

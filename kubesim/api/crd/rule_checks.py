@@ -110,7 +110,8 @@ def _over_budget_message(name: str, cost: int, limit: int) -> str:
 def _subtree_errors(schema: Object, path: str, context: SchemaContext, total: CostTotal, is_root: bool) -> Iterator[FieldError]:
     """Yield the errors in the rules of a schema node and of the nodes below it. As upstream, the nested nodes come first."""
     for child, child_path, child_context in _child_schemas(schema, path, context):
-        yield from _subtree_errors(child, child_path, child_context, total, child.get("x-kubernetes-embedded-resource") is True)
+        is_embedded = child.get("x-kubernetes-embedded-resource") is True  # like the root, it has apiVersion, kind and metadata
+        yield from _subtree_errors(child, child_path, child_context, total, is_root=is_embedded)
     if schema.get("x-kubernetes-validations"):
         type_ = declared(schema, is_root=is_root)
         if type_ is None:
@@ -146,9 +147,9 @@ def _multiply_bounds(count: int | None, size_max: int | None) -> int | None:
 def _rule_errors(rule: Object, rule_path: str, type_: DeclType, context: SchemaContext, total: CostTotal) -> Iterator[FieldError]:
     text, message_expression = rule["rule"], rule.get("messageExpression") or ""
     old_type = optional_of(type_.type) if rule.get("optionalOldSelf") else type_.type
-    names = {"self": type_.type, "oldSelf": old_type}
+    variable_types = {"self": type_.type, "oldSelf": old_type}
     try:
-        checked = _type_check(text, names, type_)
+        checked = _type_check(text, variable_types, type_)
     except cel.CompileError as error:
         yield field.invalid(f"{rule_path}.rule", _as_go_struct(rule), f"compilation failed: {error}")
         return
@@ -162,7 +163,7 @@ def _rule_errors(rule: Object, rule_path: str, type_: DeclType, context: SchemaC
         yield field.forbidden(f"{rule_path}.rule", _over_budget_message("estimated rule cost", cost, RULE_COST_MAX))
     total.add(f"{rule_path}.rule", cost)
     if message_expression:
-        yield from _message_errors(rule, rule_path, type_, names, total)
+        yield from _message_errors(rule, rule_path, type_, variable_types, total)
     if "oldSelf" in checked.names:
         if context.uncorrelatable_at:
             why = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {context.uncorrelatable_at}"
@@ -171,9 +172,11 @@ def _rule_errors(rule: Object, rule_path: str, type_: DeclType, context: SchemaC
         yield field.invalid(f"{rule_path}.optionalOldSelf", rule["optionalOldSelf"], "may not be set if oldSelf is not used in rule")
 
 
-def _message_errors(rule: Object, rule_path: str, type_: DeclType, names: dict[str, Type], total: CostTotal) -> Iterator[FieldError]:
+def _message_errors(
+    rule: Object, rule_path: str, type_: DeclType, variable_types: dict[str, Type], total: CostTotal
+) -> Iterator[FieldError]:
     try:
-        checked = _type_check(rule["messageExpression"], names, type_)
+        checked = _type_check(rule["messageExpression"], variable_types, type_)
     except cel.CompileError as error:
         yield field.invalid(f"{rule_path}.messageExpression", _as_go_struct(rule), f"messageExpression compilation failed: {error}")
         return
@@ -187,14 +190,14 @@ def _message_errors(rule: Object, rule_path: str, type_: DeclType, names: dict[s
     total.add(f"{rule_path}.messageExpression", cost)
 
 
-def _type_check(source: str, names: dict[str, Type], type_: DeclType) -> Checked:
+def _type_check(source: str, variable_types: dict[str, Type], type_: DeclType) -> Checked:
     objects = nested_object_fields(type_)
 
     def fields(owner: Type, name: str) -> Type | None:
         found = objects.get(owner.of, {}).get(name)
         return None if found is None else found.type
 
-    return check(source, names, fields)
+    return check(source, variable_types, fields)
 
 
 def _estimate_cost(checked: Checked, type_: DeclType) -> Range:

@@ -112,7 +112,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """Keep the old ``lastPhaseTransitionTime`` if the client omits it and the phase is unchanged."""
+    """Prepare a status update. The phase defaults to Pending; if it is unchanged, an omitted ``lastPhaseTransitionTime`` is kept."""
     prepared = status_update_with_default_phase("Pending")(new, old)
     status, before = prepared.get("status") or {}, old.get("status") or {}
     if status.get("phase") == before.get("phase") and "lastPhaseTransitionTime" not in status and "lastPhaseTransitionTime" in before:

@@ -47,13 +47,13 @@ def filter_out_schedulable(trial: Trial, make_stream: Callable[[], Stream]) -> t
         return [], {}
     stream = make_stream()
     rows = view.rows(READY, UPCOMING)
-    phase_of = view.columns.phase_N.item
+    phase_of = view.columns.phase_N.item  # maps a row to its node's phase, such as READY
     # Order the Pods by priority, and randomly within a priority. The first sort makes the shuffle independent of the input order.
     pods.sort(key=attrgetter("order"))
     stream.shuffle(pods)
     stream.shuffle(rows)
     pods.sort(key=lambda pod: -pod.facts.priority)
-    search = trial.search(rows, wraps=True)
+    search = trial.search(rows, wraps=True)  # first fit; each Pod's search continues where the previous one ended
     placed = {}
     refused: set[Hashable] = set()  # once a controller's Pod fits nowhere, equivalent Pods are skipped
     for pod in pods:
@@ -96,8 +96,9 @@ class ScaleUpPlanner:
             name: high - total_capacity(view.nodes.values(), name) for name, (_, high) in resource_limits(options).items()
         }
         self._nodes_left = options.max_nodes_total - len(view.nodes) if options.max_nodes_total else UNLIMITED
-        self._fitting_samples: dict[Group, set[Pod]] = {}  # for each group that can grow, a Pod of each equivalence group that fits
-        self._pod_counts: dict[Group, int] = {}  # all Pods of those equivalence groups
+        # For each node group that can grow: one Pod of each Pod group (Pods with equal scheduling needs) that fits on its nodes.
+        self._fitting_samples: dict[Group, set[Pod]] = {}
+        self._pod_counts: dict[Group, int] = {}  # for each such node group, the number of Pods that fit on its kind of node
 
     def why_cannot_grow(self, group: Group) -> str:
         """Return why a group cannot grow, in upstream's words, or "" if it can."""
@@ -123,7 +124,7 @@ class ScaleUpPlanner:
         fits = {
             group: groups_that_fit(trial, pod_groups, group.offering.template) for group in self._groups if not self.why_cannot_grow(group)
         }
-        self._fitting_samples = {group: {pods[0] for pods in fitting_pod_groups} for group, fitting_pod_groups in fits.items()}
+        self._fitting_samples = {group: {alike[0] for alike in fitting_pod_groups} for group, fitting_pod_groups in fits.items()}
         self._pod_counts = {group: sum(map(len, fitting_pod_groups)) for group, fitting_pod_groups in fits.items()}
         options = []
         for group, fitting_pod_groups in fits.items():

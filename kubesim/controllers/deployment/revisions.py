@@ -1,5 +1,7 @@
 """Deployment revisions: annotations, building a new ReplicaSet, history clean-up and rollback.
 
+As upstream, the *new* ReplicaSet is the one with the Deployment's current Pod template, and all others are *old*.
+
 Upstream: pkg/controller/deployment/util/deployment_util.go (SetNewReplicaSetAnnotations, MaxRevision), sync.go (getNewReplicaSet,
 cleanupDeployment), kubectl's rollback.go.
 """
@@ -41,8 +43,8 @@ def revision_of(obj: Object) -> int:
 
 
 def next_revision(old: Iterable[Object]) -> int:
-    """One more than the highest revision of the old ReplicaSets."""
-    return max([0, *map(revision_of, old)]) + 1 if old else 1
+    """One more than the highest revision of the old ReplicaSets, or 1 if there are none."""
+    return max([0, *map(revision_of, old)]) + 1
 
 
 def int_annotation(replica_set: Object, name: str) -> int | None:

@@ -63,8 +63,8 @@ class GrpcCall:
         self._is_over = False
         timeout = stream.headers.get("grpc-timeout")
         timeout_ns = timeout_ns_of(timeout) if timeout else 0
-        self._timer = context.member.after(timeout_ns, self._timed_out) if timeout_ns else 0
-        self._exchange: Exchange | None = None  # None while ``open_exchange``, which gets this object, runs, and after ``_close``
+        self._timer = context.member.after(timeout_ns, self._timed_out) if timeout_ns else 0  # the timer's handle; 0 if there is none
+        self._exchange: Exchange | None = None  # set first, because ``open_exchange`` may call back into this object
         self._exchange = open_exchange(context, call, method, self)
         if call.needs_leader and method.has_response_stream:
             monitor.add(self)

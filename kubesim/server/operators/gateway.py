@@ -30,7 +30,7 @@ from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.protocol import Protocol, configuration
 from kubesim.server.operators.endpoint import Endpoint
 
-KEEP_ALIVE_SECONDS = 10**8
+KEEP_ALIVE_SECONDS = 10**8  # in effect, idle connections are never closed
 
 
 def _do_nothing() -> None:
@@ -63,8 +63,8 @@ class Gateway:
     Attributes:
         ordered_ports: Client ports whose requests wait for ``release``, so that their order does not depend on thread scheduling.
         waiting: The requests from those ports, each as (sort key, the event that lets it proceed).
-        open_count: The number of requests from other ports that are in progress.
-        is_open: Whether requests are served. While it is false, their connections are aborted.
+        open_count: The number of requests in progress, not counting those from ``ordered_ports``.
+        is_open: Whether the gateway accepts requests. While it is false, a request's connection is aborted.
         serve: The ASGI application that handles a request; ``app`` by default.
     """
 
@@ -132,7 +132,7 @@ class Gateway:
 
     def close(self) -> None:
         """Stop serving. The endpoint stays open."""
-        self.loop.on_work = _do_nothing
+        self.loop.on_work = _do_nothing  # callbacks that are scheduled from now on no longer wake the loop's owner
         self.is_open = False
         self.release()
         self._server.result().close()

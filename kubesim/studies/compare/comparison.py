@@ -34,10 +34,10 @@ class Comparison:
 
     def __init__(self, runs: Table) -> None:
         self.variants: list[str] = list(dict.fromkeys(runs["variant"]))
-        hidden = ("details", "warnings", "owners", DIRECTIONS)
+        hidden = ("details", "warnings", "owners", DIRECTIONS)  # columns with nested data, which ``self.runs`` leaves out
         self.runs = Table({name: values for name, values in runs.columns.items() if name not in hidden})
         # For each custom metric: 1 if higher is better, -1 if lower is better, and 0 if neither is.
-        self._directions = {name: better for each in runs.columns.get(DIRECTIONS, ()) for name, better in (each or {}).items()}
+        self._directions = {name: direction for each in runs.columns.get(DIRECTIONS, ()) for name, direction in (each or {}).items()}
         metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error", "mode", "mode_reason")]
         self.table = Table.from_rows(row for metric in metrics for row in self._rows(self.runs, metric))
         self.owners = Table.from_rows(
@@ -69,9 +69,9 @@ class Comparison:
             if value is not None:
                 values[variant][seed] = value
         baseline = values[self.variants[0]]
-        better = self._directions.get(metric, describe(metric).better)
+        direction = self._directions.get(metric, describe(metric).better)
         rows = [
-            {"metric": metric, "variant": name, **_paired_summary(metric, by_seed, baseline, better)} for name, by_seed in values.items()
+            {"metric": metric, "variant": name, **_paired_summary(metric, by_seed, baseline, direction)} for name, by_seed in values.items()
         ]
         return rows if any(values.values()) else []
 
@@ -84,8 +84,8 @@ class Comparison:
         table = comparison_report.metrics_section(self.table, self.variants, len(set(self.runs["seed"])))
         owners = comparison_report.owner_sections(self.owners, self.variants)
         charts = comparison_report.detail_sections(self._details, min(self.runs["seed"]))
-        verdict = "bad" if any(self.runs["error"]) else ""
-        return Report(title, self.answer(), verdict, (), [table, *owners, *charts], self.warnings)
+        status = "bad" if any(self.runs["error"]) else ""  # sets the colour beside the answer
+        return Report(title, self.answer(), status, sections=[table, *owners, *charts], warnings=self.warnings)
 
     def __repr__(self) -> str:
         return f"<Comparison: {self.answer()}>"
@@ -103,8 +103,8 @@ def _by_owner(runs: Table) -> dict[str, Table]:
     return {owner: Table.from_rows(owner_rows) for owner, owner_rows in rows.items()}
 
 
-def _paired_summary(metric: str, values: BySeed, baseline: BySeed, better: int) -> dict[str, Any]:
-    """Compare one variant's values with the baseline's. ``better`` is 1 if higher is better, -1 if lower is, and 0 if neither is."""
+def _paired_summary(metric: str, values: BySeed, baseline: BySeed, direction: int) -> dict[str, Any]:
+    """Compare one variant's values with the baseline's. ``direction`` is 1 if higher is better, -1 if lower is, and 0 if neither is."""
     pairs = [] if values is baseline else [(value, baseline[seed]) for seed, value in values.items() if seed in baseline]
     differences = [value - base for value, base in pairs]
     difference, low, high = mean_interval(differences)
@@ -113,7 +113,7 @@ def _paired_summary(metric: str, values: BySeed, baseline: BySeed, better: int) 
     elif pairs and all(_is_same(metric, *pair) for pair in pairs):
         verdict = "same"
     else:
-        verdict = _verdict(low, high, better)
+        verdict = _verdict(low, high, direction)
     mean, _, _ = mean_interval(list(values.values()))
     return {"mean": mean, "difference": difference, "low": low, "high": high, "pairs": len(pairs), "verdict": verdict}
 
@@ -128,15 +128,15 @@ def _is_same(metric: str, value: float, base: float) -> bool:
     return isclose(value, base, rel_tol=SAME_FRACTION, abs_tol=SAME_SECONDS if metric.endswith("_seconds") else 0)
 
 
-def _verdict(low: float | None, high: float | None, better: int) -> str:
+def _verdict(low: float | None, high: float | None, direction: int) -> str:
     """Return the verdict for a mean difference whose confidence interval is ``low`` to ``high``."""
     if low is None or high is None:
         return "too few seeds"
     if low <= 0 <= high:
         return "within noise"
-    if not better:
+    if not direction:
         return "higher" if low > 0 else "lower"
-    return "better" if low * better > 0 else "worse"
+    return "better" if low * direction > 0 else "worse"
 
 
 def _warnings(runs: Table) -> list[str]:

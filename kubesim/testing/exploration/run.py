@@ -5,8 +5,8 @@ A program is a controller under test that runs as an external process. A variati
 revision numbers, which reveals the values that a controller generates.
 
 A planned fault (``Injection``) hits the controller ``user``. If it has a ``verb``, it is injected once ``after`` such requests or watch
-events have passed; otherwise, at the step numbered ``after``. A fault with ``through`` lasts until that many steps have finished. A fault
-with ``lag`` restarts the controller against an apiserver that is that many revisions behind.
+events have passed; otherwise, at the step numbered ``after``. A fault with ``through`` ends once the scenario has finished that many steps
+in total. A fault with ``lag`` restarts the controller against an apiserver that is that many revisions behind.
 
 Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of ``ExploredCluster``, so they do not count as steps.
 """
@@ -127,7 +127,7 @@ class Run:
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
         step_ends_ns: The time at which each step ended.
         steady_steps: In a run without faults, the steps at whose end the cluster had converged, or was unchanged for ``STEADY_NS``.
-        uncompared: A warning for each step whose state differs from the run without faults, if that could not be confirmed or refuted.
+        uncompared: Warnings, added by the caller, for steps whose state differs from the run without faults and might still recover.
     """
 
     def __init__(self, setup: Setup, plan: Plan = ()) -> None:
@@ -146,7 +146,7 @@ class Run:
         cluster._exploration_run = self
         self._supervisor = cluster.supervisor  # manages the controllers under test
         self._supervisor.shuffles_work = setup.shuffles_work
-        self._supervisor.restarts_spawned_functions = True
+        self._supervisor.restarts_spawned_functions = True  # restart a function from ``Cluster.spawn`` if a fault makes it raise
         self._supervisor.progress.relevant = setup.ignore.fields  # changes of ignored fields do not delay convergence
         self._end_suspension: Undo | None = None
         self._prepare()
@@ -255,7 +255,7 @@ class Run:
             yield
             return
         trace, controllers = self.trace, self._supervisor.controllers
-        # Record the first step of each new controller; existing entries stay.
+        # For each controller that was added since the previous step, record that it first runs in this step.
         trace.first_steps = dict.fromkeys(controllers, trace.step) | trace.first_steps
         step_faults = [each for each in self.plan if not each.verb and each.after == trace.step and each.user in controllers]
         if 0 < self.setup.steps <= trace.step:
@@ -306,10 +306,11 @@ class Run:
         """Return a fault's lag in revisions. For a program, Leases and Events are not counted, since their number varies."""
         if not isinstance(self._supervisor.controllers[fault.user], ExternalProgram):
             return fault.lag
-        first_unseen = self.trace.revisions[-fault.lag :][0]
-        return self.cluster.parts.store.revision - first_unseen + 1
+        unseen_revisions = self.trace.revisions[-fault.lag :]  # the last ``lag`` writes, other than those to Leases and Events
+        return self.cluster.parts.store.revision - unseen_revisions[0] + 1
 
     def _on_request(self, request: RequestInfo, kind: str) -> None:
+        """If a request was hit by a fault of this ``kind`` that has ``through``, note the stall or suspend the controller."""
         for each in self.plan:
             if each.through and each.kind == kind:
                 if each.verb == "watch":

@@ -49,7 +49,7 @@ class DeviceInventory:
         self._equal_pools: dict[Hashable, Sequence[Pool]] = {}  # nodes that see the same devices share one list, and one search
         self._scores_by_claims: dict[str, CachedScores] = {}
         self._changed_rows = ChangeLog()
-        self._node_position = table.node_log.end
+        self._node_position = table.node_log.end  # how far the table's log of changed nodes has been applied
         for resource, observer in zip(DEVICE_RESOURCES, (self._class_changed, self._slice_changed, self._claim_changed)):
             objects.observers.setdefault(resource, []).append(observer)
         for claim in objects.all("resourceclaims"):
@@ -133,6 +133,7 @@ class DeviceInventory:
         return None if ANY_NODE in names else [row for row in map(self._table.find, names) if row >= 0]
 
     def _invalidate(self, rows: list[int] | None, devices_changed: bool = False) -> None:
+        """Mark the scores of these rows (None: all rows) as stale. If ``devices_changed``, also forget their pools."""
         if rows is None:
             self._scores_by_claims.clear()
         else:

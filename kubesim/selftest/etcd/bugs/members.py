@@ -100,10 +100,10 @@ def _always_revoke(original: Any) -> Any:
 def _accept_duplicates(original: Any) -> Any:
     """Accept a forwarded proposal even if it has arrived before."""
 
-    def take_once(self: Machine, source: str, sent_ns: int, message: Message) -> None:
+    def deliver(self: Machine, source: str, sent_ns: int, message: Message) -> None:
         self.member.receive(source, message)
 
-    return take_once
+    return deliver
 
 
 def _retry_writes(original: Any) -> Any:
@@ -124,6 +124,7 @@ MEMBER_BUGS = (
         patches=(Patch(Member, "_apply_proposal", _skip_first_entry_after_restart),),
     ),
     Bug(
+        # Compaction removes the newest record if it is a delete. A restart then derives too low a revision from the remaining records.
         name="revision-from-records",
         origin="etcd-17780",
         what="a compaction takes the newest record, a delete, and a start reads the revision off the newest that is left",
@@ -157,9 +158,9 @@ MEMBER_BUGS = (
         what="a leader that hung, and was deposed meanwhile, ends leases that others have renewed",
         rules=("L3",),
         patches=(
-            Patch(LeaseManager, "_leader_changed", lambda original: lambda self: None),
+            Patch(LeaseManager, "_leader_changed", lambda original: lambda self: None),  # ignore the loss of leadership
             Patch(LeaseManager, "_revoke_expired", _always_revoke),
-            Patch(Member, "is_leadership_fresh", lambda original: property(lambda self: True)),
+            Patch(Member, "is_leadership_fresh", lambda original: property(lambda self: True)),  # always trust that it still leads
         ),
     ),
     Bug(
@@ -167,7 +168,7 @@ MEMBER_BUGS = (
         origin="etcd-12528",
         what="a new leader expires leases by the deadlines it had as a follower",
         rules=("L3",),
-        patches=(Patch(Leases, "promote", lambda original: lambda self, now_ns, extension_ns: None),),
+        patches=(Patch(Leases, "promote", lambda original: lambda self, now_ns, extension_ns: None),),  # extend no lease
     ),
     Bug(
         name="proposals-twice",

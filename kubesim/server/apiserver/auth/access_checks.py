@@ -42,7 +42,7 @@ def check_review(body: Object, has_user: bool, namespace: str = "") -> None:
         errors.append(field.invalid("spec.user", "", "at least one of user or group must be specified"))
     for name in ("fieldSelector", "labelSelector"):
         if resource and resource.get(name) is not None:
-            errors += _selector_errors(resource[name], f"spec.resourceAttributes.{name}", name == "labelSelector")
+            errors += _selector_errors(resource[name], f"spec.resourceAttributes.{name}", is_label_selector=name == "labelSelector")
     errors += _metadata_errors(body.get("metadata") or {}, namespace)
     if namespace and resource is not None and resource.get("namespace", "") != namespace:
         field_path = "spec.resourceAttributes.namespace"

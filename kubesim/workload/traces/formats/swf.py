@@ -60,7 +60,7 @@ def matches(content: Content) -> bool:
 
 def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:
     """Yield (line number, cells) for each data line. SWF's -1, which means unknown, becomes an empty cell."""
-    width = 0  # of the first line
+    width = 0  # the number of fields that every line must have; the first data line sets it
     for number, line in enumerate(text_lines(content.text), 1):
         if cells := line.partition(";")[0].split():
             if not width:
@@ -87,7 +87,7 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     frame.warn_about_rows(frame.numbers("preceding") > 0, "the job's dependency on another is not modelled", context.warn)
     set_time_limits(frame, frame.numbers("duration"), frame.numbers("time_limit"), context.warn)
     frame.set("memory", np.maximum(np.nan_to_num(frame.numbers("memory")), 0), frame.headers["memory"][1] or "kib")
-    frame.set("gang", 1)
+    frame.set("gang", 1)  # 1 is true: every job is a gang
     set_labels(frame, ("group", "queue", "partition"))
     deduplicate_names(frame)
     return ParsedJobs(frame, _nodes(content.text, frame, context) if context.needs_nodes else (), is_pod_per_core=True)
@@ -107,9 +107,9 @@ def _merge_partial_runs(frame: Frame, warn: Warn) -> None:
     frame.skip(is_partial & has_summary_line, "partial runs of jobs that have a line of their own", warn, is_counted_elsewhere=True)
     # The remaining partial runs belong to jobs without a summary line. ``first_runs`` are indexes into ``partial_rows``.
     partial_rows = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUN_STATUSES))
-    _, first_runs, job = np.unique(frame.cells["name"].factorized[0][partial_rows], return_index=True, return_inverse=True)
+    _, first_runs, job_of_run = np.unique(frame.cells["name"].factorized[0][partial_rows], return_index=True, return_inverse=True)
     duration = frame.numbers("duration").copy()
-    duration[partial_rows[first_runs]] = np.bincount(job, np.nan_to_num(duration[partial_rows]))
+    duration[partial_rows[first_runs]] = np.bincount(job_of_run, np.nan_to_num(duration[partial_rows]))  # the sum for each job
     frame.set("duration", duration, frame.headers["duration"][1])
     is_later_run = np.isin(np.arange(len(frame)), np.delete(partial_rows, first_runs))
     frame.skip(is_later_run, "further parts of preempted jobs, whose run time is added to the first part", warn, is_counted_elsewhere=True)

@@ -71,9 +71,9 @@ class Frame:
         """Call ``convert`` once for each distinct combination of ``fields``. Return each row's index in the results, and the results."""
         # A factorized column is a pair: each row's index into the column's distinct texts, and those texts.
         columns = {field: self.cells[field].factorized for field in fields if field in self}
-        codes, first_rows = combinations([codes for codes, _ in columns.values()], len(self))
+        combination_of_row, first_rows = combinations([indices for indices, _ in columns.values()], len(self))
         first_cells = ({field: texts[indices[row]] for field, (indices, texts) in columns.items()} for row in first_rows)
-        return codes, [convert(self.row(row, cells)) for row, cells in zip(first_rows, first_cells)]
+        return combination_of_row, [convert(self.row(row, cells)) for row, cells in zip(first_rows, first_cells)]
 
     def convert(self, fields: Sequence[str], convert: Callable[[Row], Any], dtype: Any = float) -> Any:
         """Return an array with the result of ``convert`` for each row; None becomes NaN."""
