@@ -68,8 +68,10 @@ def _to_go_value(value: Any, field_type: Field) -> Any:
         member_type = struct.fields[name]
         item = value.get(name)
         if field_type.ref == POD_SPEC and name == "securityContext":
-            host = {go_name(each): value.get(each, None if is_pointer(POD_SPEC, each) else False) for each in _HOST_NAMESPACE_FIELDS}
-            go_fields[go_name(name)] = None if item is None else host | _to_go_value(item, member_type)
+            host_namespaces = {  # the internal type has these fields of the Pod spec in its security context
+                go_name(each): value.get(each, None if is_pointer(POD_SPEC, each) else False) for each in _HOST_NAMESPACE_FIELDS
+            }
+            go_fields[go_name(name)] = None if item is None else host_namespaces | _to_go_value(item, member_type)
         elif item is None:
             go_fields[go_name(name)] = _zero_value(field_type.ref, name, member_type)
         else:
@@ -79,7 +81,7 @@ def _to_go_value(value: Any, field_type: Field) -> Any:
 
 def _zero_value(owner: str, name: str, field_type: Field) -> Any:
     """Return what Go shows for the absent field ``name`` of the definition ``owner``."""
-    if field_type.code == "@":
+    if field_type.code == "@":  # a struct that Go always writes is shown with zero values; any other is a nil pointer
         return _to_go_value({}, field_type) if name in always_written_fields(owner) else None
     return None if is_pointer(owner, name) else _ZERO_VALUES.get(field_type.code)
 

@@ -62,7 +62,12 @@ def is_too_deep(value: Any) -> bool:
 def _is_deeper(value: Any, depth_max: int) -> bool:
     level: list[Any] = [[value]]  # a breadth-first walk: the maps and lists at the current depth
     for _ in range(depth_max + 1):
-        level = [item for each in level for item in (each.values() if isinstance(each, dict) else each) if isinstance(item, (dict, list))]
+        level = [
+            child
+            for parent in level
+            for child in (parent.values() if isinstance(parent, dict) else parent)
+            if isinstance(child, (dict, list))
+        ]
         if not level:
             return False
     return True

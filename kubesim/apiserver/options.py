@@ -87,7 +87,7 @@ def list_options(query: Mapping[str, str]) -> Options:
     for name in ("limit", "timeoutSeconds"):
         if query.get(name):
             number = integer(query[name])
-            if name in options:
+            if name in options:  # ``timeoutSeconds`` is only validated
                 options[name] = number
     return options
 

@@ -35,7 +35,7 @@ class Trial(Moves):
         self._added_count = 0
 
     def __enter__(self) -> Self:
-        self._undo_mark = self.mark()
+        self._undo_mark = self.mark()  # the current position in the undo log
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
@@ -69,7 +69,7 @@ class Trial(Moves):
 
         The change is deferred in the undo log. The caller must leave the row out of its searches.
         """
-        # ``complete()`` will call ``_apply_hide(taint, row)``. No Pod moves, so there are no requests (``demand``) to add (``sign``).
+        # ``undo_log.complete()`` will call ``_apply_hide(taint, row)``. ``demand`` and ``sign`` are used only when a Pod moves.
         self._table.undo_log.defer(self._apply_hide, subject=taint, row=row, demand=None, sign=0)
 
     def _apply_hide(self, taint: Object | None, row: int) -> Callable[[], object]:

@@ -76,18 +76,19 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
     if not chosen:
         wanted = f'"{workload}"' + (f" with the labels {labels}" if labels else "")
         raise BadInput(f"there is no workload {wanted}; expected one of {', '.join(names)}")
-    with click.progressbar(chosen, label="workloads", file=sys.stderr) if sys.stderr.isatty() else nullcontext(chosen) as pairs:
+    progress = click.progressbar(chosen, label="workloads", file=sys.stderr) if sys.stderr.isatty() else nullcontext(chosen)
+    with progress as cases_and_workloads:
         if len(chosen) == 1:
-            rows = [_measure(case, each, **settings) for case, each in pairs]
+            rows = [_measure(case, each, **settings) for case, each in cases_and_workloads]
         else:
-            rows = [_measure_in_subprocess(case, each, path, **settings) for case, each in pairs]
+            rows = [_measure_in_subprocess(case, each, path, **settings) for case, each in cases_and_workloads]
     if not any(rows):
         raise BadInput("none of the workloads can run")
     _print_results([row for row in rows if row], as_json)
 
 
 def _read_cases(path: str | None, selection: str) -> list[Any]:
-    """Read the valid test cases. An invalid case is an error if ``selection`` names it, and otherwise a warning."""
+    """Read the valid test cases. An invalid case is an error if ``selection`` names it, and a warning if ``selection`` is empty."""
     from kubesim.workload.scheduler_perf.cases import bundled_files, read_cases
 
     problems_by_case: dict[str, list[Any]] = {}
@@ -119,7 +120,10 @@ def _print_results(rows: list[Row], as_json: bool) -> None:
 
 
 def _measure_in_subprocess(case: Any, workload: Any, path: str | None, is_cpu: bool, **numbers: float) -> Row:
-    """Run one workload in a new process, to measure its memory alone. If it cannot run, warn and return an empty result."""
+    """Run one workload in a new process, to measure its memory alone. If it cannot run, warn and return an empty result.
+
+    ``numbers`` has the values of ``--scale``, ``--batch`` and ``--seed``.
+    """
     name = f"{case.name}/{workload.name}"
     options = [f"--{option}={value}" for option, value in {**numbers, "file": path}.items() if value is not None]
     if is_cpu:

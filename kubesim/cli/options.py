@@ -210,13 +210,15 @@ def bad_input() -> Iterator[None]:
 def check_output(output: str | None, table_format: str) -> None:
     """Raise BadInput if the results could not be written to the folder ``output``. Call this before the run, to fail early."""
     if output is None:
-        return print_warnings(["--format has no effect without --output"] if table_format != "csv" else [])
+        print_warnings(["--format has no effect without --output"] if table_format != "csv" else [])
+        return
     from kubesim.results import folder
 
     with bad_input():
         folder.check_format(table_format)
         folder.check_unused(Path(output))
-    nearest_existing_folder = next(filter(Path.exists, Path(output, "file").resolve().parents))
+    output_and_ancestors = Path(output, "any-file").resolve().parents
+    nearest_existing_folder = next(filter(Path.exists, output_and_ancestors))
     if not os.access(nearest_existing_folder, os.W_OK):
         raise BadInput(f'--output is "{output}"; expected a writable folder')
 
@@ -230,10 +232,12 @@ def save_output(output: str | None, table_format: str, results: "Results", repor
 
     def add_report(staging: Path | None) -> None:
         if report is not None:
+            # The staging folder is a subfolder of the output folder.
             is_inside = staging is not None and Path(report).resolve().parent == staging.resolve().parent
             write_report(str(staging / Path(report).name) if staging and is_inside else report, document())
 
     if output is None:
-        return add_report(None)
+        add_report(staging=None)
+        return
     with bad_input():
-        results.save(output, table_format, beside=add_report)
+        results.save(output, table_format, beside=add_report)  # calls ``add_report`` with the staging folder

@@ -24,8 +24,8 @@ from kubesim.types import Object
 ACTIVE = (WAITING, READY)
 TERMINAL_PHASES = ("Succeeded", "Failed")
 COUNTS_ONLY_KINDS = ("ReplicaSet", "ReplicationController")  # their controllers need only counts, not each Pod change
-# OWNED_PODS has an event flag (one bit) for each kind of owner. Setting it in ``Informer.changed``, the bit mask of the event that is being
-# delivered, makes the informer call the Pod event handler of that kind's controller.
+# While an informer delivers an event, its bit mask ``Informer.changed`` selects the handlers to call. OWNED_PODS maps each kind of owner to
+# an *event flag*: the bit that selects the Pod handler of that kind's controller.
 ALL_OWNER_FLAGS = reduce(or_, OWNED_PODS.values())
 Labels = frozenset[tuple[str, str]]
 
@@ -125,10 +125,13 @@ class OwnedPods:
 
     The controllers' event handlers run after this index is updated, and read two attributes that describe the current Pod event.
     ``changed`` lists the affected groups (a ReplicaSet's group only if its counts changed). ``orphan`` is the Pod if it is a new or
-    relabelled orphan. Separately, ``_pods.changed`` is the Pod informer's bit mask for the event. This index sets the flag of the owner's
-    kind in that mask, or of every kind for an orphan, which selects the handlers that run.
+    relabelled orphan.
 
-    ``@reads_fields`` lists the fields that a handler reads. The informer skips the handler for updates that change none of them.
+    ``_pods.changed`` is something else: the Pod informer's bit mask. This index adds the event flag of the owner's kind to that mask, or
+    the flags of all kinds for an orphan.
+
+    ``@reads_fields`` lists the fields that a handler reads. The informer skips the handler for updates that change none of them. With
+    "field=A|B", a change counts only if the field enters or leaves these values.
     """
 
     __slots__ = ("_detailed_group_of", "_group_of", "_membership_bits", "_pods", "changed", "groups", "orphan", "orphans")

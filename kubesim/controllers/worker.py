@@ -64,7 +64,8 @@ class Worker:
         self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
         # Whether every write is an expectation, as in Kubernetes 1.36. Otherwise only some controllers' Pod writes are, and they expire.
         self.reads_own_writes: bool = manager.reads_own_writes
-        self.keys_with_reserved_token: set[str] = set()  # keys with a rate-limiter token reserved for their next status update
+        # Each update costs a token of ``rate_limiter``. These keys had to wait for the limiter, and have prepaid their next status update.
+        self.keys_with_reserved_token: set[str] = set()
         self.reconcile_count = 0
         self._batch_timers: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``enqueue_batched``
         self._is_running = False
@@ -86,10 +87,11 @@ class Worker:
 
         If it lists resources in ``activated_by``, the handlers are added only when one of those resources has an object.
         """
+        # ``when_needed(resources, set_up)`` calls ``set_up`` with each resource's informer, now or when that informer is created.
         if self.controller.indexes:  # other controllers may read them too
             self.manager.caches.when_needed(self.controller.indexes, self._add_indexes)
         resources: tuple[str, ...] = getattr(self.controller, "activated_by", ())
-        if not resources or not self.manager.informers.can_defer:
+        if not resources or not self.manager.informers.can_defer:  # only informers with an in-process client can be created later
             self._connect()
             return
         # ``derived_views`` are shared indexes over the caches. ``Discovery`` (the served kinds) is built now, the others on activation.

@@ -47,13 +47,14 @@ class Dumper:
         self._on_message = on_message
         self._forwarded_lines: set[str] = set()
         self._extra_resources: Sequence[str] = ()
-        self._kinds: list[str] = []
+        self._kinds: list[str] = []  # the kinds of the default resources that were listed, even if they have no objects
         self.counts: Counter[str] = Counter()
         self.warnings: list[str] = []
 
     def write(self, path: str | Path, more: Sequence[str] = ()) -> None:
         """Dump the default resources and those in ``more``. Raises SnapshotError, in which case an existing file is unchanged."""
         self._extra_resources = more
+        # Both lists are filled while the objects are read. ``write_list`` writes the header last.
         header = {"type": saved.DUMP, "kinds": self._kinds, "warnings": self.warnings}
         saved.write_list(path, self._objects(list(dict.fromkeys((*more, *OPTIONAL, *RESOURCES)))), header)
 

@@ -75,7 +75,11 @@ class NodeResources:
 
 
 def admit(parsed: ParsedPodSpec, spec: Object, node: NodeResources) -> Rejection | None:
-    """Return None if the Pod can run on the node, and otherwise upstream's reason and message. Changes nothing."""
+    """Return None if the Pod can run on the node, and otherwise upstream's reason and message. Changes nothing.
+
+    ``spec`` is the Pod's spec, and ``parsed`` has the requests and host ports that were parsed from it.
+    """
+    # A quick test that spares most Pods the full check. Pods with extended resources or huge pages (``scalars``) always get that check.
     if (
         node.pods_used >= node.pods
         or (parsed.cpu and node.cpu_used + parsed.cpu > node.cpu)
@@ -138,6 +142,7 @@ def _compile_terms(terms: Any) -> list[tuple[Selector, Any]]:
     ]
 
 
+# ``_compile_terms`` with a cache by the identity of its argument, which the Pods of one template share.
 _compiled_terms: IdentityMemo[list[tuple[Selector, Any]]] = IdentityMemo(_compile_terms)
 
 

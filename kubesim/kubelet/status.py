@@ -83,7 +83,8 @@ def render(state: PodState, pod: Object, host: HostAddresses, now_ns: int) -> Ob
     else:
         _add_containers(state, status)
     # qosClass is immutable, so a stored value wins even if it contradicts the spec, as it may in an edited cluster dump.
-    status["qosClass"] = (pod.get("status") or status).get("qosClass", state.parsed.qos)
+    stored_status = pod.get("status") or status  # the new status has no qosClass yet
+    status["qosClass"] = stored_status.get("qosClass", state.parsed.qos)
     if "resourceClaims" in state.parsed.spec:  # another controller owns this field (mergePodStatus in status_manager.go)
         claim_statuses = (pod.get("status") or {}).get("resourceClaimStatuses")
         if claim_statuses:
@@ -105,6 +106,7 @@ def _common_stage(state: PodState) -> str:
         return ""
     for container in state.containers:
         is_untouched = not container.attempt and container.history is None
+        # With a sandbox, the only possible stage is ALL_READY. Without one, it is NOT_STARTED.
         fits_stage = container.ready if state.sandbox else is_untouched
         if not fits_stage:
             return ""
@@ -158,7 +160,7 @@ def _cached_conditions(state: PodState, stored: Sequence[Object], stage: str, no
     entry = cache.get(key)
     if entry is None or entry[_BEFORE] is not before or entry[_STORED] is not stored:
         evict_if_full(cache, CACHE_SIZE_MAX)
-        state.conditions = _kubelet_conditions(state, {}, now)
+        state.conditions = _kubelet_conditions(state, {}, now)  # the Pod is read only for readiness gates, which are never cached
         entry = cache[key] = (before, stored, state.conditions, _merge_conditions(state, stored, now))
     state.conditions = entry[_KUBELET_RESULT]
     conditions: list[Object] = entry[_MERGED_RESULT]
@@ -268,7 +270,7 @@ def _add_containers(state: PodState, status: Object) -> None:
     if parsed.has_init:
         status["initContainerStatuses"] = [container_status(c) for c in state.containers if c.parsed.kind < APP]
     containers = status["containerStatuses"] = []
-    for index in parsed.app_order:
+    for index in parsed.app_order:  # the regular containers, in the order of their statuses
         containers.append(container_status(state.containers[index]))
 
 

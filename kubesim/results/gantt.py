@@ -37,7 +37,7 @@ def jobs_on_nodes(pods: Table, nodes: Table, series: Table) -> list[Section]:
     bound_A, ended_A = pods.array("bound"), np.nan_to_num(pods.array("ended"), nan=end)
     # ``coded`` returns a dictionary-encoded column, and its ``where(test)`` is true for each row whose value passes the test.
     is_on_shown_node_A = pods.coded("node").where(set(names).__contains__)
-    has_job_A = pods.coded("job").where(bool)
+    has_job_A = pods.coded("job").where(bool)  # the job's name is not empty
     is_shown_A = is_on_shown_node_A & has_job_A & (pods.array(resource) > 0)
     attempts = np.flatnonzero(is_shown_A & (ended_A > bound_A))
     if not len(attempts):
@@ -49,7 +49,8 @@ def jobs_on_nodes(pods: Table, nodes: Table, series: Table) -> list[Section]:
     while True:  # halve the time window until it has few enough boxes
         shown_attempts, start, stop = _time_window(attempts, bound_A, ended_A, peak, count)
         boxes = _boxes(table.take(shown_attempts), names, sizes, start, stop)
-        if len(boxes) <= BOXES_MAX or count <= BOXES_MAX // 4:
+        is_smallest_window = count <= BOXES_MAX // 4  # the surplus boxes are then cut off below
+        if len(boxes) <= BOXES_MAX or is_smallest_window:
             break
         count //= 2
     used = int(np.count_nonzero(nodes.array("pods")))
@@ -76,7 +77,8 @@ def _time_window(
     start = float(starts[first])
     later = starts[first + count :]
     stop = float(later[later > start].min(initial=np.inf))
-    return attempts[(starts < stop) & (ended_A[attempts] > start)][: 2 * count], start, stop
+    running = attempts[(starts < stop) & (ended_A[attempts] > start)]
+    return running[: 2 * count], start, stop  # the limit leaves room for the attempts that started before the window
 
 
 def _boxes(attempts: Table, names: list[str], sizes: dict[str, float], start: float, stop: float) -> list[Box]:

@@ -91,7 +91,9 @@ def _renew_for_each_example(request: pytest.FixtureRequest, start: Callable[[], 
     test = getattr(request.function, "__func__", request.function)
     test_settings = test._hypothesis_internal_use_settings
     inner = test.hypothesis.inner_test
-    is_used_by_fixture = any("kubesim" in each[-1].argnames for each in request.node._fixtureinfo.name2fixturedefs.values())
+    # pytest lists all definitions of each fixture name. The last one overrides the others.
+    fixtures = (definitions[-1] for definitions in request.node._fixtureinfo.name2fixturedefs.values())
+    is_used_by_fixture = any("kubesim" in fixture.argnames for fixture in fixtures)
     if is_used_by_fixture or HealthCheck.function_scoped_fixture in test_settings.suppress_health_check:
         return
 

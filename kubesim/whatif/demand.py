@@ -75,7 +75,9 @@ def scale_to_minimums(cluster: Cluster) -> None:
     for name, minimum in _minimum_replicas(list(cluster.objects(AUTOSCALERS))).items():
         namespace, kind, object_name = name.split("/", 2)
         resource = cluster.apiserver.registry.of({"apiVersion": "v1" if kind == "ReplicationController" else "apps/v1", "kind": kind})
-        target = resource and kind in SCALABLE_KINDS and cluster.apiserver.peek(resource.name, namespace, object_name)
+        if not resource or kind not in SCALABLE_KINDS:
+            continue
+        target = cluster.apiserver.peek(resource.name, namespace, object_name)
         if target and 0 < _replica_count(target) < minimum:
             cluster.scale(kind, object_name, minimum, namespace)
 
@@ -146,7 +148,7 @@ def _made_schedulable(cluster: Cluster, obj: Object, path: str, is_applied: bool
 def _substitute_replica_set(cluster: Cluster, item: Item, replicas: int, is_applied: bool, demand: Demand) -> Iterator[Item]:
     """Yield a ReplicaSet in place of a custom workload with a Deployment-like spec. Record any other as uncounted."""
     obj, name = item.object, _workload_key(item.object)
-    if obj["kind"] == "ScaledObject":
+    if obj["kind"] == "ScaledObject":  # KEDA's autoscaler looks like a workload, but only scales another one
         return
     if not isinstance(value_at(obj, "spec.template.spec.containers"), list) or not isinstance(obj["spec"].get("replicas", 1), int):
         demand.uncounted[name] = "its controller is not simulated; give the workloads that it makes"
@@ -184,6 +186,5 @@ def _without(values: Object, name: str) -> Object:
 def _never_finishing(pod: Object) -> Object:
     """Annotate a Pod or template so that its simulated containers never exit. Malformed metadata is left as it is."""
     pod = {**pod, "metadata": pod.get("metadata") or {}}
-    return (
-        with_annotations(pod, RUN_FOREVER_ANNOTATION) if isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys") else pod
-    )
+    is_well_formed = isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys")  # both are mappings
+    return with_annotations(pod, RUN_FOREVER_ANNOTATION) if is_well_formed else pod

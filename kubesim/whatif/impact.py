@@ -121,15 +121,15 @@ class ImpactTracker:
             self._ready_uids.discard(uid)
 
     def gone(self) -> list[Object]:
-        """Return the Pods that no longer run, in their original state."""
+        """Return the initial Pods that no longer run, each as it was when the tracking began."""
         changed = ((self._initial_pods[uid], pod) for uid, pod in self._changed_pods.items() if uid in self._initial_pods)
         return [old for old, pod in changed if pod is None or not self._is_alive(pod)]
 
     def impact(self) -> Impact:
         """Return the effects so far. The longest interruptions are listed first."""
         impact = Impact(services=self.services.shortages(), budgets=self._budgets.shortages())
-        changed = self._cluster.autoscaler.history.changes if self._cluster.autoscaler else ()
-        impact.node_changes = [as_dict(change, self._start_ns) for change in changed if change.time_ns >= self._start_ns]
+        node_changes = self._cluster.autoscaler.history.changes if self._cluster.autoscaler else ()
+        impact.node_changes = [as_dict(change, self._start_ns) for change in node_changes if change.time_ns >= self._start_ns]
         self._read_events()
         gone: defaultdict[str, list[Object]] = defaultdict(list)  # by workload: the initial Pods that no longer run
         new: defaultdict[str, list[Object]] = defaultdict(list)  # by workload: the Pods that were created since

@@ -171,8 +171,8 @@ class _Planner:
         pods = self._plan_additions(demand)
         involved_keys += sorted({namespace_of(pod) for pod in pods})
         answer.uncounted = demand.uncounted | deferred_workloads(cluster)
-        # Warn of each workload that is uncounted, including the deferred ones, and of each change that the rewriting made.
-        answer.warnings += Demand(manifest, answer.uncounted, demand.rewritten).warnings
+        demand_with_deferred = Demand(manifest, uncounted=answer.uncounted, rewritten=demand.rewritten)
+        answer.warnings += demand_with_deferred.warnings  # one for each workload that is uncounted or was rewritten
         if not answer.add:
             if reason := self._why_no_removals(demand):
                 answer.kept = {name_of(node): reason for node in cluster.objects("nodes")}
@@ -196,6 +196,7 @@ class _Planner:
         return "spare capacity is lacking already" if spare_lacking else ""
 
     def _simulation_budget(self, pod_count: int) -> int:
+        """Return how many simulations the search for a cheaper plan may use, if each simulates ``pod_count`` Pods."""
         is_cheap = pod_count <= SIMULATED_PODS_MAX and not self._wants_spare
         return min(self._simulations, SEARCH_PODS_MAX // max(pod_count, 1)) if is_cheap else 0
 
@@ -235,6 +236,7 @@ class _Planner:
         answer.cost = round(base + search.cost(search.best), COST_DECIMALS)
         answer.lower_bound = round(base + search.lower_bound, COST_DECIMALS)
         answer.exhaustive = search.exhaustive
+        # Warn only if the user's own limit has stopped the search, and not a lower one from ``_simulation_budget``.
         if search.budget == self._simulations and search.calls_left <= 0 and not search.exhaustive:
             answer.warnings.append(f"the search stopped at its limit of {self._simulations:,} simulations")
 

@@ -76,7 +76,7 @@ cdef class SuspendingStrategy(Strategy):
         self.needs_plan = True
         return 0
 
-    cdef Py_ssize_t next_start(self) except -3:
+    cdef Py_ssize_t next_start(self) except -3:  # FINISHED is -1, and SUSPEND is -2
         """Return the next unit to start. Return SUSPEND if the caller must first suspend the ``victims``, and FINISHED at the end."""
         cdef Py_ssize_t unit
         while True:
@@ -102,7 +102,7 @@ cdef class SuspendingStrategy(Strategy):
         cdef Py_ssize_t row
         self.is_limited = len(self.victims) > 0 and self.resources.row_count > 1
         if self.is_limited:
-            self.resources.limits[:] = 0
+            self.resources.limits[:] = 0  # for each row, how many of the unit's Pods the scheduler may put there
             for row in rows:
                 self.resources.limits[row] += 1
         return 0
@@ -113,9 +113,9 @@ cdef class SuspendingStrategy(Strategy):
         """Fill ``starts`` and ``victims``. Jobs within their owner's quota are planned before jobs that borrow."""
         cdef Py_ssize_t position, unit
         self.reset()
-        self.plan_pass(False)
+        self.plan_pass(may_borrow=False)
         if self.quota is not None and self.quota.borrowing:
-            self.plan_pass(True)
+            self.plan_pass(may_borrow=True)
         if self.quota is not None:
             for position in range(self.unit_count):
                 unit = self.ordered_units[position]
@@ -141,7 +141,7 @@ cdef class SuspendingStrategy(Strategy):
         return 0
 
     cdef bint is_undecided(self, Py_ssize_t unit) noexcept:
-        """Return whether a unit is queued or running, and the current plan has not handled it yet."""
+        """Return whether a unit is waiting, submitted to the scheduler or running, and the current plan has not handled it yet."""
         cdef int state = self.jobs.state_P[unit]
         return self.decided_P[unit] != self.resources.pass_number and (state == WAITING or state == RUNNING or state == SUBMITTED)
 
@@ -179,14 +179,14 @@ cdef class SuspendingStrategy(Strategy):
         """Add a running unit's usage to ``amounts_NC``, or subtract it. Return whether none of the affected amounts is negative."""
         cdef Py_ssize_t pod, column
         cdef const int64_t *used
-        cdef int64_t *free_C
+        cdef int64_t *amounts_C
         cdef bint is_enough = True
         for pod in range(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit])):
             if self.resources.row_P[pod] >= 0:
-                used, free_C = self.resources.usage_of(pod), &amounts_NC[self.resources.row_P[pod], 0]
+                used, amounts_C = self.resources.usage_of(pod), &amounts_NC[self.resources.row_P[pod], 0]
                 for column in range(self.resources.width):
-                    free_C[column] += sign * used[column]
-                    if used[column] and free_C[column] < 0:
+                    amounts_C[column] += sign * used[column]
+                    if used[column] and amounts_C[column] < 0:
                         is_enough = False
         return is_enough
 

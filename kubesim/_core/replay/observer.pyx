@@ -17,7 +17,7 @@ cdef int64_t SECOND = 1_000_000_000
 
 
 cdef class AutoscalerWatcher:
-    """Register ``bound``, ``unschedulable`` and ``ended`` as callbacks of the replay. Their ``pod`` is an index into the trace.
+    """Stands in for the autoscaler's informer. The replay calls ``bound``, ``unschedulable`` and ``ended`` with a Pod's trace index.
 
     Args:
         kernel: The simulation's event queue.
@@ -83,6 +83,7 @@ cdef class AutoscalerWatcher:
 
     def _unschedulable(self, pod, nominated):
         cdef PodBase record = self.records.get(pod)
+        # Skip a Pod that the autoscaler already has as pending, unless it is nominated to a node. The node name "" means unbound.
         if record is None or nominated or record.uid not in self.autoscaler.view.pending:
             self.autoscaler.pod_changed(self.record_of(pod), "", is_unschedulable=True, nominated=nominated)
 

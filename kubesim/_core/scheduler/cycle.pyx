@@ -55,7 +55,7 @@ cdef class GpuFilter(Step):
     cdef bint prepare_blocks(self, Scan scan) except -1:
         self.gpus.sync()
         scan.check_row_count(self.gpus.largest_N.shape[0])
-        return True
+        return True  # this step supports ``apply_to_block``
 
     cdef int apply_to_block(self, Scan scan, Py_ssize_t start) except -1:
         scan.kernels.keep_between(scan.totals.values + start, &self.gpus.largest_N[start], self.need, INFINITY, BLOCK_ROWS)
@@ -154,7 +154,7 @@ cdef class CompiledCycle:
         # Only a ``NodeFits`` accounts for nominated Pods. Without any, it is used only if it is already cached.
         cdef bint has_nominated_pods = len(self.availability.nominator) > 0
         cdef NodeFits fits = node_fits_for(self, rules, info, must_compute=has_nominated_pods)
-        if fits is not None and fits.feasible_count == 0 and not plan.samples:
+        if fits is not None and fits.feasible_count == 0 and not plan.samples:  # node sampling must run even if no node fits
             return NO_ROW
         cdef tuple filters = filter_steps(self, plan, fits, info)
         if filters is None:
@@ -240,8 +240,9 @@ cdef class CompiledCycle:
 cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
     """Return the cache entry for a Pod's node rules.
 
-    Return None if the Pod has a node name, host ports, volumes, devices or constraints, or if any Pod on a node has affinity terms.
+    Return None if the Pod is not simple, has a node name, or if any Pod on a node has affinity terms.
     """
+    # ``features`` is nonzero if the Pod has host ports, volumes, devices or constraints.
     if info.facts.features or cycle.pod_terms or info.node_name:
         return None
     if info.facts.demand is None:
@@ -283,6 +284,7 @@ cdef Demand required_demand(CompiledCycle cycle, CachedRules rules, PodInfo info
     if rules.mask is None:
         return None
     # ``source.fitted`` returns the requests without the resources that NodeResourcesFit is configured to ignore.
+    # It is skipped if the rules have a ``FixedPlan``, whose scan also filters by all of the Pod's requests.
     cdef Demand demand = info.facts.demand if rules.plan is not None else cycle.source.fitted(info)
     cdef Py_ssize_t index
     for index in range(demand.size):

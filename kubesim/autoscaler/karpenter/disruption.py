@@ -51,8 +51,10 @@ class _Pause(NamedTuple):
 class Disruption:
     """Runs the disruption loop every 10 s, but only while a change or a timer may lead to a new decision.
 
-    ``state`` is what Karpenter keeps between decisions, such as the catalogues. Clearing ``autoscaler.is_run_scheduled`` makes the next
-    change in the cluster call ``wake``.
+    ``state`` is what Karpenter keeps between decisions, such as the catalogues.
+
+    The loop goes to sleep by clearing two flags. Without ``autoscaler.is_run_scheduled``, the next change in the cluster calls ``wake``.
+    Without ``_is_run_pending``, ``wake`` schedules the loop.
     """
 
     def __init__(self, autoscaler: "Karpenter", state: State) -> None:
@@ -80,6 +82,7 @@ class Disruption:
             self._wake_at(self._kernel.now_ns)
 
     def _wake_at(self, time_ns: int, is_background: bool = False) -> None:
+        """Run the loop at its first period that is at or after ``time_ns``."""
         if time_ns < NEVER_NS:
             self._alarm.set(next_period(self._loop_ns, POLL_NS, time_ns), is_background)
 
@@ -252,7 +255,8 @@ class Disruption:
         is_managed = self._view.at.get(node.row) is node and self._view.columns.group_N[node.row] >= 0
         if is_managed and self._view.phase(node) in (READY, UNREADY) and self._autoscaler.removes_healthy_nodes:
             for listener in self._autoscaler.on_expiry:
-                listener(node.name, max(each.pool.expire_after_ns for each in self._state.catalogues))
+                longest_lifetime_ns = max(each.pool.expire_after_ns for each in self._state.catalogues)
+                listener(node.name, longest_lifetime_ns)
             self.force(node, "expired")
 
     # ---- explaining ----------------------------------------------------------------------------------------------------------
@@ -274,7 +278,8 @@ class Disruption:
         last_pod_change_ns = self._view.columns.changed_ns_N.item(node.row)
         consolidatable_ns = last_pod_change_ns + pool.consolidate_after_ns
         if consolidatable_ns > now_ns:
-            message = f"consolidateAfter ends in {format_duration(round(consolidatable_ns - now_ns, -9))}"
+            wait_ns = round(consolidatable_ns - now_ns, -9)  # to whole seconds
+            message = f"consolidateAfter ends in {format_duration(wait_ns)}"
             return KeepReason("NotConsolidatableYet", message, consolidatable_ns, pool.setting("disruption.consolidateAfter"))
         if node.row not in consolidation.candidate_rows(reason):
             return KeepReason("Nominated", "it was just planned for other Pods")

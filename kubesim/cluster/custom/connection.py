@@ -30,8 +30,8 @@ class Connection:
         plane: The control plane.
         is_remote: Whether requests cross the simulated network of a multi-host control plane.
         transient_error_count: How many requests have failed with an error that a retry may fix.
-        delivered_count: How many changes have reached the caches. A controller's write that changes only timestamps is not counted,
-            unless a real change has followed it.
+        delivered_count: How many changes have reached the caches. Only deletions count, and changes up to the revision of the last write
+            that made progress. So a controller that keeps rewriting timestamps does not raise this number.
     """
 
     def __init__(self, supervisor: Supervisor, user: str, start_count: int) -> None:
@@ -57,7 +57,7 @@ class Connection:
     def _subscribe(self, resource: str) -> Cache:
         faults = self._faults.on_watch(RequestInfo("watch", resource, namespace="", name="", user=self.user))
         cache = Cache(self.plane.kernel, resource, faults, on_release=self._progress.note)  # the end of a delay counts as activity
-        listing = self.call(Request("list", resource), version="0")
+        listing = self.call(Request("list", resource), version="0")  # as a reflector does; "0" accepts data of any age
         cache.on_list(listing["items"], int(listing["metadata"]["resourceVersion"]))
         _, lag_ns = self._faults.lag_of(self.user)
         if lag_ns:  # a fault has connected the controller to a lagging apiserver, so its watch events are delayed

@@ -56,7 +56,9 @@ LIMIT_EXCEEDED = Rejection(UNSCHEDULABLE, ("node(s) exceed max volume count",))
 
 
 class NodeVolumeLimits(Plugin):
-    """Rejects nodes where the Pod's volumes would exceed a driver's limit. The filter's state is the Pod.
+    """Rejects nodes where the Pod's volumes would exceed a driver's limit.
+
+    ``pre_filter`` prepares nothing but the Pod itself, so the argument ``state`` of the other methods is the Pod.
 
     The filter returns a reason code for each node: 0 if it passes, 1 if a limit is exceeded, and ``1 + n`` if the Pod's n-th claim does
     not exist.
@@ -105,8 +107,9 @@ class NodeVolumeLimits(Plugin):
         limits = [limit_N for driver, _ in volumes if (limit_N := self._limits_of(driver)) is not None]
         if not limits:
             return np.zeros(self.table.row_count, bool)
-        all_rows = None
-        return self._attachment_counts() + self.table.take(self.table.volume_count_N, all_rows) + len(volumes) > reduce(np.minimum, limits)
+        all_rows = None  # as a ``RowsOrAll``, None selects every row
+        most_volumes_N = self._attachment_counts() + self.table.take(self.table.volume_count_N, all_rows) + len(volumes)
+        return most_volumes_N > reduce(np.minimum, limits)
 
     def _attachment_counts(self) -> Any:
         """Return the number of VolumeAttachments of each row."""
@@ -138,7 +141,7 @@ class NodeVolumeLimits(Plugin):
         limits = limits_of(self.objects.get("csinodes", self.table.names[row] or ""))
         if not any(driver in limits for driver, _ in volumes):
             return 0
-        used = {handle: None for info in self.table.pods[row].values() for handle in csi_volumes_of(info, self.objects)}
+        used = {volume: None for info in self.table.pods[row].values() for volume in csi_volumes_of(info, self.objects)}
         on_node = {**used, **dict.fromkeys(self._attached_volumes(row))}
         for driver, limit in limits.items():
             # A volume adds nothing if a Pod on the node uses it already. One that is attached but unused counts twice, as upstream.

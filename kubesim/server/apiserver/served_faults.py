@@ -11,7 +11,7 @@ from functools import cache
 from typing import Any, cast
 
 from kubesim.api.problems import Problem
-from kubesim.faults import api
+from kubesim.faults.api import KINDS as API_FAULT_KINDS
 from kubesim.faults.contract import Fault, Target
 from kubesim.faults.injector import Injector
 from kubesim.faults.interceptor import Faults
@@ -23,9 +23,11 @@ from kubesim.kernel.loop import Kernel
 class ServedFaults:
     """The faults of one server.
 
-    ``rules`` is the set of active API fault rules, and is stored as the attribute ``api``. ``injector()`` returns the injector of the
-    served ``Cluster``. If the server does not simulate a whole cluster, ``injector`` is None and only API faults are supported.
-    ``warn`` prints lines of warning text. The method of the same name passes it one ``Problem``.
+    Args:
+        kernel: The simulation's event loop.
+        rules: The active API fault rules. The attribute is called ``api``, as the protocol ``Target`` requires.
+        injector: Returns the injector of the served ``Cluster``. With None, there is no cluster and only API faults are supported.
+        warn: Prints lines of warning text.
     """
 
     def __init__(self, kernel: Kernel, rules: Faults, injector: Callable[[], Injector] | None, warn: Callable[[Iterable[str]], None]):
@@ -34,7 +36,7 @@ class ServedFaults:
         self._warn = warn
         # Without a Cluster, this object is the injector's target: API faults need only ``kernel`` and ``api``.
         self._injector = injector or cache(lambda: Injector(cast(Target, self)))
-        self._allowed_kinds = None if injector else {name: kind for name, kind in all_kinds().items() if name in api.KINDS}
+        self._allowed_kinds = None if injector else {name: kind for name, kind in all_kinds().items() if name in API_FAULT_KINDS}
         self._fault_number_by_rule_id: dict[int, int] = {}
 
     def warn(self, problem: Problem) -> None:
@@ -57,12 +59,12 @@ class ServedFaults:
     def _inject(self, faults: list[Fault]) -> list[Any]:
         """Schedule the faults that have a start time, and begin the others now."""
         # Raise ValueError before any fault begins if there would be too many active rules.
-        self.api.check_limit(sum(fault.kind.name in api.KINDS and not fault.at_ns for fault in faults))
+        self.api.check_limit(sum(fault.kind.name in API_FAULT_KINDS and not fault.at_ns for fault in faults))
         return [self._injector().schedule(fault) if fault.at_ns else self._begin(fault) for fault in faults]
 
     def _begin(self, fault: Fault) -> Any:
         number = self._injector().begin(fault)
-        if fault.kind.name in api.KINDS:
+        if fault.kind.name in API_FAULT_KINDS:
             installed_rule = self.api.faults[-1]
             self._fault_number_by_rule_id[installed_rule.id] = number
         return self.api.faults[-1] if fault.is_rule else number  # ``is_rule`` marks the form of API fault that ``add`` describes

@@ -1,7 +1,9 @@
 """Automatic compaction, as configured by ``--auto-compaction-mode``. The leader proposes a compaction, and all members apply it.
 
-In mode ``periodic``, the retention is a duration whose revisions are kept. It is checked ten times per retention time or per hour,
-whichever is shorter. In mode ``revision``, the retention is a number of revisions, and is checked every five minutes.
+In mode ``periodic``, the retention is how long a revision is kept. The store is compacted once per *period*, which is the retention or one
+hour, whichever is shorter. Its revision is sampled ten times per period. In mode ``revision``, the retention is how many revisions are
+kept, and the store is compacted every five minutes.
+
 Upstream: etcd ``server/etcdserver/api/v3compactor``.
 """
 
@@ -48,7 +50,7 @@ class Compactor:
             start(proposal, done=lambda response, error: None)  # run the coroutine, and ignore its outcome
 
     def _periodic_target(self, now_ns: int, revision: int) -> int:
-        """Return the revision from one retention time ago, once per period, and 0 in between."""
+        """Sample the revision. If a compaction is due, return the revision from one retention time ago, and otherwise 0."""
         samples = self._samples
         samples.append((now_ns, revision))
         period_ns = min(self._retention, HOUR)

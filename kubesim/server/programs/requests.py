@@ -44,7 +44,7 @@ class RequestMiddleware:
         self._pause_count = 0
         self._resumed = asyncio.Event()
         self._completion_callbacks: ContextVar[Callbacks | None] = ContextVar("request", default=None)
-        self._first_unsent_revisions: dict[str, int] = {}  # by the resource's plural name
+        self._first_unsent_revisions: dict[str, int] = {}  # a resource's plural name -> its oldest write that no watch has sent yet
         # Within ``events_in_order``: for each watch with unsent events, their first revision and the future that releases the watch.
         self._waiting_watches: list[tuple[int, asyncio.Future[None]]] | None = None
         gateway.serve = self._serve
@@ -126,6 +126,7 @@ class RequestMiddleware:
         is_watch = scope["type"] == "http" and b"watch=" in scope["query_string"]
         if is_watch:
             send = partial(self._send_in_order, scope["path"].rpartition("/")[2], send)
+        # A read during a webhook call may come from the webhook's handler, which must work even while the program is paused.
         is_for_webhook = method == "GET" and not is_watch and self._is_in_webhook()
         if self.is_paused and not is_lease and not is_for_webhook:
             await self._resumed.wait()

@@ -59,7 +59,10 @@ class TrialPlacement:
         return feasible_N if self._remaining_N is None else feasible_N & (self._remaining_N > 0)
 
     def choose(self, row: int | None) -> bool:
-        """Place the next Pod on the feasible node at ``row``, or on the scheduler's choice if it is None. Return whether that worked."""
+        """Choose the next Pod's node and place the Pod there. Return whether that worked.
+
+        ``row`` is a feasible node, or None to let the scheduler choose.
+        """
         row = self._best_row() if row is None else row
         if row < 0:
             return False
@@ -82,7 +85,7 @@ class TrialPlacement:
         allowed_rows = None if self._remaining_N is None else np.flatnonzero(self.feasible())
         if allowed_rows is not None and len(allowed_rows) <= 1:
             return int(allowed_rows[0]) if len(allowed_rows) else -1
-        node_name = self._engine.decide(self.info, brief=True).node_name
+        node_name = self._engine.decide(self.info, brief=True).node_name  # ``brief`` omits why each node was rejected
         row = self._engine.table.find(node_name) if node_name else -1
         if allowed_rows is None or row in allowed_rows:
             return row

@@ -84,7 +84,7 @@ class HealthCheck:
             yield from _failed_reconciles(controller) if isinstance(controller, Reconciler) else _failed_handlers(controller)
 
     def idle_findings(self) -> Iterator[Finding]:
-        """Yield a finding if the controllers have changed nothing, or only kopf's annotations and finalizer."""
+        """Yield a finding if the controllers' only writes, if any, are *bookkeeping*: kopf's own annotations and finalizer."""
         if all(each.is_bookkeeping for each in self._trace.controller_writes):
             names = ", ".join(self._cluster.supervisor.controllers)
             hint = 'If it only acts outside the cluster, accept "idle".'
@@ -111,6 +111,8 @@ def _failed_handlers(controller: Controller) -> Iterator[tuple[Finding, bool]]:
             else:
                 streaks.setdefault(key, _FailureStreak(time_ns)).add(time_ns, found["outcome"])
     for (handler, subject), streak in streaks.items():
+        # A handler that raises and has never succeeded for any object is broken, however briefly it has failed. Daemons are exempt.
         is_broken = handler not in succeeded_handlers and "exception" in streak.message and not handler.startswith("Daemon")
         summary = f"{controller.name} keeps failing: {handler} of {subject} failed {streak.count} time(s); at last it {streak.message}"
-        yield Finding("failing", summary, symptom=handler.split("'")[1]), streak.is_lasting or is_broken
+        handler_name = handler.split("'")[1]  # "create_fn" in "Handler 'create_fn'"
+        yield Finding("failing", summary, symptom=handler_name), streak.is_lasting or is_broken

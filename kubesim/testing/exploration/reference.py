@@ -42,7 +42,7 @@ class Reference:
             self._generated_values  # noqa: B018 (evaluates the cached property)
 
     def is_comparable(self, run: Run) -> bool:
-        """False if the scenario made different writes because it ran ahead of a controller that was still recovering."""
+        """False if the scenario went on while the controller was still recovering from a fault, and made other writes as a result."""
         reference_writes, run_writes = (
             [(each.verb, each.resource) for each in trace.scenario_writes] for trace in (self.state.trace, run.trace)
         )
@@ -83,9 +83,9 @@ class Reference:
         state = run.state()
         for program in run.programs:  # only one copy at a time
             program.kill()
-        return self._unexplained_differences(run, self.state, state) and self._unexplained_differences(
-            run, self._state_an_hour_later, state
-        )
+        if not self._unexplained_differences(run, self.state, state):
+            return []
+        return self._unexplained_differences(run, self._state_an_hour_later, state)
 
     def _unexplained_differences(self, run: Run, reference: State, state: State) -> list[Difference]:
         differences = self._generated_values.differences(reference, state)
@@ -155,9 +155,10 @@ def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Diff
 
 
 def _is_created_once_per_parent(trace: Trace, step: int, later_step: int, difference: Difference) -> bool:
-    """Whether the objects are created once per parent, rather than once per version of it.
+    """Whether an edit of their parent does not make the controller create more objects of the kind in ``difference``.
 
-    The parent is an object that the scenario creates in ``step`` and only edits in ``later_step``.
+    The parent is an object that the scenario creates in ``step`` and edits in ``later_step``. A controller that missed ``step`` must still
+    create such objects. It need not if it creates one for each version of the parent, as a Deployment does with ReplicaSets.
     """
     created = {each.uid for each in trace.scenario_writes if (each.step, each.verb) == (step, "create")}
     is_edited = any(each.uid in created and each.step == later_step and each.verb != "delete" for each in trace.scenario_writes)
