@@ -16,7 +16,7 @@ from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
 _CORE = "io.k8s.api.core.v1."
-# Go's zero value as JSON, by type code.
+# Go's zero value as JSON, by type code. "i", "l" and "n" are numbers, "t" and "u" times, "q" a quantity, and "x" an int or string.
 _ZEROS: dict[str, Any] = {"s": "", "y": None, "i": 0, "l": 0, "n": 0, "b": False, "t": None, "u": None, "q": "0", "x": 0}
 # The next three tables list the types whose spec and status, spec, or metadata is always written.
 _WITH_SPEC_AND_STATUS = (
@@ -250,7 +250,7 @@ def complete(obj: Object, name: str) -> Object:
 
 
 def _complete_nested(item: Any, code: str, ref: str) -> Any:
-    """Complete the value of one field as ``FieldRule.code`` prescribes. Return the same object if nothing changes."""
+    """Complete ``item``, the whole value of one field, as ``FieldRule.code`` prescribes. Return the same object if nothing changes."""
     if code == "@":
         return complete(item, ref) if isinstance(item, dict) else item
     if code == "a":

@@ -61,11 +61,12 @@ class Progress(StatusLine):
         self.show(self._text(now - self._started))
 
     def _text(self, seconds: float) -> str:
+        """Return the line's text, after ``seconds`` of wall-clock time."""
         cluster = self._cluster
         running = cluster.metrics.running_count
-        passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
+        elapsed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
         return (
-            f"virtual {passed} · {cluster.metrics.write_count:,} writes · "
+            f"virtual {elapsed} · {cluster.metrics.write_count:,} writes · "
             f"{running:,} Pods running ({running / seconds if seconds else 0:,.0f}/s)"
         )
 
@@ -76,8 +77,8 @@ class ReplayProgress(Progress):
     def _text(self, seconds: float) -> str:
         player = self._cluster
         ended, total = player.ended_count, player.trace.job_count
-        passed = format_duration(player.now_ns // SECOND * SECOND)
-        return f"virtual {passed} · {player.arrived_count:,} of {total:,} jobs arrived · {ended:,} ended ({ended / seconds:,.0f}/s)"
+        elapsed = format_duration(player.now_ns // SECOND * SECOND)
+        return f"virtual {elapsed} · {player.arrived_count:,} of {total:,} jobs arrived · {ended:,} ended ({ended / seconds:,.0f}/s)"
 
 
 def peak_memory_bytes() -> int:

@@ -69,14 +69,14 @@ class Decoder:
         resource = version.stored.resource
         # If the kind has a status subresource, the apiserver ignores the status in a manifest, except for a Node.
         # Leave an ignored status out of the check, because it may come from another Kubernetes version.
-        has_status = "status" in item.object and "status" in version.manifest_kind.subresources and resource != "nodes"
-        status_field = {"status": item.object["status"]} if has_status else {}
-        item_to_check = item.with_object(without(item.object, path="", keys=status_field)) if status_field else item
+        is_status_ignored = "status" in item.object and "status" in version.manifest_kind.subresources and resource != "nodes"
+        ignored = {"status": item.object["status"]} if is_status_ignored else {}
+        item_to_check = item.with_object(without(item.object, path="", keys=ignored)) if ignored else item
         obj = _validate_and_clean(item_to_check, version)
-        adapted = self._exports.adapted(item.with_object(obj | status_field if status_field else obj))
+        adapted = self._exports.adapted(item.with_object(obj | ignored if ignored else obj))
         if adapted is None:  # an exported object that is not to be applied
             return None
-        obj = without(adapted.object, path="", keys=status_field) if status_field else adapted.object
+        obj = without(adapted.object, path="", keys=ignored) if ignored else adapted.object
         if version.convert is not None:
             obj = version.convert(obj)
         if obj is not item.object:

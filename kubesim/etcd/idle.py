@@ -21,8 +21,8 @@ from kubesim.etcd.raft import FOLLOWER, NONE, REPLICATE, Message, Progress, mess
 from kubesim.kernel.network import Link, LinkProfile, Network
 from kubesim.kernel.timer import Timer, done_until_ns
 
-# The time between two checks for idleness, in heartbeat intervals. It covers two ticks of the slowest clock. It is not a whole number,
-# so that the checks do not always coincide with a heartbeat in flight.
+# The time between two checks for idleness, in heartbeat intervals. Even the member with the slowest clock ticks twice in that time.
+# It is not a whole number, so that the checks do not always coincide with a heartbeat in flight.
 HEARTBEATS_PER_CHECK = 4.37
 
 
@@ -197,11 +197,11 @@ class IdleSkipper:
                 if peer.responds:
                     has_responded = peer.inbound.send_backdated(arrival_ns, done_ns, response) <= done_ns
         if follower.is_running:
-            _count_ticks(follower, last_arrival_ns)
+            _resume_follower(follower, last_arrival_ns)
         return has_responded
 
 
-def _count_ticks(follower: Member, last_arrival_ns: int | None) -> None:
+def _resume_follower(follower: Member, last_arrival_ns: int | None) -> None:
     """Resume a follower's ticks, and count those since the last heartbeat towards its election timeout."""
     ticks, raft = follower.resume_ticks(), follower.node.raft
     if last_arrival_ns is None:

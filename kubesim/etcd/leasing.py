@@ -71,6 +71,7 @@ class LeaseManager:
             self._expiry_timer.cancel()
 
     def _check_expiry(self, promotion: int) -> None:
+        """Revoke the expired leases, and schedule the next check. ``promotion`` is ``_promotion_count`` when the timer was set."""
         member = self.member
         if promotion != self._promotion_count:
             return  # a stale timer call that was queued while the process was paused
@@ -129,10 +130,10 @@ class LeaseManager:
         def on_confirmed(error: Exception | None) -> None:
             if error is not None or not (self.is_primary and self.member.is_leader):
                 return
-            ttl = execute(self.member.state, self.member.clock.now_ns, request)
-            if request[0] == "keep_alive" and ttl and self.member.observer is not None:
-                self.member.observer.renewed(self.member, request[1], ttl)
-            reply(ttl)
+            response = execute(self.member.state, self.member.clock.now_ns, request)
+            if request[0] == "keep_alive" and response and self.member.observer is not None:
+                self.member.observer.renewed(self.member, request[1], response)  # the lease's ID and its new TTL
+            reply(response)
 
         if not (self.is_primary and self.member.is_leader):
             return

@@ -86,7 +86,7 @@ class NodeAgent:
         serialize = kubelets.config.serialize_image_pulls
         self.images = SimulatedImages(self.model, self.stream, kubelets.image_refs, serialize, kubelets.image_errors)
         self.runtime = SimulatedRuntime(self.model, self.stream, self.network, self.host.ip)
-        self.recorder = EventRecorder(kubelets.link, "kubelet", self.name)
+        self.recorder = EventRecorder(kubelets.link, "kubelet", self.name)  # records Kubernetes Events
         self.workers: dict[str, PodWorker] = {}  # by Pod uid
         self.inbox: dict[str, Object | None] = {}  # Pod uid -> the latest version that the node has missed, or None if the Pod was deleted
         self.awaited_images: dict[str, list[Callable[[], None]]] = {}  # image -> the callbacks to run once it is present
@@ -263,10 +263,10 @@ class NodeAgent:
         return outcome
 
     def images_changed(self, done_ns: int) -> None:
-        """Schedule a status update with the node's images, at the first regular tick after ``done_ns``."""
+        """Report the node's images in its first regular status update after the time ``done_ns``."""
         self.images.changed = False
         if self.kubelets.config.report_images and not self.report_is_due:
-            self._report_at_next_tick(done_ns)
+            self._schedule_status_report(done_ns)
 
     def await_image(self, image: str, function: Callable[[], None]) -> None:
         """Call ``function`` once the image is present, which may be now."""
@@ -278,12 +278,12 @@ class NodeAgent:
             for function in self.awaited_images.pop(image, ()):
                 function()
 
-    def _report_at_next_tick(self, after_ns: int) -> None:
-        """Schedule a status update for the first tick after ``after_ns``. Ticks occur once per status period, from registration on."""
+    def _schedule_status_report(self, after_ns: int) -> None:
+        """Schedule the first regular status update after ``after_ns``. These are one status period apart, from registration on."""
         self.report_is_due = True
         period_ns = self.kubelets.config.node_status_period_ns
-        ticks = (after_ns - self.registered_ns) // period_ns + 1
-        self.kernel.at(self.registered_ns + ticks * period_ns, self._report_status)
+        periods = (after_ns - self.registered_ns) // period_ns + 1
+        self.kernel.at(self.registered_ns + periods * period_ns, self._report_status)
 
     def _report_status(self) -> None:
         """Write the node's conditions and its list of images, if they are outdated."""
@@ -308,8 +308,8 @@ class NodeAgent:
     def register(self, is_stored: bool = False) -> None:
         """Create the Node, or take over the one that exists. With ``is_stored``, the Node is known to exist, and no create is tried."""
         self.registered_ns = self.kernel.now_ns
-        given = self.node["metadata"]
-        metadata = {key: given[key] for key in ("name", "labels", "annotations") if key in given}
+        full_metadata = self.node["metadata"]
+        metadata = {key: full_metadata[key] for key in ("name", "labels", "annotations") if key in full_metadata}
         body = {**self.node, "metadata": metadata}
         if is_stored:  # a create in flight could arrive after a delete, and bring the Node back
             self._adopt_existing_node(body, REGISTER_RETRY_MAX)
@@ -369,7 +369,7 @@ class NodeAgent:
             if self.resizes:
                 retry_deferred_resizes(self)
             if not self.report_is_due and self._is_status_outdated():
-                self._report_at_next_tick(self.kernel.now_ns)
+                self._schedule_status_report(self.kernel.now_ns)
 
     def _is_status_outdated(self) -> bool:
         """Whether the stored Node has Ready=Unknown, or pressure conditions that differ from the actual ones."""
@@ -409,7 +409,7 @@ class NodeAgent:
 
         def on_failed(error: ApiError) -> None:
             if error.reason != "NotFound" and not self.report_is_due:
-                self._report_at_next_tick(self.kernel.now_ns)
+                self._schedule_status_report(self.kernel.now_ns)
 
         def on_read_again(current: Object | ApiError) -> None:
             if not isinstance(current, ApiError):

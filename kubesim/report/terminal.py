@@ -1,7 +1,7 @@
 """Render a report as terminal text of a given width. A report consists of a headline (``answer``) and sections, each with a table.
 
 Each column has a *layout*, which ``alignments`` derives from its cells: "figure" for numbers, "noted" for numbers followed by a note in
-parentheses, and "names" or "words" for text.
+parentheses, and "names" or "words" for text. A note, such as the difference from a baseline, is coloured by its cell's ``verdict``.
 """
 
 import re
@@ -19,7 +19,7 @@ from kubesim.report.units import printable
 GAP = 2  # the spaces between two columns
 WORD_WIDTH_MAX = 48
 WORD_FRAGMENT_WIDTH = 16  # a word longer than WORD_WIDTH_MAX may be broken into pieces of this width
-NOTE_STYLES = {"good": "green", "bad": "red", "": "dim"}  # the style of a cell's note, by the cell's verdict
+NOTE_STYLES = {"good": "green", "bad": "red", "": "dim"}  # by verdict
 # Trailing spaces, and any ANSI style codes after them.
 _TRAILING_SPACES = re.compile(r" +((?:\x1b\[[\d;]*m)*)$", re.MULTILINE)
 
@@ -76,7 +76,7 @@ def _styled_cell(cell: Any) -> Text:
 def _min_width(column: Sequence[Text], layout: str) -> int:
     """Return the narrowest usable width of a column. Numbers must stay on one line; other cells may wrap between words."""
     word_widths = [len(word) for cell in column for word in cell.plain.split()]
-    number_widths = [cell.cell_len for cell in column[1:]] if layout in ("figure", "noted") else []
+    number_widths = [cell.cell_len for cell in column[1:]] if layout in ("figure", "noted") else []  # without the header
     return max(each if each <= WORD_WIDTH_MAX else WORD_FRAGMENT_WIDTH for each in (1, *word_widths, *number_widths))
 
 

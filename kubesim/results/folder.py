@@ -34,7 +34,7 @@ def check_format(table_format: str) -> None:
     if table_format not in TABLE_FORMATS:
         raise ValueError(f"the table format is {table_format!r}; expected {' or '.join(TABLE_FORMATS)}")
     if table_format == "parquet":
-        require("pyarrow", "tables")
+        require("pyarrow", extra="tables")
 
 
 @contextmanager

@@ -3,8 +3,10 @@
 A job has one or more Pods. An *attempt* is one Pod object, so a Pod that is preempted and created again has two attempts. The input has an
 entry per attempt. The last attempt of a Pod decides how that Pod ended, and a job ends when all its Pods have ended.
 
-The suffix of an array says what it has one entry for: ``_J`` the jobs that arrived before the end of the run, ``_P`` their Pods, and ``_A``
-attempts. ``NEVER`` is the time of something that did not happen. ``DictEncoded(codes, values)`` is a dictionary-encoded column, whose
+The suffix of an array says what it has one entry for: ``_J`` the jobs that arrived before the end of the run, ``_P`` their Pods, ``_A`` all
+attempts, and ``_T`` only the attempts of the trace's Pods.
+
+``NEVER`` is the time of something that did not happen. ``DictEncoded(codes, values)`` is a dictionary-encoded column, whose
 ``where(test)`` returns a mask of the rows whose value passes. A column that is given as a ``partial`` is computed only when it is read.
 """
 
@@ -38,13 +40,13 @@ class Jobs:
         # In some traces each Pod is deleted at a given time. In the others it runs until it finishes, and is recreated if interrupted.
         self._runs_to_completion = trace.deletion_ns_P is None
         self._attempts = np.flatnonzero(pods.trace_pod_A >= 0)  # the rows of ``pods`` that belong to the trace
-        self._pod_A = pods.trace_pod_A[self._attempts]
-        self._job_A = trace.job_P[self._pod_A]
+        self._pod_T = pods.trace_pod_A[self._attempts]
+        self._job_T = trace.job_P[self._pod_T]
         arrived_count = int(np.searchsorted(trace.arrival_ns_J, end_ns, "right"))
-        self.count = max(arrived_count, int(self._job_A.max(initial=-1)) + 1)  # the number of jobs
+        self.count = max(arrived_count, int(self._job_T.max(initial=-1)) + 1)  # the number of jobs
         self.pod_count = int(trace.size_J[: self.count].sum())
         self._last_attempt_P = np.full(self.pod_count, -1)  # each Pod's highest row in ``pods``, or -1 if it was never created
-        np.maximum.at(self._last_attempt_P, self._pod_A, self._attempts)
+        np.maximum.at(self._last_attempt_P, self._pod_T, self._attempts)
 
     def pod_counts(self, metrics: Mapping[str, Any]) -> dict[str, int]:
         """Return corrected metrics that count Pods instead of attempts. A Pod that has arrived but is not created yet is unscheduled."""
@@ -72,13 +74,13 @@ class Jobs:
         return operation.reduceat(values_P, self._trace.first_pod_J[: self.count])  # a job's Pods are consecutive
 
     def _sum_by_job(self, values_A: Any) -> Any:
-        return np.bincount(self._job_A, weights=values_A[self._attempts], minlength=self.count).astype(float, copy=False)
+        return np.bincount(self._job_T, weights=values_A[self._attempts], minlength=self.count).astype(float, copy=False)
 
     def _started_ns(self) -> Any:
         """Return when the first Pod of each job was bound, or ``NEVER``."""
         started_J = np.full(self.count, LATEST)
-        bound_A = self._pods.bound_ns_A[self._attempts]
-        np.minimum.at(started_J, self._job_A, np.where(bound_A == NEVER, LATEST, bound_A))
+        bound_T = self._pods.bound_ns_A[self._attempts]
+        np.minimum.at(started_J, self._job_T, np.where(bound_T == NEVER, LATEST, bound_T))
         return np.where(started_J == LATEST, NEVER, started_J)
 
     def _last_end_ns(self) -> Any:
@@ -150,7 +152,7 @@ class Jobs:
             "wait": seconds(started_J, since_ns=arrival_J),
             "completion": completion_J,
             "slowdown": np.maximum(completion_J / bounded_runtime_J, 1),
-            "attempts": np.bincount(self._job_A, minlength=self.count),
+            "attempts": np.bincount(self._job_T, minlength=self.count),
             "suspensions": self._suspensions(),
         }
         amounts = trace_amounts(trace, slice(self.pod_count))

@@ -86,17 +86,18 @@ class Scheduler(SchedulingLoop):
         """List and watch; scheduling begins when everything is listed."""
         self._factory.informer("nodes").add_handler(self.node_changed)
         # The informer reports each change as a bit mask, with one bit for each field of interest.
-        relevant = reduce(or_, map(self._pods.field_bit, RELEVANT_POD_FIELDS), ADDED | DELETED)
-        started = self._pods.field_bit("status.startTime")
+        relevant_bits = reduce(or_, map(self._pods.field_bit, RELEVANT_POD_FIELDS), ADDED | DELETED)
+        start_time_bit = self._pods.field_bit("status.startTime")
         cache = self.engine.cache
         # This compiled handler updates cached Pods itself, and sets RELEVANT_POD_CHANGE for the changes that need ``_on_pod``.
+        # It also adds the Pod's node to ``start_log`` when the Pod's start time changes, which matters to preemption.
         cache_updater = PodRefresher(
-            self._pods, cache.pods, cache.assumed, relevant, RELEVANT_POD_CHANGE, started, self.engine.table.start_log
+            self._pods, cache.pods, cache.assumed, relevant_bits, RELEVANT_POD_CHANGE, start_time_bit, self.engine.table.start_log
         )
         self._pods.add_keyed_handler(cache_updater.on_change)
         self._pods.add_handler(self._on_pod)
         self._pods.add_handler(self._on_resizing_pod, while_any=self._resizing)  # called only while that dict is not empty
-        self._factory.when_needed(self._watched, self._watch_objects)
+        self._factory.when_needed(self._watched, self._watch_objects)  # called for each of these resources once it has an informer
         self._factory.start()
         self._factory.when_synced(self.begin)
 
@@ -140,7 +141,7 @@ class Scheduler(SchedulingLoop):
 
     def _add_bound(self, pod: Object) -> None:
         engine, uid = self.engine, pod["metadata"]["uid"]
-        if not engine.cache.confirm(pod):
+        if not engine.cache.confirm(pod):  # the Pod was not already assumed on this node with this spec
             engine.cache.add(self._bound_info(pod))
         if "schedulingGroup" in pod["spec"]:
             engine.gangs.add_member(engine.memo.info(pod))

@@ -48,7 +48,8 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
         except ManifestError as error:
             # Convert the line number in ``rest`` to one in the file, by adding the earlier documents and the removed batches.
             problem = error.problems[0]
-            is_after_batches = problem.line > rest.count(b"\n", 0, rest.find(b"items")) + 1
+            items_line = rest.count(b"\n", 0, rest.find(b"items")) + 1  # the batches were removed right after this line
+            is_after_batches = problem.line > items_line
             line = lines_before + problem.line + (part.count(b"\n") - rest.count(b"\n") if is_after_batches else 0)
             what = "the JSON is truncated or malformed" if is_json else problem.message
             where = f"line {line}: " if problem.line else ""
@@ -104,7 +105,8 @@ def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
     header = found and _json_or_none(content[: found.start(1)] + b"]}")  # the List's fields up to "items", parsed with no items
     if found is None or header is None:
         return content
-    separator = re.compile(b", ?" + re.escape(found[1]))
+    item_opening = found[1]  # the first item's brace and first key, with their indentation
+    separator = re.compile(b", ?" + re.escape(item_opening))
     position = found.start(1)
     search_from, failed_splits = position + BATCH_BYTES, 0
     while failed_splits < FAILED_SPLITS_MAX and (cut := separator.search(content, search_from)):
@@ -138,8 +140,9 @@ def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
     envelope = content[:position] + content[end : end + HEAD_BYTES]  # the List's own fields, before and after the items
     kind, version = _YAML_KIND.search(envelope), _YAML_VERSION.search(envelope)
     header = {"kind": kind[1].decode() if kind else "List", "apiVersion": version[1].decode() if version else "v1"}
+    item_dash = found[1]  # with its indentation
     while True:
-        cut = content.find(b"\n" + found[1], position + BATCH_BYTES, end) + 1  # the start of the next item, or 0 if there is none
+        cut = content.find(b"\n" + item_dash, position + BATCH_BYTES, end) + 1  # the start of the next item, or 0 if there is none
         items = _yaml_items(content[position:cut]) if cut else None
         if not items:
             break

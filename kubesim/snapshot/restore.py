@@ -62,8 +62,8 @@ def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], fr
     for definition in snapshot.all(DEFINITIONS):
         if name_of(definition) in snapshot.objects:
             registry.define(kind_of(definition))
-    # The arguments of record_of are key, value, create revision, mod revision, version, lease and sub-revision.
-    records = [record_of(PORTS_KEY, {"ports": _node_ports(snapshot)}, 1, 1, 1, 0, 0)]
+    allocated_ports = {"ports": _node_ports(snapshot)}  # the state of the apiserver's node port allocator
+    records = [record_of(PORTS_KEY, allocated_ports, create_revision=1, mod_revision=1, version=1, lease=0, sub=0)]
     leases: dict[int, int] = {}
     for name in sorted(snapshot.objects.keys() & registry.by_name.keys()):
         resource = registry.by_name[name]
@@ -72,10 +72,11 @@ def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], fr
             obj = {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}
             key = resource.key_of(obj)
             lease = _event_lease(obj, key, etcd, leases, now_ns) if name == EVENTS and snapshot.revision else 0
-            records.append(record_of(key, freeze(obj) if frozen else obj, revision, revision, 1, lease, 0))
+            value = freeze(obj) if frozen else obj
+            records.append(record_of(key, value, create_revision=revision, mod_revision=revision, version=1, lease=lease, sub=0))
     records.sort(key=lambda record: record.mod_revision)
     revision = max(snapshot.revision, records[-1].mod_revision)
-    etcd.store.load(records, revision, revision)
+    etcd.store.load(records, revision, compact_revision=revision)
 
 
 def _event_lease(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, int], now_ns: int) -> int:
@@ -89,6 +90,7 @@ def _event_lease(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, i
 
 
 def _node_ports(snapshot: Snapshot) -> dict[int, str]:
+    """Return the node ports in use, each with the key of its Service."""
     return {
         port: key_of(service)
         for service in snapshot.all("services")

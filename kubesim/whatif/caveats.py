@@ -38,7 +38,7 @@ def add_warnings(
     kinds = [*needed_kinds, *(["CSINode"] if any(map(claims_of_pod, pods)) else [])]
     involved = {*names, *_involved_keys(cluster, pods)}
     specific, general = [], []  # the warnings about the involved objects, and those about the whole cluster
-    for problem in (each for each in cluster.warnings if each.source != SUGGESTION_SOURCE):
+    for problem in (each for each in cluster.warnings if each.source != SUGGESTION_SOURCE):  # ``autoscaler_caveat`` reports those
         text = problem.message if problem.source == snapshot.source else str(problem)
         if text not in snapshot.warning_subjects:
             general.append(text)
@@ -66,20 +66,20 @@ def add_warnings(
 def _involved_keys(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
     """Yield the keys of the Pods, their siblings, owners and HorizontalPodAutoscalers, and their claims, volumes and StorageClasses."""
     # One Pod for each controller, by the controller's uid. A Pod without a controller is keyed by its own uid.
-    samples = {(controller_of(pod) or pod["metadata"]).get("uid"): pod for pod in pods}
-    workloads = {workload_of(cluster, pod) for pod in samples.values()}  # each is "namespace/Kind/name"
+    one_per_owner = {(controller_of(pod) or pod["metadata"]).get("uid"): pod for pod in pods}
+    workloads = {workload_of(cluster, pod) for pod in one_per_owner.values()}  # each is "namespace/Kind/name"
     yield from map(key_of, pods)
-    yield from (key(*name.split("/")[::2]) for name in workloads)  # the namespace and name, without the kind
-    yield from (key(namespace_of(pod), owner["name"]) for pod in samples.values() if (owner := controller_of(pod)))
-    yield from (key_of(pod) for pod in cluster.objects("pods") if (controller_of(pod) or pod["metadata"])["uid"] in samples)
+    yield from (key(*workload.split("/")[::2]) for workload in workloads)  # "namespace/name", without the kind
+    yield from (key(namespace_of(pod), owner["name"]) for pod in one_per_owner.values() if (owner := controller_of(pod)))
+    yield from (key_of(pod) for pod in cluster.objects("pods") if (controller_of(pod) or pod["metadata"])["uid"] in one_per_owner)
     for scaler in cluster.objects(AUTOSCALERS):
         target = scaler["spec"].get("scaleTargetRef", {})
         if f"{namespace_of(scaler)}/{target.get('kind')}/{target.get('name')}" in workloads:
             yield key_of(scaler)
-    for name in (name for pod in pods for name in claims_of_pod(pod)):
-        claim = cluster.apiserver.peek(CLAIMS, *name.split("/", 1))
+    for claim_key in (each for pod in pods for each in claims_of_pod(pod)):
+        claim = cluster.apiserver.peek(CLAIMS, *claim_key.split("/", 1))
         volume = value_at(claim, "spec.volumeName")
-        yield from (name, volume or "", value_at(claim, "spec.storageClassName") or "")
+        yield from (claim_key, volume or "", value_at(claim, "spec.storageClassName") or "")
 
 
 def competing_pod_keys(cluster: Cluster) -> list[str]:

@@ -2,7 +2,8 @@
 
 The search chooses ``keep``, a tuple with an entry per candidate node. For example, ``(1, 0, 1)`` removes only the second candidate.
 
-1. Predict a good choice cheaply with a ``Forecast``, which moves the Pods with the scheduling engine alone.
+1. Predict a good choice cheaply with a ``Forecast``, which moves the Pods with the scheduling engine alone. Changes made inside its
+   ``trial()`` block are undone when the block ends.
 2. Verify it with a full simulation that drains and deletes the nodes in a forked copy of the cluster. If that fails, keep the nodes that
    are to blame and try again.
 3. Spend the remaining simulations on looking for a cheaper choice.
@@ -123,7 +124,7 @@ class NodeRemovalSearch:
             stuck_pods = forecast.drain(name)
             if stuck_pods:
                 was_cordoned = bool(self._nodes[name]["spec"].get("unschedulable"))
-                forecast.cordon(name, was_cordoned)
+                forecast.cordon(name, is_cordoned=was_cordoned)
             else:
                 emptied.append(name)
         forecast.remove_nodes(emptied)
@@ -257,7 +258,7 @@ class NodeRemovalSearch:
             membership = tuple(int(each is pool) for each in self.candidates.values())  # 1 for each candidate in this pool
             keep_count = min(pool.min - self._unremovable_by_pool[pool.name], sum(membership))
             if keep_count > 0:
-                needs.append(Need(keep_count, membership))
+                needs.append(Need(amount=keep_count, supplies=membership))
         return needs
 
     def reasons(self, removed: Collection[str]) -> dict[str, str]:

@@ -124,19 +124,19 @@ cdef class CompiledStoreMethods:
 
     def put(self, key, value, *, lease=None):
         """Write a key and return the new revision. With a ``lease``, the key is deleted when the lease ends."""
-        cdef bytes name = as_key(key)
-        cdef bytes content = as_bytes(value, "value")
+        cdef bytes key_bytes = as_key(key)
+        cdef bytes value_bytes = as_bytes(value, "value")
         if lease is not None:
-            return self.put_with_lease(name, content, PyNumber_Index(lease))
-        cdef KeyValue record = KeyValue.__new__(KeyValue)
-        return self.store.write(record, self.store.index.find(name), name, content, lease=0, is_delete=False)
+            return self.put_with_lease(key_bytes, value_bytes, PyNumber_Index(lease))
+        cdef KeyValue record = KeyValue.__new__(KeyValue)  # a blank record, which ``write`` fills in
+        return self.store.write(record, self.store.index.find(key_bytes), key_bytes, value_bytes, lease=0, is_delete=False)
 
     def get(self, key, *, revision=0):
         """Return the key's ``KeyValue``, now or at a ``revision``; None if it does not exist."""
-        cdef bytes name = as_key(key)
+        cdef bytes key_bytes = as_key(key)
         if revision is not CURRENT_REVISION:
-            return self.store.get(name, PyNumber_Index(revision))
-        cdef KeyValue record = self.store.newest_record(name)
+            return self.store.get(key_bytes, PyNumber_Index(revision))
+        cdef KeyValue record = self.store.newest_record(key_bytes)
         return None if record is None or record.version == 0 else record  # version 0 marks a delete
 
     def range(self, start=None, end=None, *, prefix=None, revision=0, limit=0):

@@ -19,7 +19,7 @@ cdef class TrackedFields:
 
 
 cdef class Event:
-    cdef readonly str type      # ADDED, MODIFIED, DELETED, or a type that only the informer's general path handles
+    cdef readonly str type      # ADDED, MODIFIED, DELETED, or another type, such as a bookmark, which the informer handles in Python
     cdef bint is_deleted        # the type is DELETED
     cdef bint is_object_change  # the type is ADDED, MODIFIED or DELETED
     cdef readonly object obj    # the new state, or the last state of a deleted object

@@ -31,7 +31,7 @@ cdef enum:
     FIRST_FIELD_BIT = 8     # tracked fields get the bits from this one to 1 << LAST_FIELD_SHIFT
     LAST_FIELD_SHIFT = 39
 
-TRACKED_FIELDS_MAX = LAST_FIELD_SHIFT - 2  # the number of bits that are available for tracked fields
+TRACKED_FIELDS_MAX = LAST_FIELD_SHIFT - 2  # the number of bits from 1 << 3 to 1 << LAST_FIELD_SHIFT
 
 
 cdef class Event:
@@ -270,7 +270,7 @@ cdef class Cache:
         - ``triggered_by``: the bits of the change mask that trigger the handler. This overrides ``reads_fields``.
         - ``requires_spec_field``: a field that the object's spec must have.
 
-        If ``while_any`` is given, the handler is called only while that dict is not empty.
+        If ``while_any`` is given, the handler is called only while that dict (the filter's ``required_nonempty``) is not empty.
         """
         cdef FilteredHandler filtered = self.wrap_handler(handler, handler if declared is None else declared, while_any)
         cdef int64_t outer_changed = self.changed  # restored below, since another handler may be running
@@ -386,7 +386,7 @@ def distribute(
     reference implementation is in ``tests/client``.
 
     - ``type_fields``: the names of the two fields that give an object's type (its apiVersion and kind).
-    - ``by_type``: maps each pair of values of those fields to a resource, called ``kind`` here. Changes of other types are skipped.
+    - ``by_type``: maps each pair of values of those fields to a resource. Changes of other types are skipped.
     - ``selections_of``: the selections of each resource. A selection whose ``matches`` is None has no selectors.
     - ``event_of(change, matches, tombstone)``: returns the event for a delete or for a selection with selectors, or None. ``tombstone`` is
       the object of a DELETED event that was already built for this change, or None.
@@ -397,7 +397,7 @@ def distribute(
     """
     cdef KeyValue change, previous
     cdef str first_field = type_fields[0], second_field = type_fields[1]
-    cdef object value, kind
+    cdef object value, resource
     cdef dict selections
     cdef bint is_delete
     for change in changes:
@@ -410,14 +410,14 @@ def distribute(
         value = previous.stored_value if is_delete and previous is not None else change.stored_value
         if skips_lazy_values and isinstance(value, LazyValue):
             continue
-        kind = _resource_of(value, by_type, first_field, second_field)
-        if kind is None:
+        resource = _resource_of(value, by_type, first_field, second_field)
+        if resource is None:
             continue
 
         if not is_delete and isinstance(value, dict) and not (<dict> value)["metadata"]["resourceVersion"]:
             on_missing_version(change)
-        if kind in callbacks_by_kind:
-            callbacks_by_kind[kind](change)
-        selections = selections_of.get(kind)
+        if resource in callbacks_by_kind:
+            callbacks_by_kind[resource](change)
+        selections = selections_of.get(resource)
         if selections:
             _append_events(change, previous, selections, event_of, woken_selections)

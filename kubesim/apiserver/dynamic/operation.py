@@ -38,7 +38,8 @@ OPTION_NAMES = ("gracePeriodSeconds", "preconditions", "orphanDependents", "prop
 class Operation:
     """One request under admission. ``obj`` is None for DELETE and ``old`` for CREATE. Mutating policies and webhooks replace ``obj``.
 
-    Both objects are in the stored version. A ``version`` argument is an apiVersion, such as ``autoscaling/v1``.
+    Both objects are in the stored version. A ``version`` argument is an apiVersion, such as ``autoscaling/v1``. The constructor's ``name``
+    is the object's name; it defaults to the one in the request.
     """
 
     __slots__ = (
@@ -114,13 +115,13 @@ class Operation:
         kind, body_kind = self.resource.kind, self.body_kind
         if body_kind is not None:
             return {"group": body_kind.group, "version": "v1", "kind": body_kind.kind}
-        group, _, name = version.rpartition("/")
-        return {"group": group, "version": name, "kind": kind.kind}
+        group, _, version_name = version.rpartition("/")
+        return {"group": group, "version": version_name, "kind": kind.kind}
 
     def resource_in(self, version: str) -> Object:
         """The GroupVersionResource of a version of the resource."""
-        group, _, name = version.rpartition("/")
-        return {"group": group, "version": name, "resource": self.resource.kind.plural}
+        group, _, version_name = version.rpartition("/")
+        return {"group": group, "version": version_name, "resource": self.resource.kind.plural}
 
     def admission_request(self, version: str, uid: str = "", with_objects: bool = False) -> Object:
         """Build the AdmissionRequest. CEL expressions get it without the objects, and webhooks with them."""

@@ -61,14 +61,14 @@ def main_resource_update(api: Pipeline, resource: Resource, request: Request, ne
     """The strategy of the main resource: prepare and validate the updated object, and increment its generation if needed."""
     kind = resource.kind
     obj = kind.prepare_update(new, old)
-    extension = api.extensions.get(resource.name)
+    extension = api.extensions.get(resource.name)  # extra write logic that some resources have
     if extension is not None:
         obj = extension.prepare_update(obj, old)
     if kind.has_generation and meta.is_next_generation(resource, obj, old):
         obj = with_next_generation(obj, old)
     if errors := update_errors(kind, obj, old):
-        # Upstream's messages quote the empty lists and maps that the client sent, which decoding has dropped from ``obj``.
-        sent_body = request.options.get("decoded")
+        # Upstream's messages quote the empty lists and maps that the client sent, which have been dropped from ``obj``.
+        sent_body = request.options.get("decoded")  # the body before they were dropped
         raise_if_invalid(resource, obj, rerender_with_empty_values(errors, lambda each: update_errors(kind, each, old), obj, sent_body))
     return obj
 
@@ -103,7 +103,7 @@ def transform(
         may_retry = check_version(resource, key, new, old, is_patch)
         new = {**new, "metadata": meta.for_update(new["metadata"], old["metadata"])}
         stored = yield from api.write(resource, request, strategy, new, record)
-        if stored is not None:
+        if stored is not None:  # None means that another writer changed the object first
             return stored
         if not may_retry:
             break

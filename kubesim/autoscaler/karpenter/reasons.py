@@ -68,11 +68,11 @@ def why_chosen(claim: Claim, offering: Offering, catalogues: Sequence[Catalogue]
     parts = [f"{offering} is {best} of NodePool {catalogue.pool.name} for {format_count(len(claim.pods), 'Pod')}"]
     if cheaper := cheapest_excluded(claim, offering.price):
         parts.append(f"{cheaper.offering} costs {number(cheaper.offering.price)}, but is ruled out by {cheaper.setting}")
-    earlier: dict[str, list[str]] = {}  # NodePool names, by the reason why they were not used
+    earlier: dict[str, list[str]] = {}  # NodePool names, by the end of their sentence: ": <reason>", or "" if it is unknown
     for name in (each.pool.name for each in catalogues[: catalogue.index]):
         earlier.setdefault(f": {passed_over[name]}" if name in passed_over else "", []).append(name)
-    for reason, names in earlier.items():
-        parts.append(f"NodePool {', '.join(names)} comes first, but cannot take Pod {claim.pods[0].info.key}{reason}")
+    for reason_suffix, names in earlier.items():
+        parts.append(f"NodePool {', '.join(names)} comes first, but cannot take Pod {claim.pods[0].info.key}{reason_suffix}")
     if later := [each.pool.name for each in catalogues[catalogue.index + 1 :]]:
         parts.append(f"by spec.weight and name it comes before {', '.join(later)}, whatever the prices")
     return "; ".join(parts)
@@ -82,7 +82,8 @@ def why_passed_over(batch: Batch, claim: Claim) -> dict[str, str]:
     """Return why the claim's first Pod could not use each NodePool that is tried before the claim's, by NodePool name."""
     attempt, reasons = batch.first_attempts[claim], {}
     for catalogue in batch.supply.catalogues[: claim.catalogue.index]:
-        constraint = batch.blocking_constraints.get((attempt.pod, catalogue))  # checked first: later claims may have used up the limits
+        # Prefer a recorded topology constraint. The other reasons are computed now, when later claims may have used up the limits.
+        constraint = batch.blocking_constraints.get((attempt.pod, catalogue))
         reasons[catalogue.pool.name] = (
             _describe_unsatisfiable(constraint) if constraint else _why_node_pool_fails(batch, catalogue, attempt)
         )

@@ -21,7 +21,8 @@ OBJECTS_MAX = 100_000  # the cache of content hashes is cleared at this size
 class Progress:
     """Counts real changes. The apiserver calls it after every write, as an audit hook.
 
-    It ignores Events and Leases. It also ignores an update by one of the API users in ``users`` that changes only timestamps.
+    It ignores Events and Leases. It also ignores an update that changes only timestamps, if it comes from one of ``users``: the API user
+    names of the custom controllers.
 
     Attributes:
         count: The number of changes so far.

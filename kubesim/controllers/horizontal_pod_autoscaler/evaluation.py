@@ -57,7 +57,11 @@ class Proposal(NamedTuple):
 
 
 class Evaluation:
-    """One full evaluation of one autoscaler."""
+    """One full evaluation of one autoscaler.
+
+    Once the target is found, ``resource`` is the target's resource, and ``history`` holds the HPA's recent recommendations and scale
+    events.
+    """
 
     def __init__(self, controller: "HorizontalController", key: str, autoscaler: Object, view: View, now_ns: int) -> None:
         self.controller = controller
@@ -152,6 +156,7 @@ class Evaluation:
         if self.is_ambiguous(pod_selector, pods):
             return None
         usage, now_ns = self.controller.usage, self.now_ns
+        # Time matters if a Pod's usage curve will change, or if its CPU sample is ignored until its initialization period has passed.
         self.depends_on_time = any(
             usage.base_usage_will_change(pod, now_ns) or cpu_sample_counts_later(pod, now_ns) for pod in pods if not _has_ended(pod)
         )

@@ -137,19 +137,19 @@ class Sync:
         # Count the finished Pods: those already in the counters, those listed as uncounted, and those seen for the first time.
         new_succeeded = self.new_finished_pods("succeeded", lambda pod: phase_of(pod) == "Succeeded")
         new_failed = self.new_finished_pods("failed", lambda pod: is_failed(pod, self.job))
-        succeeded = self.status.get("succeeded", 0) + len(self.uncounted["succeeded"]) + len(new_succeeded)
-        failed = self.status.get("failed", 0) + len(self.uncounted["failed"]) + self.count_failures(new_failed)
+        succeeded_count = self.status.get("succeeded", 0) + len(self.uncounted["succeeded"]) + len(new_succeeded)
+        failed_count = self.status.get("failed", 0) + len(self.uncounted["failed"]) + self.count_failures(new_failed)
         self.update_backoff(new_succeeded, new_failed)
 
         # Decide whether the Job is over, and create or delete Pods accordingly.
-        self.check_outcome(failed)
+        self.check_outcome(failed_count)
         if self.indexed:
             self.sync_indexes()
-            succeeded = len(self.succeeded_indexes)
+            succeeded_count = len(self.succeeded_indexes)
         if self.interim_condition is not None:
             self.delete_active_pods()
         else:
-            self.manage_pods(succeeded)
+            self.manage_pods(succeeded_count)
         self.update_pod_counts()
 
         # The actions' callbacks refer to this object, so it must not keep the actions, which would be a reference cycle.
@@ -196,7 +196,7 @@ class Sync:
             self.backoff = (earlier_failures + len(failure_times_ns), max(failure_times_ns))
 
     def check_outcome(self, failed: int) -> None:
-        """Set ``interim_condition`` if the Job's outcome was decided earlier, or if the Job has failed now."""
+        """Set ``interim_condition`` if the outcome was decided earlier, or if the Job fails now. ``failed`` counts its failed Pods."""
         conditions = self.status.get("conditions")
         success_condition = find_true_condition(conditions, "SuccessCriteriaMet")
         failure_condition = find_true_condition(conditions, "FailureTarget")
@@ -245,13 +245,13 @@ class Sync:
         if self.has_per_index_backoff:
             failed_before = index_sets.parse(self.status.get("failedIndexes") or "", completions)
             self.failed_indexes = failed_before | {index_of(pod) for pod in tracked if self.is_index_failed(pod)}
-            failed = len(self.failed_indexes)
+            failed_count = len(self.failed_indexes)
             if self.interim_condition is None:
                 limit = self.spec.get("maxFailedIndexes")
-                if limit is not None and failed > limit:
+                if limit is not None and failed_count > limit:
                     text = "Job has exceeded the specified maximal number of failed indexes"
                     self.interim_condition = self.new_condition("FailureTarget", "MaxFailedIndexesExceeded", text)
-                elif failed and failed + len(self.succeeded_indexes) >= completions:
+                elif failed_count and failed_count + len(self.succeeded_indexes) >= completions:
                     self.interim_condition = self.new_condition("FailureTarget", "FailedIndexes", "Job has failed indexes")
             self.last_failed_pods = self.failed_pods_awaiting_retry(tracked)
         if self.interim_condition is None:
@@ -381,9 +381,8 @@ class Sync:
             self.pending_creations -= 1
             return [RecordEvent(self.job, "Normal", "SuccessfulCreate", f"Created pod: {outcome['metadata']['name']}")]
 
-        self.pod_actions.append(
-            RequestBatch(requests, created, self.failure_callback("FailedCreate", "Error creating"), self.after_creating)
-        )
+        on_failure = self.failure_callback("FailedCreate", "Error creating")
+        self.pod_actions.append(RequestBatch(requests, on_success=created, on_failure=on_failure, after=self.after_creating))
 
     def indexes_past_backoff(self, indexes: Sequence[int]) -> list[int]:
         """Return the indexes whose per-index back-off has expired. If there are none, requeue for the earliest."""
@@ -518,8 +517,8 @@ class Sync:
         for pod in pods:
             if not is_tracked(pod):
                 continue
-            uid, failed = pod["metadata"]["uid"], is_failed(pod, self.job)
-            if not self.may_remove_finalizer(pod, failed):
+            uid, has_failed = pod["metadata"]["uid"], is_failed(pod, self.job)
+            if not self.may_remove_finalizer(pod, has_failed):
                 continue
             pods_to_release.append(pod)
             if phase_of(pod) == "Succeeded" and uid not in self.uncounted["failed"]:
@@ -531,7 +530,7 @@ class Sync:
                 elif uid not in self.uncounted["succeeded"]:
                     self.uncounted["succeeded"].append(uid)
                     self.needs_flush = True
-            elif failed or is_job_failing:  # when the Job fails, its unfinished Pods count as failed too
+            elif has_failed or is_job_failing:  # when the Job fails, its unfinished Pods count as failed too
                 is_listed = uid in self.uncounted["failed"]
                 if not is_listed and self.has_valid_index(pod) and match_failure_policy(policy, pod).counts:
                     self.uncounted["failed"].append(uid)
@@ -568,9 +567,9 @@ class Sync:
             self.needs_flush = True
         self.status["succeeded"] = len(self.succeeded_indexes)
         if self.has_per_index_backoff:
-            failed = index_sets.format_indexes(self.failed_indexes)
-            if failed != self.status.get("failedIndexes"):
-                self.status["failedIndexes"] = failed
+            failed_text = index_sets.format_indexes(self.failed_indexes)
+            if failed_text != self.status.get("failedIndexes"):
+                self.status["failedIndexes"] = failed_text
                 self.needs_flush = True
 
     def finish_accounting(

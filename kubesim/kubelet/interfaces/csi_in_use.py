@@ -40,10 +40,10 @@ class VolumesInUse:
         """Release all volumes of a Pod."""
         volumes = self._pods_by_volume.get(node, {})
         unused = []
-        for volume, users in volumes.items():
-            if uid in users:
-                del users[uid]
-                if not users:
+        for volume, pod_uids in volumes.items():
+            if uid in pod_uids:
+                del pod_uids[uid]
+                if not pod_uids:
                     unused.append(volume)
         for volume in unused:
             del volumes[volume]
@@ -57,7 +57,8 @@ class VolumesInUse:
             self._pods_by_volume.pop(node, None)
         elif agent.alive and agent.connected:
             self._unreported.pop(node, None)
-            request = patch("nodes", "", node, {"status": {"volumesInUse": sorted(self._pods_by_volume[node]) or None}}, "merge", "status")
+            body = {"status": {"volumesInUse": sorted(self._pods_by_volume[node]) or None}}
+            request = patch("nodes", namespace="", name=node, body=body, patch_type="merge", subresource="status")
             request.user = agent.user
             self._factory.link.send(request)
         else:

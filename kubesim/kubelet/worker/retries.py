@@ -20,6 +20,7 @@ def cause_changed(worker: PodContext) -> None:
     if state.terminating:
         return
     state.awaits_retry = True  # an attempt in flight still fails for the old cause
+    # A container's ``history``, if it has one, holds its back-off: the reason, and the time of the next retry.
     retry_times_ns = [each.history.due_ns for each in state.containers if each.history is not None and each.status != RUNNING]
     # The latest retry of a container or of the sandbox, ignoring times that are too far ahead to be a back-off.
     due_ns = max(due for due in (*retry_times_ns, state.sandbox_due_ns) if due <= kernel.now_ns + BACKOFF_NS_MAX)
@@ -44,7 +45,7 @@ def _will_recover(worker: PodContext, container: Container) -> bool:
     """Whether a crash-looping container is scripted to stop failing at a later start."""
     behaviour, restarts = worker.behaviour.of(container.parsed.name), container.restarts
     keeps_running = container.parsed.kind != INIT and worker.pod["spec"].get("restartPolicy", "Always") == "Always"
-    if behaviour.crashes is not None and restarts < behaviour.crashes.starts:
+    if behaviour.crashes is not None and restarts < behaviour.crashes.starts:  # it crashes on that many of its first starts
         return behaviour.crashes.starts < COUNT_MAX  # COUNT_MAX means that it always crashes
     if not isinstance(behaviour.exit_codes, Distribution) and 0 in behaviour.exit_codes[restarts + 1 :]:
         return True

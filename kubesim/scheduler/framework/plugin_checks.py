@@ -2,7 +2,7 @@
 
 A plugin's ``filter`` and ``score`` return one value for each requested row, where a row is a node's index in the scheduler's node table.
 ``filter`` returns reason codes, with 0 where the Pod fits. A ``ScalarPlugin`` instead defines ``filter_node`` and ``score_node``, which
-handle one node at a time.
+handle one node at a time. A *raw* score is one that has not been normalized yet.
 
 The suffix of an array's name gives its length: K is the requested rows, and F the feasible rows (those that passed all filters).
 """
@@ -152,8 +152,8 @@ class PluginChecks:
             self._may_be_fractions, self.warning = False, ""
         elif not self.warning and (scores_K % 1).any() and (floor == 0 or self._lowest < self._highest):
             # Fractions between 0 and 1 are always suspect. In any other interval, they are suspect only if the scores differ.
-            span = f"scores between {floor} and {floor + 1}"
-            self.warning = f"the plugin {self._plugin.name} {span}, but scores are cut to whole numbers; scale them to 100"
+            finding = f"the plugin {self._plugin.name} scores between {floor} and {floor + 1}"
+            self.warning = f"{finding}, but scores are cut to whole numbers; scale them to 100"
             warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
 
     def check_range(self, raw_F: Ints, scores_F: Ints) -> None:

@@ -85,7 +85,7 @@ class Placer:
         row = self.compiled.choose(pod)
         if row != UNDECIDED:  # UNDECIDED means that the fast path cannot handle this Pod
             return row
-        has_nominations = bool(self._nominations.nominator)
+        has_nominations = bool(self._nominations.nominator)  # the nominator is the collection of all nominated Pods
         if pod.facts.node_rules.selects_by_name and not has_nominations:  # as in a DaemonSet, the Pod may allow only one node
             row = self._framework.pinned_row(pod)
             if row >= 0:
@@ -146,7 +146,7 @@ class Placer:
 
     def _fixed_plan(self, pod: PodInfo) -> FixedPlan | None:
         """Return the steps that the fast path can reuse for all Pods with this Pod's tolerations and node selectors, or None."""
-        self._demands(pod)  # called for its side effect: it replaces an outdated scan
+        self._demands(pod)  # the result is not needed, but the call replaces ``self.scan`` if the table has grown
         fit = self._planner.fit  # the NodeResourcesFit plugin, if it is enabled
         plan = self._planner.fixed_plan(pod)
         if fit is None or fit.ignores_resources or plan is None:
@@ -189,7 +189,8 @@ class Placer:
         """Return the step that applies ``percentageOfNodesToScore``, or no step if all nodes are scored."""
         if self._percentage == ALL:
             return ()
-        return (self._sampler.step(plan.node_names, self._percentage, bool(self._framework.score)),)
+        has_score_plugins = bool(self._framework.score)
+        return (self._sampler.step(plan.node_names, self._percentage, has_score_plugins),)
 
     def _score(self, pod: PodInfo, plan: Plan) -> None:
         """Add the scores to the scan's totals: first the compiled steps, then the plugins that must run in Python."""

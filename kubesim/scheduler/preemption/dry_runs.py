@@ -110,11 +110,11 @@ class DryRuns:
         criteria = self._victim_selector.measure(lower_pods_K, available_KW)
         self._lower_pods_K += lower_pods_K
         self._available_KW += list(available_KW)
-        has_lower_pods = criteria[:, 0] >= 0  # the first criterion is -1 on a row without Pods of lower priority
+        has_lower_pods = criteria[:, VIOLATIONS] >= 0  # this criterion is -1 on a row without Pods of lower priority
         needs_table = ~self._is_decided_by_resources(rows) & has_lower_pods
         for index in np.flatnonzero(needs_table).tolist():
             outcome = self._table_results[start + index] = self._cached_try_on_table(start + index)
-            criteria[index] = outcome.ranking_key() if isinstance(outcome, Candidate) else 0
+            criteria[index] = outcome.ranking_key() if isinstance(outcome, Candidate) else 0  # no victims, so no candidate
         self._criteria_K5 = np.concatenate((self._criteria_K5, criteria))
 
     def _is_decided_by_resources(self, rows: Ints) -> Bools:
@@ -127,7 +127,7 @@ class DryRuns:
         if self._rows_needing_node_check:
             passed &= ~np.isin(rows, self._rows_needing_node_check)
         for plugin, plugin_state in state.filters:
-            if plugin.filter_scope is Scope.NODE:
+            if plugin.filter_scope is Scope.NODE:  # its result depends only on the Node object, and is cached
                 passed &= state.framework.row_results.codes(plugin, pod, plugin_state).values_N[rows] == 0
             elif plugin is not state.filter_kernels[0][0]:  # any filter but NodeResourcesFit
                 passed &= plugin.filter(plugin_state, rows) == 0
@@ -158,8 +158,9 @@ class DryRuns:
         """Return (rejection, number of rows) pairs, after a search that found no candidate."""
         counts = Counter(self._table_results.values())
         compiled_positions = np.delete(np.arange(len(self._rows)), list(self._table_results))
-        # On a row that is no candidate, the first criterion encodes the reason. One dry run per distinct reason gives its message.
-        _, first_indexes, row_counts = np.unique(self._criteria_K5[compiled_positions, 0], return_index=True, return_counts=True)
+        # On a row that is no candidate, the VIOLATIONS criterion encodes the reason instead. One dry run per reason gives its message.
+        reason_codes = self._criteria_K5[compiled_positions, VIOLATIONS]
+        _, first_indexes, row_counts = np.unique(reason_codes, return_index=True, return_counts=True)
         for position, row_count in zip(compiled_positions[first_indexes].tolist(), row_counts.tolist()):
             counts[self._cached_try_on_table(position)] += row_count
         return [(outcome, count) for outcome, count in counts.items() if isinstance(outcome, Rejection)]

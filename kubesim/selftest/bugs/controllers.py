@@ -179,9 +179,9 @@ def budget_race(faulty: bool) -> list[str]:
     lab.run(10)
     lab.stop_controllers()
     lab.create({**pod, "metadata": {**pod["metadata"], "name": "pending"}, "spec": {**pod["spec"], "schedulerName": "none"}})
-    lab.inject("stale-read", verb="list", resources=["pods", "poddisruptionbudgets"])
+    lab.inject("stale-read", verb="list", resources=["pods", "poddisruptionbudgets"])  # the next lists will lack the eviction below
     evicted = [_evict(lab, "a")]
-    lab.restart_controllers()  # it sees the new Pod but not the eviction, counts, and writes
+    lab.restart_controllers()  # the new Pod makes the disruption controller write a status, which ignores the eviction
     lab.run(2)
     evicted.append(_evict(lab, "b"))
     healthy = 3 - sum(evicted)

@@ -25,6 +25,7 @@ T = TypeVar("T")
 
 STEPS_MIN = 8
 STEPS_SPAN = 56  # a schedule has STEPS_MIN steps, plus a random number below this
+TARGET_COUNT = 6  # the leader, and up to five members by number
 RUNS_MAX = 400  # the number of schedules that shrinking may try
 
 
@@ -44,7 +45,7 @@ def draw_schedule(seed: int) -> Schedule:
     fault_percent = stream.choice((15, 30, 50)) if faults else 0
     paces = stream.choice(((0, 1, 2), (1, 2, 3, 4), tuple(range(len(STEP_WAITS_NS)))))
     # Target 0 (the leader, or the client that knows all members), and one to four random targets.
-    targets = (0, *(stream.below(6) for _ in range(1 + stream.below(4))))
+    targets = (0, *(stream.below(TARGET_COUNT) for _ in range(1 + stream.below(4))))
     keys_count = 1 + stream.below(8)
     scenes = _random_subset(stream, SCENES, one_in=2)
     scene_percent = stream.choice((0, 20, 50)) if scenes else 0
@@ -76,7 +77,7 @@ def _draw_settings(stream: Stream) -> ClusterSettings:
         duplication_percent=stream.choice((0, 0, 5)),
         reorder_percent=stream.choice((0, 0, 20)),
         jitter_ns=stream.choice((250 * MICROSECOND, 250 * MICROSECOND, 40 * MILLISECOND)),
-        in_turns=stream.choice((False, False, False, True)),  # a member handles all input of one instant in a single Raft step
+        in_turns=stream.choice((False, False, False, True)),  # if true, a member handles all input of one instant in a single Raft step
     )
 
 
@@ -143,7 +144,7 @@ def _simpler_schedules(current: Callable[[], Schedule]) -> Iterator[Schedule]:
             yield current()._replace(knobs=current().knobs._replace(**{name: default}))
     for position in range(len(current().steps)):
         for field in ("pace", "key", "target"):
-            for value in (0, 1, 2):
+            for value in (0, 1, 2):  # a lower value counts as simpler
                 step = current().steps[position]
                 if value < getattr(step, field):
                     steps = list(current().steps)

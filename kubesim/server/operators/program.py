@@ -17,6 +17,10 @@ class Program:
     Attributes:
         sources: The operator's code. A ``Path`` is a file to execute, a ``str`` is a module to import, and a function is called so that it
             can register kopf handlers.
+        namespaces: The namespaces that the operator watches.
+        env: The environment variables that the operator sees.
+        directories: The folders of the files in ``sources``, for ``sys.path``.
+        packages: The top-level packages of the modules in ``sources``.
     """
 
     def __init__(self, sources: Sequence[Source], namespaces: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
@@ -41,10 +45,10 @@ def _resolve_source(source: str | Path) -> str | Path:
     """Return the absolute path of ``source`` if it is a file, or its name if it is an importable module."""
     if Path(source).is_file():
         return Path(source).resolve()
-    # A Path, or a name that ends in ".py", cannot be a module. It gets [""], which fails the identifier test.
-    parts = source.split(".") if isinstance(source, str) and not source.endswith(".py") else [""]
-    if all(map(str.isidentifier, parts)) and (parts[0] in sys.modules or find_spec(parts[0])):
-        return source
+    if isinstance(source, str) and not source.endswith(".py"):
+        parts = source.split(".")
+        if all(map(str.isidentifier, parts)) and (parts[0] in sys.modules or find_spec(parts[0])):
+            return source
     raise FileNotFoundError(f"{source}: no such file or module; expected a kopf operator, or a command as a list of strings")
 
 

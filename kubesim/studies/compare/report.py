@@ -58,7 +58,7 @@ def details_of(results: Results) -> dict[str, Any]:
 
 def _service_details(results: Results) -> dict[str, Any]:
     """Return the number of ready Pods over time for a few Services and workloads. Those with a simulated load (demand) come first."""
-    has_demand_or_faults = bool(results.lead())  # the summary has a lead paragraph about Services only in that case
+    has_demand_or_faults = bool(results.lead())  # ``lead`` is the summary's opening about Services, which is otherwise empty
     rows = sorted(results.services, key=lambda row: row["unserved_demand"] is None)[:CHARTS_MAX] if has_demand_or_faults else []
     ready = {service_sections.name_of(row): service_sections.lines(results.replicas, row, "ready")["ready"] for row in rows}
     return {"ready": ready} if ready else {}
@@ -156,13 +156,13 @@ def detail_sections(details: Mapping[str, Row], seed: int) -> list[Section]:
     """Return the charts and the causes of waiting. ``details`` maps each variant to the ``details_of`` its run with ``seed``."""
     if not details:
         return []
-    maps = [heat_map(name, **each["nodes"]) for name, each in list(details.items())[:CHARTS_MAX] if each["nodes"]["names"]]
+    heat_maps = [heat_map(name, **each["nodes"]) for name, each in list(details.items())[:CHARTS_MAX] if each["nodes"]["names"]]
     causes = [(name, *row) for name, each in details.items() for row in each["causes"]]
     return [
         *_ready_over_time(details, seed),
         _over_time(details, seed),
         sections.wait_section("Pods by time until scheduled", {name: each["waits"] for name, each in details.items()}),
-        Section("Nodes by zone and pool", text="The allocated share of each node.", charts=maps),
+        Section("Nodes by zone and pool", text="The allocated share of each node.", charts=heat_maps),
         Section("Why Pods wait", ("variant", *sections.CAUSE_COLUMNS), causes, "" if causes else "No Pod had to wait."),
     ]
 
@@ -180,6 +180,7 @@ def _over_time(details: Mapping[str, Row], seed: int) -> Section:
     first = next(iter(details.values()))
     resource = first["resources"][0]  # the scarcest
     charts = []
+    # Each pass adds two charts: one of the resource's percentage, and one of a count.
     for measure, title, column in (("allocated", "Pods in the queue", "pending_pods"), ("stranded", "Nodes in use", "nodes_in_use")):
         zero_line = [[0], [0]]  # a line is [times, values]
         lines = {name: each[measure].get(resource, zero_line) for name, each in details.items()}

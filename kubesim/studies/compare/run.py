@@ -108,8 +108,8 @@ def compare(
     inputs["nodes"] = _nodes_for_trace(variants, options)
     workload = read_workload(trace, manifests, snapshot, reschedule, **inputs, **trace_options)
     configs = _validated_configs(workload, variants, options, seeds[0])
-    baseline_nodes = next(iter(configs.values())).all_nodes
-    function = partial(_run, workload, baseline_nodes, seeds[0], custom_metrics)
+    reference_nodes = next(iter(configs.values())).all_nodes  # the baseline's nodes, for which a generated workload is sized
+    function = partial(_run, workload, reference_nodes, seeds[0], custom_metrics)
     comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
     if output is not None:
         saved = Comparison.load(output)  # includes the seeds that earlier calls ran into this folder
@@ -134,7 +134,8 @@ def _validated_configs(workload: Workload, variants: Mapping[str, Any], shared: 
             if not isinstance(options, Mapping) or "seed" in {**shared, **options}:
                 raise ValueError("expected a dict of arguments of Cluster, without a seed")
             configs[str(name)] = workload.configure({**shared, **options})
-            workload.start(configs[str(name)], seed, next(iter(configs.values())).all_nodes)
+            reference_nodes = next(iter(configs.values())).all_nodes
+            workload.start(configs[str(name)], seed, reference_nodes)
         except ValueError as error:
             raise ValueError(f"variant {name}: {error}") from error
     return _with_equal_sampling(configs, [str(name) for name in variants if {**shared, **variants[name]}.get("scheduler_config")])

@@ -33,7 +33,7 @@ class PodOffers:
 
     def __init__(self, scheduler: SchedulingLoop, pod_of: Callable[[PodInfo], int | None], gang_pods: Callable[[int], range]) -> None:
         self._scheduler, self._engine = scheduler, scheduler.engine
-        self._trace_index_of, self._pods_of_unit = pod_of, gang_pods
+        self._pod_of, self._gang_pods = pod_of, gang_pods
         self._is_offering = False
         self._node_limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
         self._placement: TrialPlacement | None = None  # the tentative placement of the current unit
@@ -62,12 +62,12 @@ class PodOffers:
         Pods that fit nowhere, and Pods that are not part of the trace, are left to the scheduler.
         """
         while (paused := self._scheduler.paused_pod) is not None:
-            pod = self._trace_index_of(paused.info)
+            pod = self._pod_of(paused.info)
             is_in_gang = bool(paused.info.facts.group)  # ``facts`` is the parsed Pod spec, and ``group`` names its gang
             if pod is not None and self._placement is None and (is_in_gang or self._node_limits):
                 self._placement = self._begin_placement(pod)
             if self._placement is not None:
-                pod, feasible_N = self._trace_index_of(self._placement.info), self._placement.feasible()
+                pod, feasible_N = self._pod_of(self._placement.info), self._placement.feasible()
             elif pod is not None and not is_in_gang:
                 feasible_N = self._engine.feasible_N(paused.info)
             else:
@@ -96,15 +96,17 @@ class PodOffers:
 
     def _begin_placement(self, pod: int) -> TrialPlacement | None:
         """Start a tentative placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
-        pods = self._pods_of_unit(pod)
+        pods = self._gang_pods(pod)
         infos = self._scheduler.paused_pods()
         limit_N = self._node_limits.pop(pods[0], None)
         self._overrides_scheduler = limit_N is not None
-        if len(infos) != len(pods) or (limit_N is None and (len(pods) == 1 or not self._is_offering)):
+        is_unit_queued = len(infos) == len(pods)  # all its Pods are waiting in the scheduler
+        is_offered_gang = self._is_offering and len(pods) > 1
+        if not is_unit_queued or (limit_N is None and not is_offered_gang):
             return None
-        if self._is_offering and len(pods) > 1:
+        if is_offered_gang:
             with TrialPlacement(self._engine, infos, limit_N) as placement:
-                if not placement.complete():  # a dry run, in which the scheduler tries to place the whole gang
+                if not placement.complete():  # a dry run: ``complete`` tries to place all Pods, and returns whether they fit
                     return None
         return TrialPlacement(self._engine, infos, limit_N)
 
@@ -120,6 +122,6 @@ class PodOffers:
 
     def _delegate_to_scheduler(self) -> None:
         while (paused := self._scheduler.paused_pod) is not None:
-            if self._placement is None and (pod := self._trace_index_of(paused.info)) is not None:
+            if self._placement is None and (pod := self._pod_of(paused.info)) is not None:
                 self._placement = self._begin_placement(pod)
             self.choose(None)

@@ -137,13 +137,13 @@ class _Reader(Checker):
             return None
         fields, required = OPERATIONS[opcode]
         # A scalar field ``x`` may be given as ``xParam: $name`` instead, and then ``x`` is not required.
-        scalars = {f"{name}Param": field_type for name, field_type in fields.items() if field_type in (COUNT, bool, duration)}
+        param_fields = {f"{name}Param": field_type for name, field_type in fields.items() if field_type in (COUNT, bool, duration)}
         required = tuple(name for name in required if f"{name}param".lower() not in map(str.lower, value))
-        entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(scalars, str)}, required))
+        entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(param_fields, str)}, required))
         if entry is None:
             return None
         # Check each reference to a workload parameter. The tuples are (field, "$name", expected type).
-        used = [(name, entry[name], field_type) for name, field_type in scalars.items() if name in entry]
+        used = [(name, entry[name], field_type) for name, field_type in param_fields.items() if name in entry]
         used += [(f"templateParams.{name}", item, object) for name, item in entry.get("templateParams", {}).items() if is_parameter(item)]
         for name, parameter, field_type in used:
             self._check_parameter(f"{at}.{name}", parameter, field_type, workloads)
@@ -157,9 +157,10 @@ class _Reader(Checker):
 
     def _check_parameter(self, at: str, parameter: str, field_type: Any, workloads: Mapping[str, Workload]) -> None:
         """Check that every workload defines the parameter, with a value of type ``field_type``."""
-        name, has_default = parameter.removeprefix("$"), ""
+        name, has_default = parameter.removeprefix("$"), False
         if field_type is object:  # a value of ``templateParams``, which may have the form ``$name|default``
-            name, has_default, _ = name.partition("|")
+            has_default = "|" in name
+            name = name.partition("|")[0]
         for where, workload in workloads.items():
             if name in workload.params:
                 self.value(f"{where}.params.{name}", workload.params[name], field_type)

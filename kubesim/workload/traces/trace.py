@@ -47,7 +47,7 @@ class TracePod(NamedTuple):
         return self.gone_ns
 
 
-Stay = TracePod  # the class's name in earlier releases; hence the list of all TracePods is called ``Trace.stays``
+Stay = TracePod  # its former name, from a Pod's stay in the cluster. ``Trace.stays`` is still named after it.
 
 
 class Template(NamedTuple):
@@ -199,7 +199,7 @@ class Trace:
         return [name if size == 1 else f"{name}.{index}" for name, size in jobs for index in range(size)]
 
     def pod(self, pod: int) -> Object:
-        """Return a Pod as an object. Equal Pods share their labels and spec, which are read-only."""
+        """Return the object of the Pod with the index ``pod``. Equal Pods share their labels and spec, which are read-only."""
         if self.objects is not None:
             return self.objects[pod]
         job = self.job_P[pod]
@@ -253,7 +253,7 @@ class Trace:
         trace = self._copy_with(**changes)
         if self.objects is not None:
             trace.objects = [self.objects[pod] for pod in pods.tolist()]
-            if names is not None or duration_ns is not None:
+            if names is not None or duration_ns is not None:  # in a trace with ``objects``, each Pod is a job of its own
                 trace.objects = [trace._updated_pod(job, pod, duration_ns is not None) for job, pod in enumerate(trace.objects)]
         return trace
 
@@ -362,7 +362,7 @@ def _columns_of(stays: Sequence[TracePod]) -> dict[str, Any]:
     requests = [pod_requests(pod["spec"]) for pod in pods]
     resources = (CPU, MEMORY, *sorted({name for each in requests for name in each} - {CPU, MEMORY, PODS}))
     templates = {repr(template): template for template in map(_template_of, pods)}
-    numbers = {key: number for number, key in enumerate(templates)}
+    template_indexes = {key: index for index, key in enumerate(templates)}
     annotations = [pod["metadata"].get("annotations") or {} for pod in pods]
     owners, owner_J = np.unique(np.array([each.get(OWNER_ANNOTATION, "") for each in annotations], object), return_inverse=True)
     deletions_ns = [NEVER if deletion_ns is None else deletion_ns for _, deletion_ns, _ in stays]
@@ -377,7 +377,7 @@ def _columns_of(stays: Sequence[TracePod]) -> dict[str, Any]:
         "time_limit_ns_J": np.full(count, NEVER),
         "size_J": np.ones(count, np.int64),
         "gang_J": np.zeros(count, bool),
-        "template_J": np.array([numbers[repr(_template_of(pod))] for pod in pods], np.int64),
+        "template_J": np.array([template_indexes[repr(_template_of(pod))] for pod in pods], np.int64),
         "owner_J": owner_J,
         "line_J": np.arange(1, count + 1),
         "name_J": np.array([pod["metadata"].get("name", "") for pod in pods], object),
