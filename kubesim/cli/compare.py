@@ -91,6 +91,7 @@ def compare(
         write_report(report, document)
     print_warnings(comparison.warnings)
     if as_json:
+        # The table "owners" has the job metrics of each user or team in the trace.
         tables = {"comparison": list(comparison.table), "owners": list(comparison.owners), "runs": list(comparison.runs)}
         print_json({"answer": document.answer, "variants": comparison.variants, "warnings": comparison.warnings, **tables})
     else:
@@ -124,7 +125,7 @@ def _scheduler_choices(configs: Sequence[str], plugins: Sequence[str]) -> Choice
         config = scheduler_config(None if file == DEFAULT else file, classes)
         enabled = [plugin for plugin in classes if config and config.enables(plugin.name)]
         choices.append((name, shared.scheduler_arguments(config, enabled)))
-    used = {plugin for _, options in choices for plugin in options.get("scheduler_plugins", ())}
+    used = {plugin for _, arguments in choices for plugin in arguments.get("scheduler_plugins", ())}
     return choices + [(plugin.name, {"scheduler_plugins": [plugin]}) for plugin in classes if plugin not in used]
 
 
@@ -155,9 +156,12 @@ def _with_autoscalers(node_sets: Choices, names: Sequence[str], flags: dict[str,
     node_lists = [(name, arguments) for name, arguments in node_sets if not describes_pools(arguments["nodes"])]
     fixed = node_lists or pools_with_counts or [("", {})]  # the last choice leaves the nodes to the workload
     autoscaled = [
-        (f"{name} with {source}" if len(pools) > 1 else name, {**given, "autoscaler": name, "autoscaler_options": options})
-        for name, options in split_flags(flags, names).items()
-        for source, given in pools or fixed[:1]
+        (
+            f"{autoscaler} with {nodes_name}" if len(pools) > 1 else autoscaler,
+            {**node_arguments, "autoscaler": autoscaler, "autoscaler_options": its_flags},
+        )
+        for autoscaler, its_flags in split_flags(flags, names).items()
+        for nodes_name, node_arguments in pools or fixed[:1]
     ]
     if len(fixed) == 1:
         _, only_arguments = fixed[0]
@@ -176,16 +180,16 @@ def _variants(*axes: Choices) -> dict[str, dict[str, Any]]:
 
     A name mentions only the axes that have several choices. If there is only one combination, the default is added as a baseline.
     """
-    given = [choices for choices in axes if choices]
-    if not given:
+    used_axes = [choices for choices in axes if choices]
+    if not used_axes:
         expected = "--scheduler-config, --plugin, --queue, --autoscaler, --nodes or --nodes-file"
         raise ValueError(f"there is nothing to compare; expected {expected}")
-    if all(len(choices) == 1 for choices in given):
-        given[0].insert(0, (DEFAULT, {}))
+    if all(len(choices) == 1 for choices in used_axes):
+        used_axes[0].insert(0, (DEFAULT, {}))
     variants = {}
-    for combination in product(*given):
-        name = " on ".join(part for (part, _), choices in zip(combination, given) if len(choices) > 1)
+    for combination in product(*used_axes):
+        name = " on ".join(part for (part, _), choices in zip(combination, used_axes) if len(choices) > 1)
         if name in variants:
             raise ValueError(f"two variants are called {name}; expected different ones")
-        variants[name] = {key: value for _, options in combination for key, value in options.items()}
+        variants[name] = {key: value for _, arguments in combination for key, value in arguments.items()}
     return variants

@@ -1,4 +1,8 @@
-"""Resolve the name of a kind: find the resource behind ``Deployment``, ``deployments``, ``deploy`` or ``deployments.apps``."""
+"""Resolve the name of a kind: find the resource behind ``Deployment``, ``deployments``, ``deploy`` or ``deployments.apps``.
+
+``resource.kind`` describes a resource's type, with its group and its names, so ``resource.kind.kind`` is a string such as "Deployment".
+An ``Item`` is an object from a manifest, and ``item.problem(field, message)`` builds an error that points to that field in the file.
+"""
 
 from collections.abc import Mapping
 from difflib import get_close_matches

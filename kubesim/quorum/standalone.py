@@ -50,7 +50,7 @@ def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count
         heartbeat_ns=timing.election_ns // ELECTION_TICKS,
         election_ticks=ELECTION_TICKS,
         snapshot_count=snapshot_count,
-        catch_up_count=snapshot_count // 2,
+        catch_up_count=snapshot_count // 2,  # the entries that stay in the log after a snapshot, for slow followers
         progress_ns=WATCH_PROGRESS_NS,
     )
     etcd = EtcdCluster(
@@ -77,7 +77,8 @@ def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count
 
 def _has_started(etcd: EtcdCluster) -> bool:
     """Whether every member has applied the published names of all members. Until then, membership changes may be refused."""
-    return all(info.name for machine in etcd.machines.values() for info in machine.member.members.by_id.values())
+    memberships = (machine.member.members for machine in etcd.machines.values())  # each member's own copy of the member list
+    return all(info.name for membership in memberships for info in membership.by_id.values())
 
 
 class QuorumTarget:

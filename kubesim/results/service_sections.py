@@ -44,7 +44,10 @@ def _format_metric(metric: str, values: Row) -> str:
 
 
 def answer(services: Table, metrics: Row) -> str:
-    """Return the report's summary sentences: how well the demand was served, and how available the Services were."""
+    """Return the report's summary sentences: how well the demand was served, and how available the Services were.
+
+    ``metrics`` has the totals of the whole run.
+    """
     rows = most_noteworthy_first(services)
     rows_with_demand = [row for row in rows if row["unserved_demand"] is not None]
     measured = [row for row in rows if row["availability"] is not None]
@@ -60,10 +63,10 @@ def _demand_sentence(rows_with_demand: list[Row]) -> str:
     ready = f"{row['ready_min']:,} to {row['ready_max']:,}" if row["ready_min"] < row["ready_max"] else f"{row['ready_max']:,}"
     share = _format_metric("unserved_demand", row) if row["unserved_demand"] >= 1e-5 else "under 0.001 %"
     outcome = f"left {share} of its demand unserved" if row["unserved_demand"] else "served all its demand"
-    others = (
+    comparison = (
         f", the most of {format_count(len(rows_with_demand), 'workload')}" if len(rows_with_demand) > 1 and row["unserved_demand"] else ""
     )
-    return f"{name_of(row)} {outcome}{others}, with {ready} ready replicas and {_format_metric('replica_hours', row)} replica-hours."
+    return f"{name_of(row)} {outcome}{comparison}, with {ready} ready replicas and {_format_metric('replica_hours', row)} replica-hours."
 
 
 def _availability_sentence(availability_rows: list[Row], metrics: Row) -> str:
@@ -75,20 +78,20 @@ def _availability_sentence(availability_rows: list[Row], metrics: Row) -> str:
     state = (
         f"was available {_format_metric('availability', worst)} of the time, and {down}" if worst["ready_max"] else "never had a ready Pod"
     )
-    others = sum(row["downtime_seconds"] > 0 for row in availability_rows) - 1
-    suffix = f"; {others:,} more had downtime" if others else ""
+    other_down_count = sum(row["downtime_seconds"] > 0 for row in availability_rows) - 1
+    suffix = f"; {other_down_count:,} more had downtime" if other_down_count else ""
     return f"{name_of(worst)} {state}{suffix}."
 
 
 def table_section(services: Table, charts: list[Chart] | None = None) -> Section:
     """Return a section with a table row for each Service and workload."""
-    metrics = [name for name in SERVICE_METRICS if any(value is not None for value in services[name])]
+    metric_names = [name for name in SERVICE_METRICS if any(value is not None for value in services[name])]
     rows = [
-        (name_of(row), *(_format_metric(name, row) for name in metrics), number(row["ready_mean"]))
+        (name_of(row), *(_format_metric(name, row) for name in metric_names), number(row["ready_mean"]))
         for row in most_noteworthy_first(services)[:ROWS_MAX]
     ]
     text = f"The first {ROWS_MAX} of {len(services):,}." if len(services) > ROWS_MAX else ""
-    columns = ("", *(describe(name).label for name in metrics), "mean ready")
+    columns = ("", *(describe(name).label for name in metric_names), "mean ready")
     return Section("Services and workloads", columns, rows, text, charts=charts or [])
 
 
@@ -98,7 +101,8 @@ def lines(table: Table, row: Row, *columns: str, **required_values: str) -> dict
     ``required_values`` has further column values that rows must match. A column with missing values is left out.
     """
     wanted = {name: row[name] for name in ("namespace", "kind", "name")} | required_values
-    masks = [table.coded(name).where(value.__eq__) for name, value in wanted.items()]  # per column: the rows that have the wanted value
+    # One boolean mask per column, true for the rows that have the wanted value. ``coded`` returns a column in dictionary encoding.
+    masks = [table.coded(name).where(value.__eq__) for name, value in wanted.items()]
     matching = table.take(np.logical_and.reduce(masks))
     return {name: downsample(matching["time"], matching[name]) for name in columns if len(matching) and None not in matching[name]}
 

@@ -162,6 +162,7 @@ class Embedded:
             operator.check()
 
     def _raise_failure(self) -> None:
+        """Raise any exception from the user's code that the supervisor, which runs that code, has saved."""
         if "supervisor" in vars(self._process):
             self._process.supervisor.raise_failure()
 
@@ -271,7 +272,7 @@ class Embedded:
         if not is_reached:
             span = format_duration(timeout_ns)
             message = f"{name} was not reached within {span} of virtual time and {patience:g} s of patience"
-            raise NotConverged(message, self.call(cluster.waits))
+            raise NotConverged(message, self.call(cluster.waits))  # ``waits`` lists the objects that do not run, with the causes
         return self
 
     def _wait_in_caller(self, is_met: Callable[[Any], bool], end_ns: int, deadline: float) -> bool:
@@ -303,6 +304,8 @@ class Embedded:
             if kernel.now_ns >= end_ns and not isinstance(driver, SteppedDriver):
                 return False
             next_ns = kernel.next_time()  # negative if no event is scheduled
+            # Advance to the next event if the cluster has work, or if the user's controllers may be waiting for a virtual timer.
+            # An operator that is waiting for real time would not be helped by that.
             controllers_need_timers = self._has_controllers and not any(each.waits_in_real_time for each in self._operators)
             is_event_in_range = 0 <= next_ns <= end_ns
             if isinstance(driver, SteppedDriver) and (controllers_need_timers or not kernel.is_idle) and is_event_in_range:

@@ -30,8 +30,8 @@ MISMATCH_WARNING = "Pods differ from their replacements in {}"
 def check(snapshot: Snapshot) -> None:
     """Warn about inferred mutations that affect scheduling, and about each Pod that the simulation does not reproduce."""
     names_by_warning: defaultdict[str, list[str]] = defaultdict(list)
-    for owner in dumped_workloads(snapshot).values():
-        for warning, name in _findings(owner):
+    for workload in dumped_workloads(snapshot).values():
+        for warning, name in _findings(workload):
             names_by_warning[warning].append(name)
     for warning, names in sorted(names_by_warning.items()):
         snapshot.warn(warning, names)
@@ -45,20 +45,21 @@ def _findings(owner: DumpedWorkload) -> Iterator[tuple[str, str]]:
     template = owner.object["spec"]["template"]
     if "readinessGates" in owner.newest["spec"]:
         yield "replacements have no readiness gates, because no controller would set them", key_of(owner.object)
-    # ``owner.changes(pod)`` returns the mutations for the replacement of ``pod``. NO_TEMPLATE means that the dump lacks the Pod's template.
+    # ``changes(pod)`` returns the mutations for the replacement of ``pod``. NO_TEMPLATE means that the dump lacks the Pod's template.
     current_template = owner.changes(owner.newest).template
-    from_template = {"metadata": {}, "spec": template["spec"] if current_template is NO_TEMPLATE else current_template["spec"]}
-    default_constraints = _scheduling_constraints(owner.changes(owner.newest).apply_to(from_template)["spec"])
-    if fields := _differences(_scheduling_constraints(from_template["spec"]), default_constraints):
+    unmutated_pod = {"metadata": {}, "spec": template["spec"] if current_template is NO_TEMPLATE else current_template["spec"]}
+    mutated_constraints = _scheduling_constraints(owner.changes(owner.newest).apply_to(unmutated_pod)["spec"])
+    if fields := _differences(_scheduling_constraints(unmutated_pod["spec"]), mutated_constraints):
         yield MUTATED_WARNING.format(fields), key_of(owner.object)
+        # "What all got" means the mutations that the namespace's dumped Pods have in common.
         yield "admission changed the Pods of a namespace, and a new workload there gets only what all got", namespace_of(owner.object)
     for pod in owner.pods:
         if _has_same_constraints(pod, owner.newest) and current_template is not NO_TEMPLATE:
             continue
         if owner.object["kind"] == "StatefulSet":  # each of its Pods has separate mutations
-            replacement = _scheduling_constraints(owner.changes(pod).apply_to(from_template)["spec"])
+            replacement = _scheduling_constraints(owner.changes(pod).apply_to(unmutated_pod)["spec"])
         else:
-            replacement = default_constraints
+            replacement = mutated_constraints
         if fields := _differences(_scheduling_constraints(pod["spec"]), replacement):
             yield MISMATCH_WARNING.format(fields), key_of(pod)
 
@@ -93,8 +94,8 @@ def _misplaced_pods(snapshot: Snapshot) -> Iterator[str]:
     """Yield the Pods whose node violates their selector, affinity or tolerations. Transient node.kubernetes.io taints are ignored."""
     for pod in filter_active(snapshot.all("pods")):
         spec, node = pod["spec"], snapshot.get("nodes", "", pod["spec"].get("nodeName", ""))
-        owner = controller_of(pod)
-        if node is None or owner is None or owner["kind"] in ("Node", "DaemonSet"):  # never rescheduled onto another node
+        controller = controller_of(pod)
+        if node is None or controller is None or controller["kind"] in ("Node", "DaemonSet"):  # never rescheduled onto another node
             continue
         taints = (each for each in node["spec"].get("taints", ()) if each["effect"] != "PreferNoSchedule")
         is_tolerated = all(tolerates(spec, each) for each in taints if not each["key"].startswith("node.kubernetes.io/"))

@@ -128,7 +128,7 @@ def parse_spare_capacity(cluster: Cluster, headroom: float | str, survive: str |
     try:
         number = float(text.removesuffix("%"))
     except ValueError:
-        number = -1
+        number = -1  # rejected by the range check below
     share = number / 100 if text.endswith("%") or number >= 1 else number
     if not 0 <= share < 1:
         raise ValueError(f'headroom is {headroom!r}; expected a share below 100%, such as "20%" or 0.2')
@@ -148,8 +148,10 @@ def _requested_on(forecast: Forecast, nodes: list[str]) -> Counter[str]:
 
 def _unplaceable_without(forecast: Forecast, nodes: list[str]) -> UnplacedPods:
     """Predict which Pods of ``nodes`` would fit nowhere else, as (Pod, message). Pods without a controller are ignored."""
-    with forecast.trial():
-        return forecast.place(filter(controller_of, forecast.remove_nodes(nodes)))
+    with forecast.trial():  # undoes the changes at the end of the block
+        displaced_pods = forecast.remove_nodes(nodes)
+        unplaced = forecast.place(filter(controller_of, displaced_pods))
+    return unplaced
 
 
 def _is_confined_to(forecast: Forecast, nodes: list[str], pod: Object) -> bool:

@@ -4,7 +4,7 @@ A node is a *candidate* for removal once its Pods have not changed for its NodeP
 on it. Candidates are ranked so that expensive nodes whose Pods are cheap to disrupt come first.
 
 A *row* is a node's index in the node table. An array with the suffix ``_N`` has one entry per row, and one with ``_G`` one per NodePool.
-``columns`` has these arrays by row:
+``columns`` has these arrays by row, as typed views (``price``) of numpy arrays (``price_N``):
 
 - ``price``, and ``cost``, which is the summed disruption cost of the node's Pods;
 - ``group``: the index of the node's NodePool;
@@ -63,7 +63,9 @@ cdef class Survey:
     """The candidates for disruption at one moment, and the node counts that disruption budgets need.
 
     Args:
-        after_ns_G: Each NodePool's consolidateAfter; ``never_ns`` for never.
+        ranking: The order of the nodes, which is kept between surveys. It is updated here.
+        after_ns_G: Each NodePool's consolidateAfter.
+        never_ns: The duration or time that stands for "never".
         planned: The rows of the nodes that were chosen for pending Pods. They are not candidates.
         takes_ready: Whether nodes that are ready can be candidates.
 
@@ -123,5 +125,5 @@ cdef class Survey:
         """Return a copy of a search (the destination nodes for Pods) without the nodes whose consolidateAfter has not elapsed."""
         cdef Search other = search.copy()
         for row in self.recently_changed:
-            other.set_open(row, False)
+            other.set_open(row, is_open=False)
         return other

@@ -37,6 +37,7 @@ cdef class BatchRunner:
 
     Attributes:
         is_busy: While this is set, no Pod is popped. It is set until the loop starts.
+        may_pause: While this is set, every Pod goes to the Python cycle, because only that cycle can pause the simulation.
     """
 
     def __init__(self, kernel, table, Outcomes outcomes not None, dict cycles not None, python_cycle, gang_index, Py_ssize_t batch_max):
@@ -53,7 +54,7 @@ cdef class BatchRunner:
             queued = self.queue.pop(now_ns)
             if queued is None:
                 break
-            count = 0 if self.may_pause else self.attempt_compiled(queued)  # only the Python cycle can pause the simulation
+            count = 0 if self.may_pause else self.attempt_compiled(queued)
             if not count:
                 count = <Py_ssize_t> self.python_cycle(queued, remaining)
             remaining -= count
@@ -73,8 +74,10 @@ cdef class BatchRunner:
             return 0 if self.gang_index is None else self.bind_gang(cycle, queued)
         cdef Py_ssize_t row = cycle.decide(info)  # NO_ROW if no node fits; another negative value leaves the Pod to the Python cycle
         if row >= 0:
-            self.outcomes.bind(queued, cycle.availability.names[row])
+            node_name = cycle.availability.names[row]
+            self.outcomes.bind(queued, node_name)
             return 1
+        # ``cycle.reject`` only describes why no node fits, or returns None if it cannot. ``outcomes.reject`` then requeues the Pod.
         cdef Failure failure = cycle.reject(info) if row == NO_ROW else None
         if failure is None:
             return 0

@@ -164,14 +164,17 @@ cdef class PodInfo:
 
     cpdef tuple group_key(self):
         """Return everything that a selector can match on: (namespace, label items, whether the Pod is terminating)."""
-        if self._obj is None:
+        if self._obj is None:  # a Pod from a trace has its template's namespace and labels, so it uses the key stored there
             return self.template.indexed_group_key
         metadata = self._obj["metadata"]
         labels = field(metadata, "labels")
         return self.namespace, tuple(labels.items()) if labels else (), bool(field(metadata, "deletionTimestamp"))
 
     cpdef int64_t start_sort_key(self) except -1:
-        """Return a number that sorts Pods by their start time, to whole seconds."""
+        """Return a number that sorts Pods by their start time, to whole seconds.
+
+        It is ``start_seconds`` if that is set, and otherwise the digits of ``status.startTime``. The two forms are not comparable.
+        """
         if self.start_seconds >= 0:
             return self.start_seconds
         text = field(field(self._obj, "status"), "startTime")

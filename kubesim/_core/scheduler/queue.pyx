@@ -5,7 +5,6 @@ Each Pod has an *entry* (a ``QueuedPod``), whose ``info`` is the parsed Pod and 
 - ACTIVE: the Pod is ready to be popped.
 - BACKOFF: it will be retried when its back-off ends, or earlier if no Pod is active.
 - GATED: a PreEnqueue plugin holds it back. The entry's ``gate`` is then (plugin, message).
-
 - WAITING: the Pod is unschedulable, and waits for an event that may help it.
 - ERROR_BACKOFF: it backs off after an error instead of a rejection.
 - IN_FLIGHT: it was popped, and its scheduling attempt has not ended.
@@ -127,8 +126,8 @@ cdef class Queue:
             queued = entry
             if type(entry) is Cohort:
                 queued = self.waiting.take_from(<Cohort> entry, now_ns)
-                if (<Cohort> entry).sequence == EMPTY:  # ``sequence`` identifies the backlog's list of the cohort's Pods
-                    entry.ticket = 0  # removes the empty cohort from its heap
+                if (<Cohort> entry).sequence == EMPTY:  # the cohort has no Pods left
+                    entry.ticket = 0  # removes it from its heap
                 if queued is not None and self.gate is not None and self.gate(queued.info) is not None:
                     self.enqueue_active(queued)
                     continue
@@ -172,9 +171,9 @@ cdef class Queue:
         """Stop recording events for a Pod, and drop the events that no Pod needs any more. An unknown uid is ignored."""
         self.in_flight.pop(uid, None)
         if self.flight_events and (not self.in_flight or len(self.flight_events) > FLIGHT_EVENTS_MAX):
-            first = next(iter(self.in_flight.values()), self.dropped_event_count + len(self.flight_events))
-            del self.flight_events[: first - self.dropped_event_count]
-            self.dropped_event_count = first
+            first_needed = next(iter(self.in_flight.values()), self.dropped_event_count + len(self.flight_events))
+            del self.flight_events[: first_needed - self.dropped_event_count]
+            self.dropped_event_count = first_needed
         return 0
 
     cpdef int done(self, uid) except -1:
@@ -324,8 +323,8 @@ cdef class Queue:
 
     cdef int64_t flush_ns(self, QueuedPod queued) noexcept:
         """Return the time of the first periodic flush after an entry has been unschedulable for longer than the maximum."""
-        cdef int64_t over_ns = queued.timestamp_ns + self.waiting_max_ns - self.start_ns
-        return self.start_ns + (over_ns // self.flush_period_ns + 1) * self.flush_period_ns
+        cdef int64_t limit_since_start_ns = queued.timestamp_ns + self.waiting_max_ns - self.start_ns
+        return self.start_ns + (limit_since_start_ns // self.flush_period_ns + 1) * self.flush_period_ns
 
 
 cdef inline int64_t earlier_ns(PodHeap heap, int64_t time_ns) except -2:

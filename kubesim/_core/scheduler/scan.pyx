@@ -8,7 +8,9 @@ A scheduling cycle works on one array of *totals*, which holds the summed score 
 
 ``choose`` does all three for one Pod, and ``place`` for several identical Pods. Both skip work that cannot change the result.
 The resource pass writes either directly to ``totals``, or to *cached totals* that Pods with the same requests share. Cached totals must be
-copied before a step changes them. The reference implementation is ``kubesim.scheduler.runtime.cycle``.
+copied before a step changes them. ``kernels`` is the table of C functions for the vector operations.
+
+The reference implementation is ``kubesim.scheduler.runtime.cycle``.
 """
 
 from libc.math cimport INFINITY
@@ -53,8 +55,8 @@ cdef class Scan:
         cdef Py_ssize_t capacity = resources.capacity
         self.resources, self.kernels, self.stream = resources, resources.kernels, stream
         self.totals = Column(capacity, -INFINITY)
-        self.raw = Column(capacity)  # scratch space for the steps, like ``scored``
-        self.scored = Column(capacity, -INFINITY)
+        self.raw = Column(capacity)  # scratch space for a step's raw scores
+        self.scored = Column(capacity, -INFINITY)  # scratch space for a step's copy of the totals
         self.maxima = Column(capacity // BLOCK_ROWS)
         self.ties = np.zeros(capacity // BLOCK_ROWS, np.int32)
         self.sums_pool = []
@@ -72,8 +74,8 @@ cdef class Scan:
         """
         if demand is None:
             raise TypeError("demand: expected a Demand, got None")
-        # The last argument receives the result if these requests have no cached totals. With None, a column of ``resources`` does.
-        if not self.resources.prepare(demand, fit_demand, None if repeats else self.totals):
+        # Without cached totals for these requests, the result is written to ``fallback``. With None, ``resources`` keeps it for reuse.
+        if not self.resources.prepare(demand, fit_demand, fallback=None if repeats else self.totals):
             return False
         self.copy_resource_totals()
         return True
@@ -136,18 +138,18 @@ cdef class Scan:
         """Filter only the blocks of the cached totals that may contain a best row, and store their maxima in ``self.maxima``."""
         cdef const double *bounds = self.resources.block_maxima()
         cdef double *maxima = self.maxima.values
-        cdef Py_ssize_t block, top = 0, block_count = self.resources.size // BLOCK_ROWS
+        cdef Py_ssize_t block, top_block = 0, block_count = self.resources.size // BLOCK_ROWS
         self.size = self.resources.size
         # Filtering can only lower a block's maximum. The most promising block gives a first threshold that other blocks must reach.
         for block in range(block_count):
-            top = block if bounds[block] > bounds[top] else top
-        cdef double top_total = self.filter_block(filters, top) if block_count else -INFINITY
+            top_block = block if bounds[block] > bounds[top_block] else top_block
+        cdef double top_total = self.filter_block(filters, top_block) if block_count else -INFINITY
         cdef double threshold = top_total
         for block in range(block_count):
             self.ties[block] = 0
             maxima[block] = -INFINITY
             if bounds[block] >= threshold and bounds[block] > -INFINITY:
-                maxima[block] = top_total if block == top else self.filter_block(filters, block)
+                maxima[block] = top_total if block == top_block else self.filter_block(filters, block)
             if maxima[block] >= threshold:
                 # Without random tie-breaking, a later block must be strictly better. Totals are integers, so adding 1 expresses that.
                 threshold = maxima[block] + (self.stream is None)

@@ -38,10 +38,10 @@ def _validate(endpoints: Object) -> Sequence[FieldError]:
             addresses = subset.get(list_name) or ()
             if all(map(_is_address_valid, addresses)):
                 continue
-            for number, address in enumerate(addresses):
-                errs += _address_errors(address, f"{subset_path}.{list_name}[{number}]")
-        for number, port in enumerate(subset.get("ports") or ()):
-            errs += _port_errors(port, len(subset["ports"]) > 1, f"{subset_path}.ports[{number}]")
+            for position, address in enumerate(addresses):
+                errs += _address_errors(address, f"{subset_path}.{list_name}[{position}]")
+        for position, port in enumerate(subset.get("ports") or ()):
+            errs += _port_errors(port, len(subset["ports"]) > 1, f"{subset_path}.ports[{position}]")
     return errs
 
 
@@ -82,13 +82,14 @@ def _endpoints_cell(endpoints: Object, now_ns: int) -> str:
         hosts = [f"[{ip}]" if ":" in ip else ip for ip in addresses]
         targets += [f"{host}:{port['port']}" for port in ports for host in hosts] if ports else addresses
     if not endpoints.get("subsets"):
-        return NONE
+        return NONE  # the text "<none>"
     return ",".join(targets[:ADDRESSES_SHOWN_MAX]) + (
         f" + {len(targets) - ADDRESSES_SHOWN_MAX} more..." if len(targets) > ADDRESSES_SHOWN_MAX else ""
     )
 
 
 KIND = Kind(
+    # The groups of errors that upstream reports for an invalid update, in its order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="",
     version="v1",

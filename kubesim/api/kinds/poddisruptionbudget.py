@@ -62,6 +62,7 @@ def _int_or_percent_cell(name: str) -> Any:
 
 
 KIND = Kind(
+    # The groups of errors that upstream reports for an invalid update.
     update_error_order=(ErrorGroup.INVALID_FIELDS,),
     group="policy",
     version="v1",

@@ -26,8 +26,8 @@ from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
-NO_LABELS: Object = {}
-LABELS_MAX = 4096  # the size of the cache of label sets
+NO_LABELS: Object = {}  # a shared empty dict, which stands in for missing labels or missing metadata
+LABELS_MAX = 4096  # the most entries in ``Binder._label_cache``
 SUCCESS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}
 
 
@@ -35,8 +35,8 @@ def bind(binder: "Binder", api: Pipeline, resource: Resource, request: Request) 
     """Bind a Pod to the Binding's target, and return a Status. Raises ApiError 400, 404, 409 or 500."""
     binding = request.obj
     operation = None
-    if api.dynamic.is_on:
-        operation = Operation(CREATE, resource, request, binding, None)
+    if api.dynamic.is_on:  # admission webhooks or policies may be configured
+        operation = Operation(CREATE, resource, request, binding, old=None)
         binding = yield from api.dynamic.mutate(operation)
     check_binding(request, binding)
     if operation is not None:
@@ -47,6 +47,7 @@ def bind(binder: "Binder", api: Pipeline, resource: Resource, request: Request) 
         if record is None:
             raise not_found(resource.name, request.name)
         pod = binder.bound_pod(stored_object(record), binding, key)
+        # ``put`` returns None if the Pod has changed since it was read, and the loop then tries again.
         if request.options.get("dryRun") or (yield from api.storage.put(request, resource, key, pod, record.mod_revision)):
             return SUCCESS
     raise conflict(resource.name, request.name, MODIFIED)

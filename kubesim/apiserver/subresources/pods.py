@@ -25,22 +25,22 @@ _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 
 def with_ephemeral_containers(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The stored Pod with the ephemeral containers of ``new``. Existing ones may be neither changed nor removed."""
-    containers, before = new["spec"].get("ephemeralContainers") or [], old["spec"].get("ephemeralContainers") or []
+    containers, old_containers = new["spec"].get("ephemeralContainers") or [], old["spec"].get("ephemeralContainers") or []
     spec = {key: value for key, value in old["spec"].items() if key != "ephemeralContainers"}
     pod = {**old, "metadata": new["metadata"], "spec": {**spec, "ephemeralContainers": containers} if containers else spec}
-    if containers != before:
+    if containers != old_containers:
         pod = with_next_generation(pod, old)
     field_path = "spec.ephemeralContainers"
     errors: list[FieldError] = [error for error in resource.kind.validate(pod) if error.field.startswith(field_path)]
     if _MIRROR_ANNOTATION in (old["metadata"].get("annotations") or ()):
         raise_if_invalid(resource, pod, [field.forbidden("", "static pods do not support ephemeral containers")])
     by_name = {container.get("name"): container for container in containers}
-    for container in before:
-        current, name = by_name.get(container["name"]), field.quote(container["name"])
-        if current is None:
+    for container in old_containers:
+        updated, name = by_name.get(container["name"]), field.quote(container["name"])
+        if updated is None:
             errors.append(field.forbidden(field_path, f"existing ephemeral containers {name} may not be removed\n"))
-        elif current != container:
-            change = diff(container, current, EPHEMERAL_CONTAINER)
+        elif updated != container:
+            change = diff(container, updated, EPHEMERAL_CONTAINER)
             errors.append(field.forbidden(field_path, f"existing ephemeral containers {name} may not be changed\n{change}"))
     raise_if_invalid(resource, pod, errors)
     return pod
@@ -96,8 +96,8 @@ def _without_resizable(container: Object) -> Object:
     """Return the container without its cpu and memory requests and limits."""
     resources = container.get("resources") or {}
     kept = {
-        part: {name: amount for name, amount in (resources.get(part) or {}).items() if name not in _RESIZABLE}
-        for part in ("limits", "requests")
+        section: {name: amount for name, amount in (resources.get(section) or {}).items() if name not in _RESIZABLE}
+        for section in ("limits", "requests")
     }
     return {**container, "resources": kept}
 

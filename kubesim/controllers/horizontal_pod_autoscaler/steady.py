@@ -19,8 +19,8 @@ from kubesim.types import Object
 STATUS_TOLERANCE = 0.25
 STATUS_PERIOD_NS = 5 * MINUTE
 # Both results requeue the HPA after one sync period. With the first, the simulated cluster counts as idle in the meantime.
-IDLE = Result((), PERIOD_NS, is_background=True)
-CHANGE_PENDING = Result((), PERIOD_NS)
+IDLE = Result(requeue_after_ns=PERIOD_NS, is_background=True)
+CHANGE_PENDING = Result(requeue_after_ns=PERIOD_NS)
 
 
 class SteadyState:
@@ -29,7 +29,7 @@ class SteadyState:
     def __init__(self, spec: Object, resource: str, target: Object, history: History, estimates: Sequence[Estimate]) -> None:
         self.is_idle = True  # false while a stabilization window or a scaling policy delays a change
         self._spec = spec
-        self._history = history
+        self._history = history  # the HPA's past recommendations and scale events; its ``now_ns`` is the time of the last evaluation
         self._estimates = estimates  # one per metric
         self._resource = resource  # the resource of the scale target
         self._target_key = key_of(target)

@@ -1,6 +1,7 @@
 """The handlers of etcd's Maintenance service, except for Snapshot, which is in ``snapshot_stream.py``.
 
-Each handler gets the serving member (``context``), the caller's metadata (``call``) and the gRPC request as a dict (``message``).
+Each handler gets a ``context`` (the serving member, its replicated state and its settings), the caller's metadata (``call``) and the gRPC
+request as a dict (``message``).
 
 Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``.
 """
@@ -78,15 +79,16 @@ async def defragment(context: Context, call: Call, message: Fields) -> Fields:
 async def hash_(context: Context, call: Call, message: Fields) -> Fields:
     """Hash the whole store."""
     context.require_admin(call)
-    found = context.state.hashes.at(context.state.store)
-    return context.with_header({"hash": found.hash})
+    store_hash = context.state.hashes.at(context.state.store)
+    return context.with_header({"hash": store_hash.hash})
 
 
 async def hash_kv(context: Context, call: Call, message: Fields) -> Fields:
     """Hash all keys up to a revision."""
     context.require_admin(call)
-    found = context.state.hashes.at(context.state.store, message.get("revision", 0))
-    return context.with_header({"hash": found.hash, "compact_revision": found.compact_revision, "hash_revision": found.revision})
+    kv_hash = context.state.hashes.at(context.state.store, message.get("revision", 0))
+    response: Fields = {"hash": kv_hash.hash, "compact_revision": kv_hash.compact_revision, "hash_revision": kv_hash.revision}
+    return context.with_header(response)
 
 
 async def move_leader(context: Context, call: Call, message: Fields) -> Fields:
@@ -102,11 +104,11 @@ async def downgrade(context: Context, call: Call, message: Fields) -> Fields:
     context.require_admin(call)
     action = message.get("action", "VALIDATE")
     if action != "CANCEL":
-        found = _VERSION.fullmatch(message.get("version", ""))
-        if found is None:
+        version_match = _VERSION.fullmatch(message.get("version", ""))
+        if version_match is None:
             raise BadVersionFormat
         await context.read_barrier()
-        if f"{found[1]}.{found[2]}" != DOWNGRADE_VERSION:
+        if f"{version_match[1]}.{version_match[2]}" != DOWNGRADE_VERSION:
             raise BadDowngradeVersion
         if action == "ENABLE":
             raise DowngradeUnsupported

@@ -13,7 +13,8 @@ from kubesim.faults import api
 from kubesim.faults.contract import CONTROL_PLANE, Kind, Parameter, Parameters, Target, Undo, duration, ignoring_target
 from kubesim.kernel.rng import Stream
 
-COUNT = ignoring_target(whole(0, 2**63))  # parses a non-negative integer parameter
+# A parameter is parsed by a function of (value, target). ``ignoring_target`` adapts a function that takes only the value.
+COUNT = ignoring_target(whole(0, 2**63))  # parses a non-negative integer
 # Maps a parameter name to the attribute of ``api.Fault``, where the two differ.
 ATTRIBUTES = {**api.SINGLE, "delay": "delay_ns", "retryAfterSeconds": "retry_after_seconds"}
 
@@ -65,4 +66,6 @@ def _parameters(verbs: tuple[str, ...]) -> tuple[Parameter, ...]:
     return tuple(Parameter(name, read) for name, read in readers.items())
 
 
-FAULTS = tuple(Kind(kind, summary, partial(_begin, kind), _parameters(verbs), check=_check) for kind, verbs, summary in api.KIND_TABLE)
+FAULTS = tuple(
+    Kind(name, summary, begin=partial(_begin, name), parameters=_parameters(verbs), check=_check) for name, verbs, summary in api.KIND_TABLE
+)

@@ -52,18 +52,18 @@ class NodePorts(Plugin):
         return Prepared(pod.facts.host_ports) if pod.facts.host_ports else SKIP
 
     def filter(self, state: Ports, rows: RowsOrAll) -> Ints:
-        taken = np.zeros(len(self.table.index(rows)), np.int64)
-        for counts in self.table.ports.conflicts(state):
-            taken += self.table.take(counts.dense(self.table.row_count), rows)
-        return np.minimum(taken, 1)
+        conflict_counts = np.zeros(len(self.table.index(rows)), np.int64)
+        for sparse_counts in self.table.ports.conflicts(state):  # for each conflicting port: how many Pods use it on each node
+            conflict_counts += self.table.take(sparse_counts.dense(self.table.row_count), rows)
+        return np.minimum(conflict_counts, 1)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
         """Return one fast-path step for each conflicting port in use. A step works like anti-affinity to the Pods that use the port."""
         return [AntiAffinityFilter(counts, domains.per_node()) for counts in self.table.ports.conflicts(pod.facts.host_ports)]
 
     def filter_row(self, state: Ports, row: int) -> int:
-        taken = [port for info in self.table.pods[row].values() for port in info.facts.host_ports]
-        return int(any(_ports_conflict(port, other) for port in state for other in taken))
+        used_ports = [port for info in self.table.pods[row].values() for port in info.facts.host_ports]
+        return int(any(_ports_conflict(port, other) for port in state for other in used_ports))
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTION

@@ -3,8 +3,9 @@
 A scenario is a JSON object with nodes, bound Pods, pending Pods, storage and a configuration. Each pending Pod gets one attempt, in order,
 and is bound at once with its volumes. The result has each Pod's rejections, scores, node, victims and volume bindings.
 
-Tests compare that result with what the real kube-scheduler did for the same scenario. In the code, ``info`` is a parsed Pod, ``info.facts``
-is its parsed spec, and ``record`` is the Pod's entry in the result.
+Tests compare that result with what the real kube-scheduler did for the same scenario. In the code, ``info`` is a Pod as parsed by
+``engine.memo``, ``info.facts`` is its parsed spec, and ``record`` is the Pod's entry in the result. A row is a node's index in
+``engine.table``.
 """
 
 from collections.abc import Iterable
@@ -72,7 +73,7 @@ class ScenarioRun:
         # To make the result deterministic, ties go to the first node, and all nodes (100 percent) are scored and tried for preemption.
         config = SchedulerConfig(tie_break=FIRST)
         if "config" in scenario:
-            config = replace(read_configuration(_parse_configuration(scenario["config"]), FIRST), percentage=100)
+            config = replace(read_configuration(_parse_configuration(scenario["config"]), tie_break=FIRST), percentage=100)
         replacements = [plugin for plugin in plugins if config.enables(plugin.name)]
         self.engine = SchedulingEngine(replace(config, tries_all_nodes=True), plugins=replacements)
         classes = scenario.get("priorityClasses") or ()
@@ -165,9 +166,9 @@ class ScenarioRun:
         framework = self.engine.frameworks.get(info.facts.scheduler_name)
         if framework is None:
             return {"pod": info.key, "result": IGNORED}
-        gate = framework.gate(info)
-        if gate is not None:
-            plugin, message = gate
+        pre_enqueue_rejection = framework.gate(info)
+        if pre_enqueue_rejection is not None:
+            plugin, message = pre_enqueue_rejection
             return {"pod": info.key, "result": GATED, "gatePlugin": plugin, "gateMessage": message}
         record = self._attempt(info)
         if record.get("nominatedNode") and self._mode != RECORD:
@@ -241,10 +242,10 @@ class ScenarioRun:
         if decision.is_nominated:
             record["nominatedFastPath"] = decision.node_name
         scores = state.scores()
-        node_scores = {name: [int(scores_N[table.find(name)]) for scores_N in scores.values()] for name in feasible}
+        node_scores = {name: [int(by_row[table.find(name)]) for by_row in scores.values()] for name in feasible}
         if scores:
             record["scorePlugins"] = list(scores)
-        totals = {name: sum(row) for name, row in node_scores.items()}
+        totals = {name: sum(plugin_scores) for name, plugin_scores in node_scores.items()}
         if state.framework.score:
             record["scores"], record["totals"] = node_scores, totals
         highest = max(totals.values())

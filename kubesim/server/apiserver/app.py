@@ -87,9 +87,9 @@ class App:
         containers = Containers(server, kubelets=None)
         self.streaming = StreamingSubresources(containers, wake, lambda: self.is_stopping)  # handles logs, exec and attach
         self.encoder = Encoder(server.registry.by_type)
-        server.audit.append(self.encoder.invalidate)  # ``server.audit`` is the list of callbacks that run after each write
+        server.audit.append(self.encoder.invalidate)  # ``server.audit`` is not the audit log, but the callbacks for each write
         self.operations = Operations(server, self.encoder, authorizer)
-        self.requests = RequestMetrics()
+        self.requests = RequestMetrics()  # request counts and latencies, for /metrics
         self.streams: dict[WatchStream, Call] = {}  # the open watches
         # One task for each streaming response, which waits for the client to disconnect. Cancelling the task ends the response.
         self.disconnect_tasks: set[asyncio.Task[None]] = set()
@@ -99,7 +99,7 @@ class App:
         # Called with the outcome of each resource request that was handled, but only while ``faults.has_faults_or_observers``.
         self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda request_info, error: None
         self.control: Control | None = None  # handles the test endpoints under /kubesim/
-        self.audit: Audit | None = None
+        self.audit: Audit | None = None  # the audit log, if enabled; ``call.audit`` is one request's record in it
         self.startup_warnings: list[str] = []  # sent with the first resource request
         self.deletion_gap_seconds = 0.0  # real time by which a watch delays a DELETED event that directly follows a MODIFIED
         self.is_stopping = False
@@ -303,7 +303,10 @@ class App:
         await elapsed.wait()
 
     def admit(self, call: Call) -> None:
-        """Authenticate a request, apply impersonation, start its audit record and authorize it. Raises ApiError."""
+        """Authenticate a request, apply impersonation, start its audit record and authorize it. Raises ApiError.
+
+        Despite the name, this runs no admission control.
+        """
         call.user = call.authenticated = self.authenticator.authenticate(call.headers.get("authorization", ""), call.certificate, call.warn)
         self._impersonate(call)
         if self.audit is not None and call.audit is None:
@@ -499,6 +502,7 @@ class App:
                 # Upstream's apiserver terminates v5 WebSockets itself ("translates" them), and passes other protocols to the kubelet.
                 # "kubesim.spdy" marks a SPDY connection that is presented to this application as a WebSocket.
                 is_translated = protocol == PROTOCOLS[0] and "kubesim.spdy" not in scope
+                # An unknown protocol counts as translated too. That skips the check for a running container, and it is refused below.
                 admit = partial(self._admit_container_connection, is_translated=is_translated or not protocol)
                 options = await self._run_until_complete(admit, call)
                 if not protocol:
@@ -574,7 +578,7 @@ class App:
         try:
             await send({"type": "http.response.start", "status": 200, "headers": headers})
             next_bookmark = loop.time() + BOOKMARK_SECONDS
-            await self._send_events(stream.take(), send)
+            await self._send_events(stream.take(), send)  # ``take`` returns the pending events, encoded
             while not stream.has_ended and not disconnected.done() and not self.is_stopping:
                 now = loop.time()
                 if now >= deadline:

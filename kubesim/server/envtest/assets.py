@@ -30,6 +30,7 @@ def write_assets(serve_arguments: Sequence[str], folder: Path | None = None) -> 
         OSError: The folder cannot be written.
         ValueError: It holds real programs of these names.
     """
+    # Python's -I and -P keep the script's or the working directory out of ``sys.path``. -S skips site-packages, for a faster start.
     commands = {
         "etcd": [sys.executable, "-I", "-S", str(Path(__file__).with_name("etcd.py"))],
         "kube-apiserver": [sys.executable, "-P", "-m", "kubesim.cli.envtest", *serve_arguments, "--"],

@@ -13,6 +13,8 @@ from kubesim.kernel.wake import Wakeup
 from kubesim.server.programs.leases import HeldLeases
 from kubesim.server.programs.requests import RequestMiddleware
 
+_DO_NOTHING: Callable[[], object] = bool  # calling ``bool()`` has no effect
+
 
 class Clock(Protocol):
     """Decides when the cluster's clock may move on, and how far."""
@@ -66,11 +68,8 @@ class Program(Protocol):
     def process_ids(self) -> frozenset[int]:
         """The ids of the program's process and its descendants, as of the last time that it was idle."""
 
-    def set_timer(self, time_ns: int | None, function: Callable[[], object] = bool) -> None:
-        """Schedule ``function`` in the simulation, and cancel what an earlier call has scheduled. A ``time_ns`` of None only cancels.
-
-        The default, ``bool``, serves as a function that does nothing.
-        """
+    def set_timer(self, time_ns: int | None, function: Callable[[], object] = _DO_NOTHING) -> None:
+        """Schedule ``function`` in the simulation, and cancel what an earlier call has scheduled. A ``time_ns`` of None only cancels."""
 
     def serve_for(self, seconds: float) -> None:
         """Serve requests for ``seconds`` of real time, or until the cluster changes."""

@@ -21,7 +21,7 @@ from kubesim.workload import manifests
 
 KIND = "Exploration"
 # A ``Record`` is the schema of a mapping: the type or check of each field, followed by the names of the required fields.
-# ``satisfying(bool, description)`` accepts any value that is not empty.
+# ``satisfying(predicate, description)`` builds a check. With ``bool`` as the predicate, it accepts any value that is not empty.
 DELETE_SCHEMA = Record({"apiVersion": str, "kind": str, "name": str, "namespace": str}, ("kind", "name"))
 PATCH_SCHEMA = Record({**DELETE_SCHEMA.fields, "body": satisfying(bool, "a merge patch or a JSON patch")}, ("kind", "name", "body"))
 LIST_ARGUMENTS = {"ignore": "ignore", "accept": "accept", "faults": "faults", "skipFaults": "skip_faults"}  # field -> argument of explore
@@ -73,22 +73,22 @@ def _from_manifests(path: str) -> ScenarioFile:
 
 
 def _from_exploration(path: str, document: Document) -> ScenarioFile:
-    sources = partial(_resolve_sources, Path(path).parent)
-    step_fields = {"apply": sources, "patch": PATCH_SCHEMA, "delete": DELETE_SCHEMA, "runFor": read_duration, "waitFor": _check_condition}
-    fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "setup": sources}
+    resolve = partial(_resolve_sources, Path(path).parent)
+    step_fields = {"apply": resolve, "patch": PATCH_SCHEMA, "delete": DELETE_SCHEMA, "runFor": read_duration, "waitFor": _check_condition}
+    fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "setup": resolve}
     fields |= dict.fromkeys(LIST_ARGUMENTS, _as_list)
-    fields |= {"nodes": lambda nodes: sources(nodes)[0] if isinstance(nodes, str) else nodes, "steps": satisfying(bool, "a list of steps")}
-    value = check(document.value, Record(fields, ("apiVersion", "kind", "steps")), path, document)
+    fields |= {"nodes": lambda nodes: resolve(nodes)[0] if isinstance(nodes, str) else nodes, "steps": satisfying(bool, "a list of steps")}
+    exploration = check(document.value, Record(fields, ("apiVersion", "kind", "steps")), path, document)
     checker = Checker(path, document)
-    steps = checker.value("steps", _as_list(value["steps"]), list_of(Record(step_fields)))
+    steps = checker.value("steps", _as_list(exploration["steps"]), list_of(Record(step_fields)))
     for index, each in enumerate(steps):
         if each is not None and (len(each) != 1 or each.get("apply") == []):
             checker.complain(f"steps[{index}]", "expected exactly one of apply, patch, delete, runFor and waitFor")
-    checker.finish()
+    checker.finish()  # raises ManifestError if any problem was recorded
     scenario = ScenarioFile(
-        nodes=value.get("nodes", ScenarioFile.nodes), **{name: value.get(key, []) for key, name in LIST_ARGUMENTS.items()}
+        nodes=exploration.get("nodes", ScenarioFile.nodes), **{name: exploration.get(key, []) for key, name in LIST_ARGUMENTS.items()}
     )
-    scenario.setup = [partial(scenario_actions.set_up, value["setup"])] if value.get("setup") else []
+    scenario.setup = [partial(scenario_actions.set_up, exploration["setup"])] if exploration.get("setup") else []
     for index, each in enumerate(steps):
         if index and not any(wait in each or wait in steps[index - 1] for wait in WAIT_STEPS):
             scenario.steps.append(CONVERGE)  # between two changes that have no explicit wait between them

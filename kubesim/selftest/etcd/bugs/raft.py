@@ -18,8 +18,9 @@ from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
 
 def _use_subclass(bug: type) -> Patch:
-    """Return a patch that makes new members use the subclass ``bug``. The methods of its compiled base class cannot be patched."""
-    return Patch(member, bug.__bases__[0].__name__, lambda original: bug)
+    """Return a patch that makes new members use the faulty subclass ``bug``, since the methods of a compiled class cannot be patched."""
+    base_class_name = bug.__bases__[0].__name__
+    return Patch(member, base_class_name, lambda original: bug)  # replaces that name in the module ``member``
 
 
 class _CommitsAnyTerm(RaftLog):
@@ -46,11 +47,13 @@ class _ReadsWithoutQuorum(Raft):
 
 
 class _ReadsBeforeItsTerm(Raft):
+    """Confirms a read with a quorum, but does not first wait until the leader has committed an entry of its own term."""
     def request_read(self, request: Message) -> None:
         self.confirm_read(request)
 
 
 class _HeartbeatsCommit(Raft):
+    """Sends the leader's commit index in heartbeats, without limiting it to the entries that the follower is known to have."""
     def broadcast_heartbeat(self, context: Any = None) -> None:
         context = context or self.read_only.last_context()
         for peer, _ in self.tracker.members():

@@ -25,7 +25,7 @@ WRITE = ("create", "delete", "deletecollection", "patch", "update")
 VERB_ABBREVIATIONS = {"R": READ, "RW": READ_WRITE, "W": WRITE}
 EVENTS_RULE = "create patch update; core events.k8s.io; events"
 AGGREGATE_LABEL_PREFIX = "rbac.authorization.k8s.io/aggregate-to-"
-USER = "system:apiserver"
+USER = "system:apiserver"  # the user that creates the roles and bindings
 
 CLUSTER_ROLE_RULES: dict[str, str] = {
     "cluster-admin": """
@@ -419,20 +419,20 @@ CONTROLLER_RULES: dict[str, str] = {
 AGGREGATED_ROLES = {"admin": "", "edit": "admin", "view": "edit"}
 # A ClusterRole with its own rules -> the role that it is aggregated into
 AGGREGATION_SOURCES = {"system:aggregate-to-admin": "admin", "system:aggregate-to-edit": "edit", "system:aggregate-to-view": "view"}
-_USER, _GROUP = "User", "Group"
+_USER_KIND, _GROUP_KIND = "User", "Group"
 # The name of a ClusterRole and of its binding -> the (kind, name) of each subject
 CLUSTER_BINDING_SUBJECTS: dict[str, tuple[tuple[str, str], ...]] = {
-    "cluster-admin": ((_GROUP, "system:masters"),),
-    "system:monitoring": ((_GROUP, "system:monitoring"),),
-    "system:discovery": ((_GROUP, "system:authenticated"),),
-    "system:basic-user": ((_GROUP, "system:authenticated"),),
-    "system:public-info-viewer": ((_GROUP, "system:authenticated"), (_GROUP, "system:unauthenticated")),
-    "system:node-proxier": ((_USER, "system:kube-proxy"),),
-    "system:kube-controller-manager": ((_USER, "system:kube-controller-manager"),),
+    "cluster-admin": ((_GROUP_KIND, "system:masters"),),
+    "system:monitoring": ((_GROUP_KIND, "system:monitoring"),),
+    "system:discovery": ((_GROUP_KIND, "system:authenticated"),),
+    "system:basic-user": ((_GROUP_KIND, "system:authenticated"),),
+    "system:public-info-viewer": ((_GROUP_KIND, "system:authenticated"), (_GROUP_KIND, "system:unauthenticated")),
+    "system:node-proxier": ((_USER_KIND, "system:kube-proxy"),),
+    "system:kube-controller-manager": ((_USER_KIND, "system:kube-controller-manager"),),
     "system:kube-dns": (("ServiceAccount", "kube-dns"),),
-    "system:kube-scheduler": ((_USER, "system:kube-scheduler"),),
-    "system:volume-scheduler": ((_USER, "system:kube-scheduler"),),
-    "system:service-account-issuer-discovery": ((_GROUP, "system:serviceaccounts"),),
+    "system:kube-scheduler": ((_USER_KIND, "system:kube-scheduler"),),
+    "system:volume-scheduler": ((_USER_KIND, "system:kube-scheduler"),),
+    "system:service-account-issuer-discovery": ((_GROUP_KIND, "system:serviceaccounts"),),
     "system:node": (),
 }
 _LEADER_ELECTION_RULES = """
@@ -466,15 +466,15 @@ NAMESPACE_BINDINGS: dict[tuple[str, str], tuple[str, tuple[tuple[str, str], ...]
     ("kube-system", "system:controller:token-cleaner"): ("system:controller:token-cleaner", (("ServiceAccount", "token-cleaner"),)),
     ("kube-system", "system::leader-locking-kube-controller-manager"): (
         "system::leader-locking-kube-controller-manager",
-        ((_USER, "system:kube-controller-manager"), ("ServiceAccount", "kube-controller-manager")),
+        ((_USER_KIND, "system:kube-controller-manager"), ("ServiceAccount", "kube-controller-manager")),
     ),
     ("kube-system", "system::leader-locking-kube-scheduler"): (
         "system::leader-locking-kube-scheduler",
-        ((_USER, "system:kube-scheduler"), ("ServiceAccount", "kube-scheduler")),
+        ((_USER_KIND, "system:kube-scheduler"), ("ServiceAccount", "kube-scheduler")),
     ),
     ("kube-system", "system::extension-apiserver-authentication-reader"): (
         "extension-apiserver-authentication-reader",
-        ((_USER, "system:kube-controller-manager"), (_USER, "system:kube-scheduler")),
+        ((_USER_KIND, "system:kube-controller-manager"), (_USER_KIND, "system:kube-scheduler")),
     ),
     ("kube-public", "system:controller:bootstrap-signer"): (
         "system:controller:bootstrap-signer",
@@ -520,6 +520,7 @@ def _rbac_object(kind: str, metadata: Object, **fields: Any) -> Object:
 
 
 def _binding(kind: str, role_kind: str, metadata: Object, role: str, subjects: tuple[tuple[str, str], ...], namespace: str) -> Object:
+    """Build a binding of ``role`` to ``subjects``. ``namespace`` is that of the subjects that are ServiceAccounts."""
     reference = {"apiGroup": GROUP, "kind": role_kind, "name": role}
     fields = {"subjects": [_subject(*subject, namespace) for subject in subjects]} if subjects else {}
     return _rbac_object(kind, metadata, roleRef=reference, **fields)

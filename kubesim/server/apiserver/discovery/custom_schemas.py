@@ -8,7 +8,7 @@ from kubesim.types import Object
 
 REFERENCE = "#/components/schemas/"
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
-DESCRIBED = "io.k8s.api.core.v1.ConfigMap"  # the descriptions of apiVersion, kind and metadata are copied from this type
+DESCRIBED = "io.k8s.api.core.v1.ConfigMap"  # any built-in type: its descriptions of apiVersion, kind and metadata are copied
 PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
 UNSUPPORTED_V2_KEYWORDS = ("allOf", "anyOf", "oneOf", "not", "nullable", "default")
 
@@ -33,8 +33,9 @@ def _with_standard_fields(source: Object, entry: Object, kind: str, metadata: st
     common: Object = {name: {"description": schema.description(DESCRIBED, name)} for name in ("apiVersion", "kind", "metadata")}
     common["apiVersion"]["type"] = common["kind"]["type"] = "string"
     common["metadata"]["allOf"] = [{"$ref": REFERENCE + META + metadata}]
-    types = [{"group": entry["group"], "version": entry["version"], "kind": kind}]
-    return {**source, "type": "object", "properties": (source.get("properties") or {}) | common, "x-kubernetes-group-version-kind": types}
+    group_version_kinds = [{"group": entry["group"], "version": entry["version"], "kind": kind}]
+    properties = (source.get("properties") or {}) | common
+    return {**source, "type": "object", "properties": properties, "x-kubernetes-group-version-kind": group_version_kinds}
 
 
 def _for_version_2(source: Object) -> Object:

@@ -2,6 +2,8 @@
 
 There is one port for each pair of a member and a simulated client host. The port thus identifies the client, so that a fault can affect a
 single client. ``EXTERNAL`` is the default client host, whose URLs the members publish.
+
+A *machine* is a member's host: it has the Raft ``member``, and the ``service`` that handles that member's client requests.
 """
 
 import asyncio
@@ -45,7 +47,7 @@ class Endpoints:
             self._listen(name, client)
         machine.service.client_urls = (self._address(name, EXTERNAL).url,)
         machine.network.announce_fault()  # not a fault, but this makes an idle cluster resume the heartbeats that it skips
-        machine.member.call_in_process(machine.service.publish)
+        machine.member.call_in_process(machine.service.publish)  # deferred if the member is paused, and dropped if it is stopped
 
     def wait_until_published(self) -> None:
         """Run until the running members know each other's URLs. Without a majority, give up after a short while."""
@@ -68,13 +70,14 @@ class Endpoints:
         return self._address(member, client)
 
     def _listen(self, member: str, client: str) -> None:
-        address = self._environment.client_host(client).address
-        connect = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, address)
+        simulated_address = self._environment.client_host(client).address
+        protocol_factory = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, simulated_address)
         with outside_process():  # use real sockets, even if the caller is a simulated process
-            self._servers[member, client] = self._loop.listen(connect)
+            self._servers[member, client] = self._loop.listen(protocol_factory)
         self._urls[client][self._address(member, EXTERNAL).url] = self._address(member, client).url
 
     def _address(self, member: str, client: str) -> Endpoint:
+        """Return the real loopback address of the port for this member and client host."""
         host, port = self._servers[member, client].sockets[0].getsockname()
         return Endpoint(member, host, port)
 

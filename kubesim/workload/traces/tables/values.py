@@ -4,7 +4,8 @@ Each function has a fast path that converts a regular column with numpy. Any oth
 cell by cell by ``traces/cells.py``, which defines the results and the error messages.
 
 The table is a trace of recorded jobs. ``frame.headers[field]`` is the (header, unit) of a column. A text column is stored in *chunks*:
-strings of many cells that are joined by ``JOINER``, a NUL character.
+strings of many cells that are joined by ``JOINER``, a NUL character. ``frame.as_floats`` returns None unless a column has only plain
+numbers and empty cells, which become NaN.
 """
 
 import re
@@ -80,11 +81,12 @@ def amounts(frame: Frame, field: str) -> Any:
     values, unit = frame.as_floats(field), frame.headers[field][1]
     value_of = quantity.milli_value if field == "cpu" else quantity.value
     if values is not None:
-        exact = np.nan_to_num(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
-        lacks_unit = field == "memory" and not unit and ((exact > 0) & (exact < trace_cells.UNITLESS_MEMORY_BYTES_MIN)).any()
-        if not (lacks_unit or ((exact < 0) | (exact > trace_cells.AMOUNT_MAX)).any()):
-            nearest = np.rint(exact)
-            return np.where(abs(exact - nearest) <= trace_cells.ROUNDING_TOLERANCE * exact, nearest, np.ceil(exact)).astype(np.int64)
+        unrounded = np.nan_to_num(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
+        lacks_unit = field == "memory" and not unit and ((unrounded > 0) & (unrounded < trace_cells.UNITLESS_MEMORY_BYTES_MIN)).any()
+        if not (lacks_unit or ((unrounded < 0) | (unrounded > trace_cells.AMOUNT_MAX)).any()):
+            nearest = np.rint(unrounded)
+            is_nearly_whole = abs(unrounded - nearest) <= trace_cells.ROUNDING_TOLERANCE * unrounded
+            return np.where(is_nearly_whole, nearest, np.ceil(unrounded)).astype(np.int64)
     return frame.convert([field], lambda row: value_of(trace_cells.amount(row, field)), np.int64)
 
 
@@ -110,10 +112,10 @@ def names(frame: Frame, field: str) -> list[str]:
     for chunk in frame.cells[field].joined():
         # Surround each name with dashes. An empty name, or a leading, trailing or double dash, then shows up as "--".
         text = f"\0{chunk}\0".lower().replace("_", "-").replace(JOINER, "-\0-")
-        cells = text[3:-3].split("-\0-")  # without the two outer separators
-        is_valid = text.isascii() and not text.encode().translate(None, _NAME_BYTES) and "--" not in text and max(map(len, cells)) <= 63
-        if not is_valid:
-            rows = enumerate(chunk.split(JOINER), len(found))
-            cells = [trace_cells.name(frame.row(row, {field: cell.strip()}), field, f"pod-{row + 1}") for row, cell in rows]
-        found += cells
+        chunk_names = text[3:-3].split("-\0-")  # without the two outer separators
+        has_valid_characters = text.isascii() and not text.encode().translate(None, _NAME_BYTES)
+        if not (has_valid_characters and "--" not in text and max(map(len, chunk_names)) <= 63):
+            numbered = enumerate(chunk.split(JOINER), len(found))
+            chunk_names = [trace_cells.name(frame.row(index, {field: cell.strip()}), field, f"pod-{index + 1}") for index, cell in numbered]
+        found += chunk_names
     return found
