@@ -57,7 +57,7 @@ class AddressAllocator:
             inside = False
         if not inside:
             raise AllocationError("the provided network does not match the current range")
-        revision = yield ("put_if", address_key(address), obj, 0)
+        revision = yield ("put_if", address_key(address), obj, 0)  # mod_revision 0: the key must not exist
         if not revision:
             raise AllocationError("provided IP is already allocated")
         set_resource_version(obj, revision)

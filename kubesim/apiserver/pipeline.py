@@ -95,10 +95,10 @@ class Pipeline:
         versioned = _in_request_version(resource, request) if resource.kind.is_custom else resource
         obj = self._prepare(versioned, request, obj, old)
         name = request.name if old else (obj["metadata"].get("name") or obj["metadata"].get("generateName") or "")
-        write = Attributes(UPDATE if old else CREATE, resource, request, name, obj, old)
+        write = Attributes(UPDATE if old else CREATE, resource, request, name, obj, old)  # describes this write to all later stages
         admitted = self.admission.mutate(write) if strategy.is_main_resource else obj
-        review = None
-        if self.dynamic.is_on and "skipsWebhooks" not in request.options:
+        review = None  # the request as dynamic admission sees it
+        if self.dynamic.is_on and "skipsWebhooks" not in request.options:  # an internal option, for writes by the simulator itself
             admitted, review = yield from self._admit_dynamic(write, strategy)
         tries = 1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX  # only a generated name is retried
         for _ in range(tries):
@@ -183,7 +183,7 @@ class Pipeline:
         """Commit an update, or remove an object that loses its last finalizer; None if ``record`` is stale."""
         resource, obj, old = write.resource, write.obj, write.old
         is_same = equal_except_version(obj, old) and not has_type_change(resource, obj, old)
-        if is_same and not (record.version == 1 and resource.name in FILLED_WHEN_READ):
+        if is_same and not (record.version == 1 and resource.name in FILLED_WHEN_READ):  # etcd's version 1: never updated
             return old
         if write.request.options.get("dryRun"):
             return with_version_of(obj, old)
@@ -220,7 +220,7 @@ class Pipeline:
 
         Return the size limits within which ``write`` would store them unchanged, or None if they must go through ``write``.
         """
-        if self.fields.is_on or self.dynamic.is_on or self.storage.debug:
+        if self.fields.is_on or self.dynamic.is_on or self.storage.debug:  # in debug mode, storage must make each object immutable
             return None
         is_admitted = self.admission.cached_result(EVENTS, event["metadata"]["namespace"], event) is event
         return size_limits(event) if is_admitted and not self.storage.registry.resource(EVENTS).kind.validate(event) else None

@@ -4,7 +4,8 @@
 
 Both work in a ``Trial``, which makes tentative changes to ``View``, the autoscaler's copy of the cluster. ``trial.undo(mark)`` reverts all
 changes since ``trial.mark()``. Nodes are identified by their row in the node table, and -1 means no node. A ``Search`` is a list of
-candidate rows: ``trial.find`` returns the first on which a Pod fits, and ``trial.fit`` also places the Pod there.
+candidate rows: ``trial.find`` returns the first on which a Pod fits, and ``trial.fit`` also places the Pod there. With ``wraps``, a search
+starts at its ``cursor`` and wraps around. An UPCOMING node is launched, but not ready yet.
 
 Upstream: estimator/binpacking_estimator.go, simulator/cluster.go.
 """
@@ -83,18 +84,18 @@ class _Estimate:
         self._trial, self._template, self._node_count_max, self._stream = trial, template, node_count_max, stream
         self._new_rows: list[int] = []
         self._newest_node_search = trial.search([])
-        self._all_nodes_search: Search | None = None  # created on demand
+        self._new_nodes_search: Search | None = None  # created on demand
         self._reached_node_limit = False
         self.used_rows: set[int] = set()
         self.placed: list[Pod] = []
 
     def add(self, pods: list[Pod]) -> None:
         """Place one equivalence group. Try all new nodes until a Pod fits on none; after that, try only the newest and add more."""
-        if self._all_nodes_search is None:
-            self._all_nodes_search = self._trial.search(self._new_rows, wraps=True)
+        if self._new_nodes_search is None:
+            self._new_nodes_search = self._trial.search(self._new_rows, wraps=True)
         placed_count = 0
         for pod in pods:
-            if not self._record_placement(pod, self._fit_without_hint(pod, self._all_nodes_search)):
+            if not self._record_placement(pod, self._fit_without_hint(pod, self._new_nodes_search)):
                 break
             placed_count += 1
         if self._reached_node_limit:
@@ -140,7 +141,7 @@ class _Estimate:
         if self._reached_node_limit:
             return False
         self._new_rows.append(self._trial.add_node(self._template))
-        self._newest_node_search, self._all_nodes_search = self._trial.search(self._new_rows[-1:]), None
+        self._newest_node_search, self._new_nodes_search = self._trial.search(self._new_rows[-1:]), None
         return self._record_placement(pod, self._trial.fit(pod, self._newest_node_search))
 
 
@@ -166,7 +167,7 @@ def relocate(
     trial.remove_pods(pods, node.row)
     trial.hide(node.row, taint)  # remove it from all topology domains, or only taint it
     if (pod := trial.place_until_stuck(pods, search)) is None:
-        trial.hide(node.row)
+        trial.hide(node.row)  # all Pods have moved, so a node that was only tainted now leaves its topology domains too
         return None
     reasons = ""
     if explains:

@@ -139,7 +139,8 @@ class CopyMixin(Branching):
             ForkError: The history cannot be replayed; the message says why.
         """
         obstacle = self.copy_obstacle or self.journal.obstacle
-        if self.supervisor.controllers and self.parts.hosts is not None:
+        has_several_hosts = self.parts.hosts is not None
+        if self.supervisor.controllers and has_several_hosts:
             obstacle = "it has added controllers and several control plane hosts"
         if obstacle:
             alternatives = "save() and Cluster.load()" if self.copy_obstacle else "branch(), or save() and Cluster.load(),"
@@ -161,15 +162,15 @@ class CopyMixin(Branching):
             "callbacks": self.callbacks.functions,
             "added controllers": self.supervisor.controllers,
             "faults": "faults" in vars(self),  # the fault injector is created on first use
-            "demand": self.parts.usage.demands,
-            "webhook functions": self.parts.apiserver.outbound_client.functions.paths() - {metrics_api.PATH},
+            "demand": self.parts.usage.demands,  # the load on workloads, from ``set_demand``
+            "webhook functions": self.parts.apiserver.outbound_client.functions.paths() - {metrics_api.PATH},  # except the built-in one
         }
         snapshot.warn("a saved cluster has no code, so these do not go on", (name for name, exists in unsaved_code.items() if exists))
         snapshot.warn("these options are not saved, and have their defaults after loading", _unsaved_config_fields(self.config, snapshot))
         write_cluster(path, snapshot)
         earlier_warnings = self.config.snapshot.warnings if self.config.snapshot else ()
-        needed = [f"the file cannot hold the cluster's {name}; pass it to Cluster.load again" for name in snapshot.unsaved_options]
-        self.warnings += [Problem(str(path), text) for text in (*snapshot.warnings, *needed) if text not in earlier_warnings]
+        reminders = [f"the file cannot hold the cluster's {name}; pass it to Cluster.load again" for name in snapshot.unsaved_options]
+        self.warnings += [Problem(str(path), text) for text in (*snapshot.warnings, *reminders) if text not in earlier_warnings]
 
     @classmethod
     def load(cls, path: str | Path, **options: Unpack[ClusterOptions]) -> Self:

@@ -2,6 +2,8 @@
 
 No packet is sent. The path is computed from the current kube-proxy rules, policies and containers. The network is built on first use,
 so a cluster that never needs it has no watches for it.
+
+A ``Peer`` is one end of a connection: an IP address, its Pod (None for an external or host-network address) and its node ("" if external).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -91,7 +93,7 @@ class Networking:
         """
         sender, receiver = self._pod_peer(source), self._pod_peer(destination)
         for failure in self._path_failures(sender, receiver, port, protocol):
-            return Verdict(False, failure.hop)
+            return Verdict(False, failure.hop)  # only the first failure matters
         return Verdict(True)
 
     def connect(self, source: str | None, url: str) -> Connection:
@@ -148,8 +150,9 @@ class Networking:
 
     def _apply_proxy(self, node: str, peer: Peer, ip: str, protocol: str, port: int, hops: list[str]) -> tuple[str, int]:
         """Apply the kube-proxy rules of ``node``, and return the destination IP address and port after translation."""
-        route: Route = self.proxies.route(node, Flow(peer.ip, ip, protocol, port, peer.pod is not None or bool(peer.node)))
-        if route.verdict == PASS:
+        is_from_cluster = peer.pod is not None or bool(peer.node)
+        route: Route = self.proxies.route(node, Flow(peer.ip, ip, protocol, port, is_from_cluster))
+        if route.verdict == PASS:  # kube-proxy leaves this connection alone
             return ip, port
         if route.verdict in (REJECT, DROP):
             raise _ConnectionFailed(REFUSED if route.verdict == REJECT else TIMED_OUT, f"kube-proxy on {node}: {route.why}")
@@ -169,10 +172,10 @@ class Networking:
         for service in self._services.objects.values():
             ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
             if any(each.get("ip") == ip for each in ingress) or ip in (service["spec"].get("externalIPs") or ()):
-                ready = [name for name in self._nodes.objects if self._is_up(name)]
+                running_nodes = [name for name in self._nodes.objects if self._is_up(name)]
                 if service["spec"].get("externalTrafficPolicy") == "Local":
-                    ready = [name for name in ready if self._has_local_endpoint(name, ip, protocol, port)]
-                return ready[self._random_index(len(ready))] if ready else ""
+                    running_nodes = [name for name in running_nodes if self._has_local_endpoint(name, ip, protocol, port)]
+                return running_nodes[self._random_index(len(running_nodes))] if running_nodes else ""
         return ""
 
     def _has_local_endpoint(self, node: str, ip: str, protocol: str, port: int) -> bool:

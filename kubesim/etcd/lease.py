@@ -15,7 +15,7 @@ from kubesim.kernel.time import SECOND
 
 TTL_SECONDS_MIN = 2  # upstream: ceil(1.5 × election timeout), 1,000 ms by default
 TTL_SECONDS_MAX = 9_000_000_000
-KEY_SWEEP_THRESHOLD_MIN = 1_024  # a lease's list of keys is not swept for stale keys until it is longer than this
+KEY_SWEEP_THRESHOLD_MIN = 1_024  # stale keys are removed (swept) from a lease's list only once it is longer than this
 EXPIRED_PER_SECOND_MAX = 750  # the limit after a leader change; 3/4 of etcd's rate of revocations
 
 
@@ -143,17 +143,17 @@ class Leases:
         second, their deadlines are spread out to that rate.
         """
         ordered = sorted(self.by_id.values(), key=lambda lease: (lease.ttl_seconds, lease.lease_id))
-        window_ns = next_window_ns = 0  # the range of TTLs whose leases count as expiring together
+        window_start_ns = window_end_ns = 0  # the range of TTLs whose leases count as expiring together
         window_count = 0
         for lease in ordered:
             ttl_ns = lease.ttl_seconds * SECOND
-            if not window_count or ttl_ns > next_window_ns:
-                window_ns, next_window_ns, window_count = ttl_ns, ttl_ns + SECOND, 0  # begin a new window with this lease
+            if not window_count or ttl_ns > window_end_ns:
+                window_start_ns, window_end_ns, window_count = ttl_ns, ttl_ns + SECOND, 0  # begin a new window with this lease
             window_count += 1
             # Each lease above the limit extends the window by 1 / EXPIRED_PER_SECOND_MAX seconds, and is delayed to fit that rate.
             surplus = max(window_count - EXPIRED_PER_SECOND_MAX, 0)
-            delay_ns = max(surplus * SECOND // EXPIRED_PER_SECOND_MAX - (ttl_ns - window_ns), 0)
-            next_window_ns = max(next_window_ns, window_ns + delay_ns)
+            delay_ns = max(surplus * SECOND // EXPIRED_PER_SECOND_MAX - (ttl_ns - window_start_ns), 0)
+            window_end_ns = max(window_end_ns, window_start_ns + delay_ns)
             lease.deadline_ns = now_ns + ttl_ns + extension_ns + delay_ns
         self._expiry_heap = [(lease.deadline_ns, lease.lease_id) for lease in ordered]
         heapify(self._expiry_heap)

@@ -7,8 +7,8 @@
 - ``member_list`` and ``status`` return this member's view at once.
 - Any other request is a write. It is proposed, and the response is sent when its entry is applied.
 
-A write waits while there is no leader. Every request times out, by default after 7 s. Timeouts and retries are set with
-``member.after_background``, whose timers do not keep the simulation from counting as idle.
+A write waits while there is no leader (``raft.lead`` is NONE). Every request times out, by default after 7 s. ``member.after_background``
+starts a timer that does not keep the simulation running, and returns a handle for ``member.cancel``.
 
 Upstream: etcd ``server/etcdserver/v3_server.go``, ``server.go``.
 """
@@ -45,7 +45,7 @@ from kubesim.kernel.time import MILLISECOND
 
 READS = frozenset(("get", "range", "count"))
 APPLY_BEHIND_MAX = 5_000  # writes are refused while more committed entries than this are not applied yet
-PUBLISH_RETRY_NS = 200 * MILLISECOND
+PUBLISH_RETRY_NS = 200 * MILLISECOND  # how soon ``Service.publish`` tries again if it cannot propose yet
 LEARNER_READY_PERCENT = 90  # the share of the leader's log that a learner needs before it can be promoted
 ENTRY_BYTES = 64  # the overhead of an entry, beyond its keys and values
 OBJECT_BYTES = 256  # the assumed size of a value that is a Python object
@@ -202,7 +202,7 @@ class Service:
     def _complete(self, number: ProposalNumber, response: Any, error: Exception | None) -> None:
         found = self._pending.pop(number, None)
         if found is None:
-            return  # already completed: after a pause, both the result and the timeout may be queued
+            return  # already completed: a paused member may have queued both the result and the timeout
         done, handle = found
         self.member.cancel(handle)
         self.member.on_apply.pop(number, None)
@@ -247,7 +247,7 @@ class Service:
             if request[0] == "member_add":
                 host = request[1]
                 is_learner = len(request) > 2 and request[2]
-                info = MemberInfo(member_id_of(host, self._token, self.member.clock.wall_ns), host, "", bool(is_learner))
+                info = MemberInfo(member_id_of(host, self._token, self.member.clock.wall_ns), host, name="", is_learner=bool(is_learner))
                 members.check_add(info)
                 request = ("member_add", info)
                 change = ("learner" if is_learner else "voter", info.member_id)

@@ -102,12 +102,12 @@ class Streams:
             self._hub = WatchHub(self.member.kernel, self.member.state.store)
         epoch = self.member.epoch  # changes when the member restarts
 
-        def ready() -> None:
+        def on_changes() -> None:
             if epoch == self.member.epoch:
-                self.member.call_in_process(self._send, stream)
+                self.member.call_in_process(self._send, stream)  # at once, or later if the member is paused
 
         try:
-            stream.watcher = self._hub.watch(stream.key, stream.range_end, stream.next_revision, ready)
+            stream.watcher = self._hub.watch(stream.key, stream.range_end, stream.next_revision, on_changes)
         except (Compacted, EtcdError) as error:
             self._end(stream, error)
             return
@@ -156,7 +156,7 @@ class Streams:
 
     def _end_without_leader(self) -> None:
         self._no_leader_timeout = 0
-        if self.member.node.raft.lead == NONE:  # a timeout that came during a pause cannot be cancelled
+        if self.member.node.raft.lead == NONE:  # check again: a timeout that fired while the member was paused runs even if cancelled
             for stream in list(self._streams.values()):
                 self._end(stream, NoLeader())
 
@@ -166,7 +166,7 @@ class Streams:
             self.member.start_timer(self._progress_timer, self.member.settings.progress_ns, self._send_progress)
 
     def _send_progress(self) -> None:
-        """Send a progress notification on each idle stream. Its sequence number also lets the client notice a lost message."""
+        """Send a progress notification on each idle stream. Its ``message_count`` also lets the client notice a lost message."""
         self._schedule_progress()
         for stream in list(self._streams.values()):
             watcher = stream.watcher

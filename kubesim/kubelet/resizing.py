@@ -104,6 +104,7 @@ def _complete(worker: PodContext, wanted: ParsedPodSpec, generation: int) -> Non
     state = worker.state
     if worker.allocated is not wanted or state.terminating or not worker.node.alive:
         return
+    # A container's ``history.stopping`` is true while the container runtime is stopping it.
     if any(each.status == RUNNING and each.history is not None and each.history.stopping for each in state.containers):
         worker.node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
         return
@@ -130,7 +131,8 @@ def _resources(parsed: ParsedContainerSpec) -> Object:
 def _with_old_resources_in_status(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated: bool = False) -> ParsedPodSpec:
     """Return the spec ``wanted``, changed so that its container statuses still report the resources of the old spec ``current``.
 
-    If the new resources ``are_allocated``, a status reports them as ``allocatedResources``, and only its ``resources`` are the old ones.
+    Statuses are derived from the parsed spec, so until the new resources ``are_allocated``, the old ones are put back into the spec.
+    Afterwards a status reports the new ones as ``allocatedResources``, and only its ``resources`` are the old ones.
     """
     spec = dict(wanted.spec)
     if not are_allocated:
@@ -138,7 +140,8 @@ def _with_old_resources_in_status(wanted: ParsedPodSpec, current: ParsedPodSpec,
         for field in ("initContainers", "containers"):
             if field in spec:
                 spec[field] = [{**each, "resources": old_resources[each["name"]] or {}} for each in spec[field]]
-    parsed = ParsedPodSpec(spec, [each.name for each in wanted.containers])  # the names keep the order of the ephemeral containers
+    container_order = [each.name for each in wanted.containers]  # the parser lists the ephemeral containers in this order
+    parsed = ParsedPodSpec(spec, container_order)
     if are_allocated:
         for container, before in zip(parsed.containers, current.containers):
             # ``running_status_template`` has the fields of the container's status while it runs.

@@ -6,7 +6,9 @@ scheduler without an API server. Both convert the Pods to arrays (``PodColumns``
 
 In the tables, times are seconds since the start, cpu is in cores, and gpu is in devices. The suffix of an array's name gives its
 dimensions: A Pod objects, J jobs, V versions of Node objects, E node states, R resources, G shared GPUs of a node, T distinct times.
-Of a value per node state, ``history.total`` is the sum over all nodes at each time; ``integral`` and ``peak`` are per node, over time.
+
+Three methods of ``NodeHistory`` reduce an array with one value per node state. ``total`` sums over all nodes at each time. ``integral``
+integrates each node's value over time, and ``peak`` returns each node's maximum. ``column.where(test)`` is a mask of the values that pass.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -103,7 +105,7 @@ def _build_results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, 
         return Results(pod_table, node_table, series, faults, compute_metrics(pod_table, series), notes)
 
     # A replayed trace also has jobs, with their own table and metrics.
-    if trace.job_count and trace.arrival_ns_J[0] > end_ns:
+    if trace.job_count and trace.arrival_ns_J[0] > end_ns:  # the note suggests the option that reads only a time window of the trace
         notes.append(f"the run ended before the first arrival, at {trace.arrival_ns_J[0] / 1e9:,.0f} s; a time window moves it to 0")
     jobs = Jobs(trace, pods, end_ns)
     pod_table = Table(_pod_columns(pods) | jobs.pod_table_columns())
@@ -160,11 +162,11 @@ def _nodes_table(states: Nodes, nodes: Sequence[Object], pods: PodColumns, histo
         "price_per_hour": prices,
         "cost": [None if price is None else cost for price, cost in zip(prices, costs.tolist())],
     }
-    for name, size_V, used_E in zip(_reported_resources(pods), history.allocatable_VR.T, history.allocated_RE):
-        size_E = size_V[history.version_E]
-        columns[name] = in_units(name, history.peak(size_E))
-        columns[f"{name}_mean"] = _fractions(history.integral(used_E), history.integral(size_E))
-        columns[f"{name}_peak"] = _fractions(history.peak(used_E), history.peak(size_E))
+    for name, allocatable_V, used_E in zip(_reported_resources(pods), history.allocatable_VR.T, history.allocated_RE):
+        allocatable_E = allocatable_V[history.version_E]
+        columns[name] = in_units(name, history.peak(allocatable_E))
+        columns[f"{name}_mean"] = _fractions(history.integral(used_E), history.integral(allocatable_E))
+        columns[f"{name}_peak"] = _fractions(history.peak(used_E), history.peak(allocatable_E))
     return Table(columns)
 
 
@@ -184,8 +186,8 @@ def _series_table(pods: PodColumns, history: NodeHistory) -> Table:
         "nodes_ready": history.total_of_nodes(history.ready_V),
         "nodes_in_use": history.total(history.in_use_E).astype(np.int32),
     }
-    for name, size_V, used_E in zip(_reported_resources(pods), history.allocatable_VR.T, history.allocated_RE):
-        columns[f"{name}_allocatable"] = in_units(name, history.total_of_nodes(size_V))
+    for name, allocatable_V, used_E in zip(_reported_resources(pods), history.allocatable_VR.T, history.allocated_RE):
+        columns[f"{name}_allocatable"] = in_units(name, history.total_of_nodes(allocatable_V))
         columns[f"{name}_allocated"] = in_units(name, history.total(used_E))
         columns[f"{name}_stranded"] = in_units(name, history.total(stranded_RE.pop(0)))  # pop frees each array after its use
     return Table(columns | _cost_columns(history))

@@ -171,7 +171,7 @@ cdef class Raft:
 
     cpdef confirm_read(self, object request):
         """Answer a read with the present commit index, once a quorum has confirmed that this member leads."""
-        if self.tracker.is_singleton() or self.settings.read_only != messages.SAFE:
+        if self.tracker.is_singleton() or self.settings.read_only != messages.SAFE:  # only SAFE reads need a round of heartbeats
             self.answer_read(request, self.log.committed)
             return
         context = request.entries[0].data
@@ -201,7 +201,10 @@ cdef class Raft:
         self.read_only = ReadOnly()  # the reads that wait for a quorum of heartbeat responses
         self.tracker.votes.clear()
         for member, old in self.tracker.members():
-            self.tracker.progress[member] = self.tracker.new_progress(last if member == self.id else 0, last + 1, old.learner)
+            # Only this member's own log is known to match.
+            self.tracker.progress[member] = self.tracker.new_progress(
+                match=last if member == self.id else 0, next_=last + 1, learner=old.learner
+            )
         return self.copy_from_tracker()
 
     cdef int become_follower(self, int64_t term, object lead) except -1:
@@ -224,24 +227,25 @@ cdef class Raft:
         return 0
 
     cdef int campaign(self, str kind) except -1:
-        # Request votes from all voters. kind is PRE_CANDIDATE, CANDIDATE or CAMPAIGN_TRANSFER. Its own vote counts once it is durable.
+        # Request votes from all voters. ``kind`` is PRE_CANDIDATE, CANDIDATE or CAMPAIGN_TRANSFER.
+        # This member's vote for itself is sent as a response, so that it counts only once it is durable.
         assert self.role != LEADER, "a leader does not campaign"
         if kind == PRE_CANDIDATE:  # asks whether it could win, without starting a term
             self.tracker.votes.clear()
             self.lead = NONE
             self.role = PRE_CANDIDATE
-            request, response, term = messages.PRE_VOTE, messages.PRE_VOTE_RESPONSE, self.term + 1
+            request_type, response_type, term = messages.PRE_VOTE, messages.PRE_VOTE_RESPONSE, self.term + 1
         else:
             self.reset(self.term + 1)
             self.vote = self.id
             self.role = CANDIDATE
-            request, response, term = messages.VOTE, messages.VOTE_RESPONSE, self.term
+            request_type, response_type, term = messages.VOTE, messages.VOTE_RESPONSE, self.term
         context = kind if kind == messages.CAMPAIGN_TRANSFER else None
         for member in self.tracker.config.voter_ids():
             if member == self.id:
-                self.send(Message(response, to=member, term=term))
+                self.send(Message(response_type, to=member, term=term))
             else:
-                self.send(Message(request, to=member, term=term, index=self.log.last(), log_term=self.log.last_term, context=context))
+                self.send(Message(request_type, to=member, term=term, index=self.log.last(), log_term=self.log.last_term, context=context))
         return 0
 
     cdef int maybe_campaign(self, str kind) except -1:

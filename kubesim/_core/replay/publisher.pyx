@@ -1,8 +1,8 @@
 """Record the scheduler's bindings, failures and evictions in a *direct replay*, which runs a workload trace without an API server.
 
-They are written to ``DirectPodStore``, the in-memory store that stands in for the API server. Its record of one Pod object, from creation
-to end, is an ``Attempt``, and ``info`` is the scheduler's record of a Pod. In a simulated cluster, ``ApiPublisher`` sends the same
-outcomes as API requests.
+These outcomes are written to ``DirectPodStore``, the in-memory store that stands in for the API server. (In a simulated cluster,
+``ApiPublisher`` sends them as API requests instead.) An ``Attempt`` is the store's record of one Pod object, and a ``PodInfo`` is the
+scheduler's record of that Pod.
 """
 
 cimport cython
@@ -30,7 +30,7 @@ cdef class DirectPublisher(Publisher):
 
     cpdef bint bind_directly(self, PodInfo info) except -1:
         """Bind an assumed Pod; false if it was deleted meanwhile."""
-        cdef int64_t shared_gpu = NEVER  # the index of the GPU of which the Pod uses a fraction; NEVER (-1) if there is none
+        cdef int64_t shared_gpu = NEVER  # the index of the GPU of which the Pod uses a fraction; the store uses NEVER (-1) for "none"
         if info.gpus is not None and self.gpus.share(info):
             gpu_indexes = info.gpus[0]  # the second item is the thousandths used of each
             if gpu_indexes:
@@ -46,7 +46,7 @@ cdef class DirectPublisher(Publisher):
             return
         cdef Attempt attempt = self.store.attempt(info.uid)
         condition = (failure.is_error, failure.message)
-        # For ``write_status``, None leaves the condition or the nominated node unchanged.
+        # ``write_status`` takes the condition as ``failure``. None leaves the condition or the nominated node unchanged.
         nominated = None if failure.nominated == (info.nominated_name() or "") else failure.nominated
         if condition == attempt.seen_failure:
             self.store.write_status(attempt, failure=None, nominated=nominated)
@@ -57,10 +57,10 @@ cdef class DirectPublisher(Publisher):
     cdef Py_ssize_t wait_reason_code(self, Failure failure) except -1:
         if failure.reasons is None:
             return self.wait_reason(failure.message)
-        number = self.wait_reasons.get(failure.reasons)
-        if number is None:
-            number = self.wait_reasons[failure.reasons] = self.wait_reason(failure.message)
-        return number
+        code = self.wait_reasons.get(failure.reasons)
+        if code is None:
+            code = self.wait_reasons[failure.reasons] = self.wait_reason(failure.message)
+        return code
 
     cpdef clear_nomination(self, PodInfo info):
         """Remove the nominated node from a Pod's status."""

@@ -1,8 +1,8 @@
 """Track how much of each GPU of each node is free, in thousandths, so that several Pods can share a GPU.
 
-A Pod requests either whole GPUs or a share of one GPU; its *need* is that request in thousandths. The *largest need* of a node is the sum
-of its unused GPUs or, if it has none, the largest free part of a shared GPU. A Pod fits if its need is at most that. The arrays
-``free_NG`` and ``largest_N`` store the free parts and the largest needs. They are updated when they are read, and only for changed rows.
+A Pod requests either whole GPUs or a share of one GPU; ``need`` is that request in thousandths. The largest request that fits on a node is
+the sum of its unused GPUs or, if it has none, the largest free part of a shared GPU. ``largest_N`` stores that amount for each node, and
+``free_NG`` the free part of each GPU. Both arrays are updated when they are read, and only for changed rows.
 The reference implementation is ``GpuDevices.free_row``.
 
 A *row* is a node's index in the scheduler's node table. The suffix of an array's name gives its dimensions: N rows (as many as the table
@@ -73,22 +73,22 @@ cdef class GpuColumns:
         return np.asarray(self.free_NG)
 
     def largest(self):
-        """Return the current largest need that fits: float64 (N,), valid until the table changes."""
+        """Return the largest request that now fits on each row: float64 (N,), valid until the table changes."""
         self.sync()
         return np.asarray(self.largest_N)
 
     cpdef int sync(self) except -1:
         """Bring the arrays up to date. O(Pods on the changed rows)."""
-        cdef Py_ssize_t row, capacity = self.rows.count_N.shape[0]
+        cdef Py_ssize_t row, capacity = self.rows.count_N.shape[0]  # N, the length of any per-row array
         if self.changes is None:  # ``changes`` tracks when each row last changed, on a logical clock
-            # Track the changes of nodes and of their used resources, and no additional change logs.
-            self.changes = RowChanges(self.table, (), tracks_amounts=True)
+            # A row counts as changed only if its node or its used resources change.
+            self.changes = RowChanges(self.table, logs=(), tracks_amounts=True)
             self.free_NG, self.largest_N, self.scratch_G = np.zeros((0, 1), np.int64), np.zeros(0), np.zeros(1, np.int64)
         self.changes.read_logs()
         self.find_column()
         if self.largest_N.shape[0] != capacity:
             self.free_NG, self.largest_N = np.zeros((capacity, self.free_NG.shape[1]), np.int64), np.zeros(capacity)
-            self.synced_at = 0
+            self.synced_at = 0  # the new arrays are empty, so recompute every row
         row = self.changes.newest  # the changed rows form a linked list, from the latest change to the oldest
         while row >= 0 and self.changes.changed_at[row] > self.synced_at:
             self.update(row)
@@ -106,7 +106,7 @@ cdef class GpuColumns:
         return 0
 
     cdef int64_t largest_with_pods(self, Py_ssize_t row, pods) except? -1:
-        """Return the largest need that would fit on a row if exactly these Pods were on it. ``sync`` must have run once."""
+        """Return the largest request that would fit on a row if exactly these Pods were on it. ``sync`` must have run once."""
         cdef Py_ssize_t count = self.compute_free(row, pods, excluded=None)
         return largest_fitting_request(&self.scratch_G[0], count)
 

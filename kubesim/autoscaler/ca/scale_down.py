@@ -51,7 +51,7 @@ def _ignored_pods(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bo
     """
     for row in view.rows(UNREADY):
         for pod in view.at[row].pods.values():
-            if pod.info.is_terminating and not pod.is_daemon:
+            if pod.info.is_terminating and not pod.is_daemon:  # ``info`` is the scheduler's record of the Pod
                 yield row, pod, False
     ignores_daemons, ignores_mirrors = options.ignore_daemonsets_utilization, options.ignore_mirror_pods_utilization
     if not (ignores_daemons or ignores_mirrors):
@@ -64,7 +64,7 @@ def _ignored_pods(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bo
 
 
 def eligible_rows(view: View, options: CaOptions, takes_ready: bool = True) -> list[int]:
-    """Return the rows of the autoscaled nodes whose utilization is low enough. Without ``takes_ready``, only unready nodes qualify."""
+    """Return the rows of the autoscaled nodes whose utilization is low enough. Ready nodes qualify only with ``takes_ready``."""
     return utilization(view, options).low_rows(view.columns, takes_ready, options.scale_down_unready_enabled)
 
 
@@ -76,7 +76,7 @@ class RemovalSimulator:
 
     def __init__(self, trial: Trial, options: CaOptions, now_ns: int) -> None:
         self._trial, self._options, self._now_ns = trial, options, now_ns
-        self.search = trial.view.search(READY, wraps=True)
+        self.search = trial.view.search(READY, wraps=True)  # the ready nodes; each search continues after the previous match
         self._used_disruptions: Counter[str] = Counter()
         self.risky: set[Node] = set()
 
@@ -86,7 +86,7 @@ class RemovalSimulator:
         pods = self._trial.movable(node)  # the Pods that would need another node
         # Without PodDisruptionBudgets, skip the eviction rules for the Pods that only a budget could protect (``is_freely_evictable``).
         pods_to_check = pods if view.budgets else [pod for pod in pods if not pod.is_freely_evictable]
-        if pods_to_check:  # a Pod that the drain does not evict neither blocks it nor needs another node
+        if pods_to_check:  # Pods that are stuck terminating are ignored: they neither block the drain nor need another node
             pods = [pod for pod in pods if not is_stuck_terminating(pod, node, self._now_ns)]
             pods_to_check = [pod for pod in pods_to_check if not is_stuck_terminating(pod, node, self._now_ns)]
 
@@ -108,9 +108,9 @@ class RemovalSimulator:
     def _use_disruptions(self, node: Node, pods: list[Pod]) -> None:
         """Count the evictions of ``pods`` against their PodDisruptionBudgets, and mark the node as risky if they exceed one."""
         for pod in pods:
-            for name, allowed in self._trial.view.budgets_of(pod).items():
+            for name, disruptions_allowed in self._trial.view.budgets_of(pod).items():
                 self._used_disruptions[name] += 1
-                if allowed > 0 and self._used_disruptions[name] > allowed:
+                if disruptions_allowed > 0 and self._used_disruptions[name] > disruptions_allowed:
                     self.risky.add(node)
 
     def attempt_all(self, rows: Iterable[int], count_max: int) -> tuple[list[int], dict[int, int]]:

@@ -4,8 +4,11 @@ As upstream, there are three methods. ``emptiness`` removes empty nodes, ``multi
 tries one at a time. The last two call ``consolidate``, which simulates moving the nodes' Pods. That succeeds if the Pods fit on the other
 nodes plus at most one new node, which must be cheaper than the old ones. ``disruption.py`` executes the commands.
 
-The new node is a ``Claim``. Its ``choices_C`` is a mask over the *choices* of its NodePool (instance type, zone and capacity type, cheapest
-first). ``_N`` arrays have an entry per *row*, a node's index in the node table. ``offering.pool`` is an instance type, not a NodePool.
+A NodePool's *catalogue* lists its *choices* (instance type, zone and capacity type), cheapest first. The new node is a ``Claim``, whose
+``choices_C`` is a mask over those choices. ``catalogue.pool`` is the NodePool, whereas ``offering.pool`` is an instance type.
+
+``_N`` arrays have an entry per *row*, a node's index in the node table. ``group_N`` has the index of each node's NodePool. A ``KeepReason``
+says why a node stays, and its ``setting`` names what the user could change. A ``Batch`` is one run of Karpenter's scheduler.
 
 A *budget* is the number of a NodePool's nodes that may still be disrupted. Only ``view.budgets`` means PodDisruptionBudgets.
 
@@ -201,11 +204,11 @@ class Consolidation:
         if len(budgets) > 1:
             rows = self._interleave_node_pools(rows, len(budgets))
         for node in self._unblocked_nodes(self._prechecked_rows(rows), UNDERUTILIZED, budgets, uses_up_budget=False):
-            is_explained = self._explained is None or node.name in self._explained
-            outcome = self.consolidate([node], fails_fast=is_explained)
+            needs_no_reason = self._explained is None or node.name in self._explained
+            outcome = self.consolidate([node], fails_fast=needs_no_reason)
             if isinstance(outcome, Command):
                 return outcome
-            if not is_explained:
+            if not needs_no_reason:
                 self._on_blocked(node, outcome)
         return None
 
@@ -301,6 +304,7 @@ class Consolidation:
         if stuck := next((pod for pod in batch.failed if pod.node is not None), None):
             return f"Not all pods would schedule, {stuck.info.key}" + (f" => {why_failed(batch, stuck)}" if explains else "")
         for pod, row in batch.placed.items():
+            # An UPCOMING node is launched, but not ready yet.
             if self._columns.phase_N[row] == UPCOMING and pod.node is not None and pod.node.row in leaving:
                 return f"Not all pods would schedule, {pod.info.key} => would schedule against uninitialized node/{self._view.at[row].name}"
         return f"Can't remove without creating {len(batch.claims)} candidates" if len(batch.claims) > 1 else ""

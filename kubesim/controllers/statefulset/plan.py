@@ -38,7 +38,7 @@ class Plan(NamedTuple):
 
 
 class _Planner:
-    """One planning pass. ``process_replica`` and ``process_condemned`` return whether the pass must stop."""
+    """One planning pass, with the arguments of ``plan``. ``process_replica`` and ``process_condemned`` return whether it must stop."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class _Planner:
         first, stop = bisect_left(ordinals, self.start), bisect_left(ordinals, self.end)
         shift = self.start - first  # before the first gap, ordinals[i] == i + shift
         # Binary search for the first index at which that no longer holds.
-        gap = bisect_left(range(stop), True, first, key=lambda index: ordinals[index] != index + shift)
+        gap = bisect_left(range(stop), True, lo=first, key=lambda index: ordinals[index] != index + shift)
         expected = gap + shift
         for index in range(gap, stop):
             yield from range(expected, ordinals[index])
@@ -103,7 +103,7 @@ class _Planner:
             return self.is_ordered
         pod_state = pod_state_of(pod)
         phase = pod_state.phase
-        if not phase:
+        if not phase:  # the Pod has no status yet
             return self.is_ordered
         if phase in TERMINAL_PHASES:
             if not pod_state.is_terminating:

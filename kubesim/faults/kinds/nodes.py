@@ -1,8 +1,8 @@
 """Faults of worker nodes: power loss, network partitions, missed heartbeats, and full or slow disks and memory.
 
-Each fault function returns a function that ends the fault. A ``NodeAgent`` is the simulated kubelet of one node. Most faults choose their
-nodes with the ``NODE_SET_PARAMETERS`` parameters: by name, zone or label selector. ``target`` is the cluster into which the fault is
-injected, and ``stream`` is the fault's seeded random generator.
+Each fault function starts a fault and returns an ``Undo``, the function that ends it. ``target`` is the cluster into which the fault is
+injected, and ``stream`` is the fault's seeded random generator. A ``NodeAgent`` is the simulated kubelet of one node. Most faults select
+their nodes by name, zone or label selector; those are the ``NODE_SET_PARAMETERS``.
 """
 
 from collections.abc import Callable, Iterator
@@ -29,9 +29,9 @@ def _on_each_node(name: str, summary: str, apply: NodeFault, *extra_parameters: 
     return Kind(name, summary, begin, (*NODE_SET_PARAMETERS, *extra_parameters), check=check_node_set)
 
 
-def _power_off(kind: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> Undo:
-    """Power off the selected nodes. ``kind`` is the name of the fault, and ``level`` is ABRUPT or GRACEFUL."""
-    power_on = apply_to_nodes(kind, target, parameters, partial(target.nodes.power_off, level=level))
+def _power_off(fault_name: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> Undo:
+    """Power off the selected nodes. ``level`` is ABRUPT or GRACEFUL."""
+    power_on = apply_to_nodes(fault_name, target, parameters, partial(target.nodes.power_off, level=level))
     return combine_undos([power_on, *_stop_launches(target, parameters)])
 
 
@@ -104,7 +104,7 @@ def _slow_disk(target: Target, parameters: Parameters, stream: Stream, agent: No
 
 
 def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> Undo | None:
-    """Set the latency between two nodes. If several faults slow the same link, the highest latency applies."""
+    """Set the latency between two nodes, or return None if one of them does not exist. Of several faults, the highest latency applies."""
     pair = sorted((parameters["from"], parameters["to"]))
     if len(existing_agents("slow-link", target, pair)) < len(pair):
         return None

@@ -5,6 +5,8 @@ The fields come from ``PodContext``. ``node`` is the kubelet and ``node.link`` i
 ``state.gone`` means that the API object no longer exists, and ``state.rejected`` that the kubelet has refused to admit the Pod. ``api_uid``
 is the uid of the API object, which differs from ``uid`` only for a static Pod, whose API object is its mirror Pod.
 
+The subclass ``PodWorker`` calls ``_reconcile`` and ``_delete``. It also implements ``observe``, which handles a newer version of the Pod.
+
 Upstream: pkg/kubelet/status/status_manager.go.
 """
 
@@ -93,7 +95,7 @@ class StatusWriter(PodContext):
         if not self.node.connected:
             return
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}}
-        self.node.link.send(Request("delete", "pods", self.namespace, self.name, None, "", options, self.node.user))
+        self.node.link.send(Request("delete", "pods", self.namespace, self.name, options=options, user=self.node.user))
 
     def reconnect(self) -> None:
         """Send the status update or the delete that was held back while the apiserver was unreachable."""

@@ -7,8 +7,9 @@ A step is written ``Step(kind, target, key, wait afterwards)``, and ``actions.py
 
 - For a fault, ``target`` 0 is the leader and n is the n-th member. For "restart" and "resume", 0 means all members. For a client
   operation, 0 is the client that connects to all members, and n is the client of the n-th member alone.
-- ``key`` usually selects an etcd key, or the severity of a fault. For "compact" and "read_and_put" it is how many revisions to go back,
-  and a "watch" starts ``key - 2`` revisions back.
+- For a fault, ``key`` is the severity, and for a client operation it selects an etcd key. There are exceptions: "compact" and
+  "read_and_put" go back ``key`` revisions, and "watch" starts ``key - WATCH_FROM_CURRENT`` revisions back.
+- A step that needs no target or no key gets 0 for it.
 - "freeze" pauses and isolates a member, "minority" cuts off the leader together with the target, and "mend" heals the network. The
   "_everywhere" operations go through all clients at once, and the "_if" operations compare the key's mod revision.
 
@@ -28,19 +29,20 @@ if TYPE_CHECKING:
 NO_WAIT, MS_1, MS_20, MS_150, MS_400, MS_1000, MS_2500 = range(7)  # indexes into schedules.STEP_WAITS_NS; MS_1000 is an election timeout
 TARGET_COUNT = 6  # a random ``target`` is less than this
 KEY_COUNT = 8  # a random ``key`` is less than this
+WATCH_FROM_CURRENT = 2  # the ``key`` of a "watch" that starts 0 revisions back
 
 
 def _tombstone(stream: Stream) -> Iterator[Step]:
     """A compaction at or near the newest delete, watches that start there, and a restart from the compacted state."""
     key, client = stream.below(KEY_COUNT), stream.below(TARGET_COUNT)
     if stream.below(2):
-        yield Step("watch", stream.below(TARGET_COUNT), 2 + stream.below(3), MS_1)
+        yield Step("watch", stream.below(TARGET_COUNT), WATCH_FROM_CURRENT + stream.below(3), MS_1)
     yield Step("put", client, key, MS_20)
     yield Step("delete_if", client, key, MS_20)
     yield Step("compact", client, stream.below(2), stream.choice((NO_WAIT, MS_20)))
     if stream.below(2):
         yield Step("read_and_put", stream.below(TARGET_COUNT), 1 + stream.below(4), MS_20)
-    yield Step("watch", stream.below(TARGET_COUNT), 2 + stream.below(2), MS_1)
+    yield Step("watch", stream.below(TARGET_COUNT), WATCH_FROM_CURRENT + stream.below(2), MS_1)
     if stream.below(2):
         yield Step(stream.choice(("kill", "power_off")), stream.below(TARGET_COUNT), 0, MS_20)
         yield Step("restart", 0, 0, MS_150)

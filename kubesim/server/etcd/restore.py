@@ -27,20 +27,21 @@ def restore(file: Path, flags: Flags, verify_hash: bool = True, filesystem: File
     """
     flags.check()
     members = flags.members()
-    data = read_file(_read(file), verify_hash)
+    backup = read_file(_read(file), verify_hash)
     path = flags.directory
     if path.exists() and (not path.is_dir() or any(path.iterdir())):
         raise BadDataDir(f"{path} is not empty; a snapshot is restored into a new directory")
     token = flags.initial_cluster_token
-    infos = [MemberInfo(member_id_of(",".join(hosts), token), ",".join(hosts), name) for name, hosts in members.items()]
+    # A member's ``host`` is its comma-separated peer URLs.
+    infos = [MemberInfo(member_id_of(",".join(urls), token), host=",".join(urls), name=name) for name, urls in members.items()]
     member_id = next(info.member_id for info in infos if info.name == flags.name)
     directory = DataDir(path, filesystem)
     directory.open()
     try:
         # A new cluster's log begins with one entry per member; the snapshot takes their place.
         voters = tuple(sorted(info.member_id for info in infos))
-        content = SnapshotData(data.state, Members(infos).dump())
-        snapshot = Snapshot(len(infos), FIRST_TERM, ConfState(voters), content)
+        snapshot_data = SnapshotData(backup.state, Members(infos).dump())
+        snapshot = Snapshot(index=len(infos), term=FIRST_TERM, conf_state=ConfState(voters), data=snapshot_data)
         directory.save_snapshot(snapshot.index, pack(snapshot))
         # The first segment of the write-ahead log has only Raft's hard state: the first term, no vote, and the snapshot as committed.
         records, _ = wal.encode([wal.Record(wal.HARD_STATE, wal.hard_state_payload(FIRST_TERM, NONE, snapshot.index))], crc=0)

@@ -26,7 +26,11 @@ class _Streak(NamedTuple):
 
 
 class Operator(Controller):
-    """A controller that talks to the apiserver over HTTP. Subclasses implement ``turn``, and ``wakeup.set()`` schedules one."""
+    """A controller that talks to the apiserver over HTTP. Subclasses implement ``turn``, and ``wakeup.set()`` schedules one.
+
+    ``name`` identifies it in the cluster; with None, a name is chosen. After ``timeout`` real seconds without becoming idle, it counts as
+    hung.
+    """
 
     gateway: Gateway  # passes the operator's HTTP requests to the apiserver
 
@@ -37,9 +41,9 @@ class Operator(Controller):
         self.supervisor = supervisor
         self.kernel = supervisor.kernel
         self.timeout = timeout
-        self.wakeup = Wakeup(self.kernel, self._on_wakeup, 0, PRIORITY_LATE)  # runs a turn without delay, late in the same instant
+        self.wakeup = Wakeup(self.kernel, self._on_wakeup, delay_ns=0, priority=PRIORITY_LATE)  # after this instant's ordinary events
         self.start_count = 0
-        self.disruption_count = 0  # faults injected into it, other than request faults
+        self.disruption_count = 0  # faults of its process, such as pauses; ``supervisor.faults.log`` has the faults of its requests
         self._timer: int | None = None
         self._turns = _Streak(key=0, length=0)  # the turns at one virtual time, which is the key
         self._exits = _Streak(key=0, length=0)  # the exits since the last fault; the key is the number of faults so far
@@ -59,7 +63,7 @@ class Operator(Controller):
         if self._turns.length > TURNS_MAX:
             raise HotLoop(f"hot loop: {self.name} made {TURNS_MAX} round trips to the apiserver without a pause")
         self.turn()
-        if self.kernel.next_time() != self.kernel.now_ns:
+        if self.kernel.next_time() != self.kernel.now_ns:  # nothing more is due at this time, so the turns were no hot loop
             self._turns = _Streak(key=0, length=0)
 
     def set_timer(self, time_ns: int | None, function: Callable[[], object] = lambda: None) -> None:

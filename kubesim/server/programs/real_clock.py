@@ -1,9 +1,9 @@
-"""Paces a simulated cluster for an external operator (the program) that uses the real clock.
+"""Paces a simulated cluster for an operator that runs as an external program on the real clock. "Operator" and "program" both mean it.
 
-After each change, the cluster's time passes in step with real time, so that the program's retries and short timers can fire. This lasts for
-the patience, a number of real seconds that the user sets. Then the cluster's clock may jump ahead again.
+After each change of the cluster, the cluster's time passes in step with real time, so that the program's retries and short timers can fire.
+This lasts for the *patience*, a number of real seconds that the user sets. Then the cluster's clock may jump ahead again.
 
-In a turn, the program's requests are served until it is idle. Times in seconds are real, and times in ns are the cluster's.
+In a *turn*, the program's requests are served until it is idle. Times in seconds are real, and times in ns are the cluster's.
 """
 
 import time
@@ -27,7 +27,7 @@ class RealClock(Clock):
 
     Args:
         operator: The program. Its ``requests.distinct_count`` grows with each request whose method and path are new since the last change.
-        fallback_reason: Why the program's virtual clock is off; empty if it has none.
+        fallback_reason: Why the program's virtual clock is off; empty if the program was built without one.
         start_seconds: The ``time.monotonic()`` that corresponds to the cluster's current time.
     """
 
@@ -38,7 +38,7 @@ class RealClock(Clock):
         self._anchor = self._kernel.now_ns, start_seconds  # a moment in the cluster's time and in real time
         self._last_change_seconds = self._last_external_change_seconds = self._last_served_seconds = time.monotonic()
         self._next_tick_ns = 0  # 0 while the cluster's clock may jump
-        self._last_distinct_count = -1  # ``RequestMiddleware.distinct_count`` at the last turn
+        self._last_distinct_count = -1  # ``operator.requests.distinct_count`` at the last turn
         self._has_fast_forwarded = False
         self._inspected_change_seconds = 0.0  # the time of the change after which the program's threads were last inspected
         if operator.is_up:
@@ -48,6 +48,7 @@ class RealClock(Clock):
         return time.monotonic()
 
     def on_change(self, is_external: bool) -> None:
+        """Start the patience anew. ``is_external`` is true if the user's test or a fault has made the change."""
         self._last_change_seconds = time.monotonic()
         if is_external:
             self._last_external_change_seconds = self._last_change_seconds
@@ -56,11 +57,13 @@ class RealClock(Clock):
             self._schedule_tick()
 
     def before_run(self, until_ns: int) -> None:
-        if time.monotonic() - self._last_served_seconds > SERVING_GAP_SECONDS_MAX:  # real time between two calls of the user does not count
+        """Prepare for a run of the cluster. The real time that the user's test has spent since the last run does not count."""
+        if time.monotonic() - self._last_served_seconds > SERVING_GAP_SECONDS_MAX:
             self._anchor = self._kernel.now_ns, time.monotonic()
             self._operator.wakeup.set()
 
     def turn(self) -> None:
+        """Serve the program until it is idle. A new request counts as a change, and so do watch events that a fault may be delaying."""
         self._operator.serve_until_idle()
         self._last_served_seconds = time.monotonic()
         may_have_delayed_events = self._kernel.now_ns <= self._operator.supervisor.faults.watch_delay_until_ns
@@ -75,6 +78,7 @@ class RealClock(Clock):
         self._operator.serve_for(min(until_seconds - time.monotonic(), TICK_NS / SECOND))
 
     def _tick(self) -> None:
+        """Serve the program for one tick of real time, and schedule the next tick unless the cluster's clock may jump again."""
         operator = self._operator
         anchor_ns, anchor_seconds = self._anchor
         due_seconds = anchor_seconds + (self._kernel.now_ns + TICK_NS - anchor_ns) / SECOND
@@ -112,6 +116,7 @@ class RealClock(Clock):
 
     @property
     def _is_patience_over(self) -> bool:
+        """Whether the patience has passed since the last change. A program that a fault has paused is not waited for."""
         patience = (
             min(self._operator.patience_seconds, FAST_FORWARD_PATIENCE_SECONDS)
             if self._is_fast_forwarding
@@ -124,6 +129,7 @@ class RealClock(Clock):
         return max(self._next_tick_ns, self._kernel.now_ns + 1) if self._next_tick_ns else 0
 
     def caveats(self) -> dict[str, str]:
+        """Return warnings, by name, about what could not be checked on the real clock."""
         name, patience = self._operator.name, self._operator.patience_seconds
         remedy = (
             f"Its virtual clock is off, because {self._fallback_reason}."

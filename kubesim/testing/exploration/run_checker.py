@@ -57,13 +57,15 @@ class RunChecker:
             try:
                 run = self._run_fault_free(setup)
             except NeedsWallClock as needed:  # a program uses the real clock, so repeat the run at today's date
-                setup = replace(setup, wall_clock_ns=needed.args[0])
+                setup = replace(setup, wall_clock_ns=needed.args[0])  # the exception's argument is that date
         self.reference.prepare()
         self.setup, self.trace = run.setup, run.trace
         self._step_states = {step: run.step_states[step] for step in _steps_to_compare(run)}
         self._steady_steps = run.steady_steps  # the steps at whose end the cluster had converged, or had long been unchanged
-        # Cutting the scenario off at this step or later leaves it whole. ``Run.play`` adds a final step that only converges.
-        self._last_step = max([run.trace.step - 2, *(action.step for action in run.trace.scenario_writes)])
+        # ``trace.step`` is the number of steps, including a final one that ``Run.play`` adds to let the cluster converge.
+        last_scenario_step = run.trace.step - 2
+        # Cutting the scenario off at ``_last_step`` or later omits none of its steps or writes.
+        self._last_step = max([last_scenario_step, *(action.step for action in run.trace.scenario_writes)])
 
     def _run_fault_free(self, setup: Setup) -> Run:
         run = Run(setup)
@@ -78,7 +80,7 @@ class RunChecker:
 
     def _check_fault_free(self, run: Run, health: HealthCheck) -> None:
         if run.finding is None and (oracles.find_stuck(run.state()) or oracles.find_leaked(run.state())):
-            run.run_extra_hour()
+            run.run_extra_hour()  # a periodic resync may still repair the stuck or leaked objects
         failures = list(health.findings())
         serious = [finding for finding, is_serious in failures if is_serious]
         if run.finding is not None:
@@ -86,11 +88,12 @@ class RunChecker:
             raise run.violation(serious[0] if serious and may_be_caused_by_failures else _with_periodic_hint(run, run.finding))
         for error in filter(None, run.unevaluated_invariants.values()):
             raise run.violation(Finding("invariant", f"an invariant never found its object: {error}", cause=error))
-        findings = [*(serious or self._check_idleness(run, health)), oracles.find_stuck(run.state()), oracles.find_leaked(run.state())]
+        health_findings = serious or self._check_controllers_did_work(run, health)
+        findings = [*health_findings, oracles.find_stuck(run.state()), oracles.find_leaked(run.state())]
         self.violations = [run.violation(each) for each in findings if each is not None]
         self.warnings |= {f"{each.oracle}/{each.symptom}": each.summary for each, is_serious in failures if not is_serious}
 
-    def _check_idleness(self, run: Run, health: HealthCheck) -> list[Finding]:
+    def _check_controllers_did_work(self, run: Run, health: HealthCheck) -> list[Finding]:
         """Return a finding if the controllers changed nothing. Raises OperatorError if an operator wrote nothing at all."""
         supervisor = run.cluster.supervisor
         if not supervisor.controllers:
@@ -137,7 +140,7 @@ class RunChecker:
             run.play()
             finding = run.finding or self._check_end_state(self.reference, run)
             violation = finding and run.violation(finding)
-        # ``is_interrupted`` means that the scenario raised after it had gone on while the controller was still recovering from a fault.
+        # ``is_interrupted`` means that the scenario raised an exception, perhaps only because it ran ahead of the recovering controller.
         if violation is None and run.is_interrupted and not run.missed_steps and self._passes_with_convergence:
             violation = self._run_with_convergence(plan)
         return run, violation or self._check_step_states(run)
@@ -174,16 +177,16 @@ class RunChecker:
         if reference is None:
             self._note_uncompared(run, step, self.reference.differences_between(expected, state), NEVER_CONVERGES_REASON)
             return None
-        continued = run
+        converged_run = run
         if reference is not self.reference and not reference.matches_except_generated(state):
-            continued, violation = self._run_truncated(reference, run.plan)
+            converged_run, violation = self._run_truncated(reference, run.plan)
             if violation is not None:
                 return violation
-        if not reference.is_comparable(continued):
+        if not reference.is_comparable(converged_run):
             self._note_uncompared(run, step, reference.differences_between(expected, state), SCENARIO_DIVERGED_REASON)
         elif step in self._steady_steps:
             self._note_uncompared(
-                run, step, reference.hidden_by_timers(step, expected, state, continued.trace), TIMER_CHANGES_OBJECT_REASON
+                run, step, reference.hidden_by_timers(step, expected, state, converged_run.trace), TIMER_CHANGES_OBJECT_REASON
             )
         return None
 

@@ -1,7 +1,8 @@
 """Chooses which runs ``explore`` makes, and collects their violations.
 
 A plan is the tuple of faults for one run. The systematic plans, which ``candidates.py`` derives from the run without faults, come first.
-Then seeded combinations follow, each of which adds one more fault to a plan that has passed.
+Each run that passes offers *extensions*: its plan with one more fault. The *combinations*, which are tried next, are drawn at random from
+these extensions.
 """
 
 from collections import Counter
@@ -23,13 +24,13 @@ from kubesim.testing.exploration.workers import Runner
 if TYPE_CHECKING:
     from kubesim.studies.sweep.executors import ExecutorSpec
 
-EXTENSIONS_MAX = 2_000
+EXTENSIONS_MAX = 2_000  # beyond this number, random extensions are discarded
 BATCH_SIZE = 25  # combinations that are drawn together, so that workers can try them at once
 DETERMINISM_CHECKS = 3  # how often the fault-free run is repeated before a violation is blamed on its faults
 
 
 class Search:
-    """One exploration. A *finding* is a failed check, which is raised as a Violation.
+    """One exploration. A *finding* is a failed check, and a ``Violation`` is the exception that reports it.
 
     Args:
         checker: Has made the run without faults. Its ``trace`` lists that run's requests and watch events (``points``), and its
@@ -47,11 +48,11 @@ class Search:
         self._keep_going = keep_going
         self._progress = progress
         self._random = Stream(checker.setup.config.seed, "explore")
-        self._extensions: list[Plan] = []  # untried combinations: a plan that has passed, with one more fault
+        self._extensions: list[Plan] = []  # those that have not been drawn yet
         self._retry_extensions: list[Plan] = []  # like ``_extensions``, but the added fault hits the retry of a failed request
         self._findings: dict[str, Violation] = {}
         self._planned_run_count = 1
-        self._confirm_determinism = cache(self._repeat_fault_free)
+        self._confirm_determinism = cache(self._repeat_fault_free)  # cached, so that only the first call repeats the run
         verbs = Counter(point.request.verb for point in checker.trace.points)
         writes, reads = (sum(verbs[verb] for verb in group) for group in (WRITES, READS))
         self._coverage = Coverage(writes=writes, events=verbs["event"], reads=reads, warnings=dict(checker.warnings))
@@ -111,10 +112,10 @@ class Search:
 
     def _draw_combinations(self, count: int) -> list[Plan]:
         """Draw combinations. Up to a third also fail the retry of a failed request, since retry code is rarely tested."""
-        plans = [self._draw(self._retry_extensions) for _ in range(min(count // 3, len(self._retry_extensions)))]
-        return plans + [self._draw(self._extensions) for _ in range(min(count - len(plans), len(self._extensions)))]
+        plans = [self._pop_random(self._retry_extensions) for _ in range(min(count // 3, len(self._retry_extensions)))]
+        return plans + [self._pop_random(self._extensions) for _ in range(min(count - len(plans), len(self._extensions)))]
 
-    def _draw(self, plans: list[Plan]) -> Plan:
+    def _pop_random(self, plans: list[Plan]) -> Plan:
         return plans.pop(self._random.below(len(plans)))
 
     def _try_plans(self, runner: Runner, plans: Sequence[Plan]) -> None:
@@ -127,7 +128,7 @@ class Search:
             self._extensions += outcome.extensions
             self._retry_extensions += outcome.retry_extensions
             while len(self._extensions) > EXTENSIONS_MAX:
-                self._draw(self._extensions)
+                self._pop_random(self._extensions)
             if self._progress is not None:
                 self._progress(self._coverage.runs, self._planned_run_count)
 

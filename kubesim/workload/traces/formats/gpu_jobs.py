@@ -3,7 +3,8 @@
 These traces give each job's total number of GPUs. A job becomes a gang (Pods that start together) with one Pod per node that it uses.
 
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
-have kubesim's standard field names, such as "arrival" and "cpu".
+have kubesim's standard field names, such as "arrival" and "cpu". ``context`` has the user's options, and ``context.machine`` is the node
+size from ``--machine``.
 """
 
 import numpy as np
@@ -20,7 +21,8 @@ from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_
 FILES, NODE_FILES = ("cluster_log",), ("cluster_gpu_number",)  # the usual file names, without suffixes
 DEFAULT_GPUS_PER_NODE = 8
 OUTCOME_COLUMNS = ("state", "queue", "gpu_time", "fail_time", "stop_time")  # columns about how a job fared in the real cluster
-# Maps each known header to its field. ``headers_for(field, *headers)`` gives the entries for one field.
+# Maps each known header to its field. ``headers_for(field, *headers)`` gives the entries for one field; by default,
+# the only header is the field's name.
 # ``PODS`` is the layout of kubesim's generic table of Pods, which this format extends.
 COLUMNS = {
     **PODS.columns,
@@ -34,7 +36,7 @@ LAYOUT = Layout(
     COLUMNS, PODS.required, {**headers_for("owner", "vc"), **PODS.fallbacks, **headers_for("name", "job_id"), **headers_for("user")}
 )
 # Helios's table of how many GPUs its virtual clusters have. Only the column "total" is read, and ``--column`` cannot remap it.
-GPU_TOTALS_LAYOUT = Layout(headers_for("total"), (("total",),), can_map=False)
+GPU_TOTALS_LAYOUT = Layout(headers_for("total"), required=(("total",),), can_map=False)
 
 
 def matches(content: Content) -> bool:
@@ -87,7 +89,8 @@ def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     if "cpu" not in context.machine:
         context.warn(f"{content.name}: this tells the GPUs, but not the nodes' CPUs; it is used with --machine cpu=N,gpu=N")
         return []
-    gpus = np.nanmax(to_frame(content.grid(GPU_TOTALS_LAYOUT.headers()), GPU_TOTALS_LAYOUT, lambda _: None).numbers("total"), initial=0)
+    totals = to_frame(content.grid(GPU_TOTALS_LAYOUT.headers()), GPU_TOTALS_LAYOUT, lambda warning: None)  # warnings are discarded
+    gpus = np.nanmax(totals.numbers("total"), initial=0)
     size = NodeSize(context.machine["cpu"], context.machine.get("memory", 0), context.machine.get("gpu", DEFAULT_GPUS_PER_NODE))
     context.warn(f"{content.name}: taking the largest total, {gpus:,.0f} GPUs, as nodes of {size.gpus}; the quotas are not applied")
     node_count = -(-int(gpus) // size.gpus)  # rounded up
