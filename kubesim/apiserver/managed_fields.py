@@ -2,7 +2,8 @@
 
 A write decodes ``managedFields`` into a ``ManagedFields``, adjusts the ownership, and encodes it again. ``ManagedFields.claims`` maps each
 manager to the paths of the fields that it owns, such as ``("f:spec", "f:replicas")``, and ``ManagedFields.times`` to the time of its last
-change.
+change. Their keys (``manager`` in the code) come from ``entries.identity``, which combines the manager's name with the operation, the API
+version and the subresource.
 
 - A create or update makes its manager the owner of every field that it changes.
 - An apply makes its manager the owner of every field in its body. It fails with 409 if it would change another manager's field.
@@ -192,11 +193,11 @@ class FieldTracker:
         if MANAGED_FIELDS_KEY in metadata:
             return None
         ownable = {key: value for key, value in metadata.items() if key not in UNOWNED_METADATA}
-        manager = self._manager_name(request)
+        manager_name = self._manager_name(request)
         try:
             structure = _structure_of({**obj, "metadata": ownable})
             resource_key = (resource.name, resource.kind.schema, ignored_paths(resource, request.subresource))
-            key = orjson.dumps([resource_key, version_of(resource, request), manager, request.subresource, structure])
+            key = orjson.dumps([resource_key, version_of(resource, request), manager_name, request.subresource, structure])
         except orjson.JSONEncodeError:
             return None
         cache = self._create_cache if resource.kind.is_custom else _built_in_create_cache
@@ -244,15 +245,14 @@ class FieldTracker:
     def _updated(self, resource: Resource, request: Request, new: Object, old: Object | None, managed: ManagedFields) -> ManagedFields:
         """Return ``managed`` after the request's manager has taken ownership of the fields that differ between ``old`` and ``new``.
 
-        ``old`` is None for a create. A manager's key in ``managed`` is its ``entries.identity``, which is built from its name, the
-        operation, the API version and the subresource.
+        ``old`` is None for a create. This prepares the arguments of ``_transfer_changed_fields``, which does the work.
         """
-        name = self._manager_name(request)
-        manager = entries.identity(name, UPDATE, version_of(resource, request), request.subresource)
+        manager_name = self._manager_name(request)
+        manager = entries.identity(manager_name, UPDATE, version_of(resource, request), request.subresource)
         before = _normalized(old if old is not None else {}, resource)
-        return self._record_update(resource, request, new, before, managed, manager)
+        return self._transfer_changed_fields(resource, request, new, before, managed, manager)
 
-    def _record_update(
+    def _transfer_changed_fields(
         self, resource: Resource, request: Request, new: Object, before: Object, managed: ManagedFields, manager: str
     ) -> ManagedFields:
         """Give the changed fields to a temporary manager, and then merge that into ``manager``'s entry, as upstream does."""
@@ -289,11 +289,11 @@ class FieldTracker:
         version = version_of(resource, request)
         if not managed.claims:
             placeholder_manager = entries.identity(BEFORE_FIRST_APPLY, UPDATE, version, request.subresource)
-            managed = self._record_update(resource, request, before, _normalized({}, resource), managed, placeholder_manager)
+            managed = self._transfer_changed_fields(resource, request, before, _normalized({}, resource), managed, placeholder_manager)
 
         # Merge the configuration into the object.
         manager_name = request.options.get("fieldManager", "")
-        manager = entries.identity(manager_name, APPLY, version, request.subresource)  # the key of its entry in ``ManagedFields``
+        manager = entries.identity(manager_name, APPLY, version, request.subresource)
         if old is None:
             config = {**config, "metadata": {key: value for key, value in _metadata_of(config).items() if key != "resourceVersion"}}
         merged, managed = self._merge_config(resource, request, before, config, managed, manager)
@@ -336,7 +336,8 @@ class FieldTracker:
     def track_scale(self, request: Request, old: Object, scale: Object, change: Callable[[Object], Object]) -> tuple[Object, list[Object]]:
         """Track a write to the /scale subresource of ``old``. Return ``change(scale)`` and the new ``managedFields`` of ``old``.
 
-        The ownership of ``spec.replicas`` is copied from the object to its Scale, updated there by the write, and copied back.
+        ``scale`` is the Scale of ``old``, and ``change`` applies the client's update or patch to it. The ownership of ``spec.replicas`` is
+        copied from the object to its Scale, updated there by the write, and copied back.
         Upstream: managedfields/scalehandler.go.
         """
         object_managers = _decode_managers(old["metadata"].get(MANAGED_FIELDS_KEY))

@@ -53,15 +53,15 @@ def set_resource_version(obj: Object, revision: int) -> None:
 def check_type(resource: Resource, obj: Object) -> None:
     """Raise 400 if the body's apiVersion or kind is not the resource's. Both may be left out."""
     kind = resource.kind
-    version, name = obj.get("apiVersion") or resource.api_version, obj.get("kind") or kind.kind
-    if version == resource.api_version and name == kind.kind:
+    version, kind_name = obj.get("apiVersion") or resource.api_version, obj.get("kind") or kind.kind
+    if version == resource.api_version and kind_name == kind.kind:
         return
     if kind.is_custom and version != resource.api_version:
         raise bad_request(f"the API version in the data ({version}) does not match the expected API version ({resource.api_version})")
     if kind.is_custom:
         raise custom_type_error(resource, obj)
-    head = f'{name} in version "{version.rpartition("/")[2]}" cannot be handled as a {kind.kind}: '
-    raise bad_request(head + wrong_kind_message(version, name, kind))
+    head = f'{kind_name} in version "{version.rpartition("/")[2]}" cannot be handled as a {kind.kind}: '
+    raise bad_request(head + wrong_kind_message(version, kind_name, kind))
 
 
 def custom_type_error(resource: Resource, obj: Object) -> ApiError:
@@ -72,13 +72,13 @@ def custom_type_error(resource: Resource, obj: Object) -> ApiError:
 
 
 def check_namespace(expected: str, given: str | None) -> None:
-    """Raise 400 if the body names another namespace than the request. For a cluster-scoped object it is ignored."""
+    """Raise 400 if the body's namespace (``given``) is not the request's (``expected``, which is "" if cluster-scoped)."""
     if expected and given and given != expected:
         raise bad_request("the namespace of the provided object does not match the namespace sent on the request")
 
 
 def wrong_kind_message(version: str, name: str, kind: Kind) -> str:
-    """Upstream's message for a body that is not of ``kind``: its type is unknown, or cannot be converted."""
+    """Upstream's message for a body whose apiVersion is ``version`` and whose kind is ``name``, when ``kind`` was expected."""
     if KINDS.find_gvk(version, name.removesuffix("List")) is None:
         return f'no kind "{name}" is registered for version "{version}" in scheme "k8s.io/kubernetes/pkg/api/legacyscheme/scheme.go:30"'
     package = kind.group.partition(".")[0] or "core"
@@ -114,7 +114,7 @@ def for_update(given: Object, old: Object) -> Object:
     metadata["resourceVersion"] = ""
     if given is not old:
         for key in IMMUTABLE:
-            if key in old and not metadata.get(key) and metadata.get(key) != 0:
+            if key in old and not metadata.get(key) and metadata.get(key) != 0:  # omitted or empty; a grace period of 0 is a real value
                 metadata[key] = old[key]
         if "deletionTimestamp" in old:
             metadata["deletionTimestamp"] = old["deletionTimestamp"]

@@ -3,8 +3,8 @@
 It reads from its *replica*, a local copy of etcd's contents that it lists once and then updates from a watch. The replica can lag behind
 etcd. That delays requests, but does not make their results stale:
 
-- A write is prepared against the replica and committed by compare-and-put. If it is rejected before anything was written, it runs once more
-  after the replica has caught up.
+- A write is prepared against the replica and committed by compare-and-put. A write that fails before anything was stored may have seen
+  stale data, so it runs once more after the replica has caught up.
 - A get or list first waits until the replica has reached etcd's current revision, like upstream's consistent reads from the cache.
 - A watch from a revision that the replica has not reached waits for it.
 
@@ -14,9 +14,12 @@ Clients send ``("c", connection, (phase, frames))``, where the phase is "open" i
     from the client                                     from the server
     ("request", number, Request)                        ("answer", number, object or ApiError)
     ("watch", number, resource, selection, revision)    ("list", number, objects, revision), first, if no revision was given
-                                                        ("events", number, frame count, events, revision of the last event)
+                                                        ("events", number, sequence number, events, revision of the last event)
                                                         ("watch_failed", number, ApiError)
     ("ping", messages sent)                             ("pong", whether all of them have arrived, messages sent)
+
+A server that is not ready replies ``("refused", connection)`` to a new connection, and ``("closed", connection)`` ends an open one. The
+load balancer's health check ``("health", check number)`` gets the reply ``("healthy", check number, True or False)``.
 
 Upstream: apiserver/pkg/storage/etcd3/store.go (GuaranteedUpdate), cacher.go (ConsistentListFromCache, waitUntilFreshAndBlock).
 """
@@ -250,7 +253,7 @@ class ApiProcess:
             self._paused.append(partial(self.receive, source, message))
             return
         kind = message[0]
-        if kind == "health":  # ("health", number of the load balancer's check)
+        if kind == "health":
             self._check_health(source, message[1])
         elif kind == "close":  # ("close", connection)
             self._close_connection((source, message[1]))

@@ -108,7 +108,7 @@ class FaultMixin:
         return [self.faults.schedule(fault) for fault in read_scenario(path, self._target)]
 
     def _begin(self, kind: str, **parameters: Any) -> int:
-        """Start a fault immediately, and return its number."""
+        """Start a fault immediately, and return its number. The parameter ``name``, if given, is the fault's own label."""
         return self.faults.begin(make_fault(self._target, kind, **parameters))
 
     def fail_node(self, name: str) -> None:

@@ -33,7 +33,7 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.controllers.worker import Worker
 
-DELAY_ROUNDING_NS = 250 * MILLISECOND  # longer rate-limiter delays are rounded up to end on a multiple of this interval
+DELAY_ROUNDING_NS = 250 * MILLISECOND  # a rate-limiter delay longer than this is extended to end at a multiple of it
 READ_VERBS = ("get", "list")
 # The controllers that upstream makes wait for their own Pod creations and deletions, even before Kubernetes 1.36.
 CONTROLLERS_WITH_POD_EXPECTATIONS = ("daemonset-controller", "job-controller", "replicaset-controller", "replicationcontroller-controller")
@@ -101,7 +101,7 @@ class Execution:
             if self.worker.controller.defers_status and self._defer_status_update(action):
                 return
             self.pending_responses += 1
-            self.worker.link.send(action, self._prepare_request(action, None))
+            self.worker.link.send(action, self._prepare_request(action, batch=None))
         elif isinstance(action, RecordEvent):
             self.worker.recorder.event(action.regarding, action.type, action.reason, action.message)
         elif isinstance(action, Requeue):
@@ -201,6 +201,7 @@ class Execution:
     def _record_write(self, request: Request, outcome: Object) -> None:
         """Record a successful write as an expectation, so that the key is not reconciled again until the informer caches show the write."""
         worker = self.worker
+        # ``reads_own_writes`` is true from Kubernetes 1.36 on, where a controller waits for its writes to any resource.
         if not worker.reads_own_writes and not (request.resource == "pods" and worker.user in CONTROLLERS_WITH_POD_EXPECTATIONS):
             return
         verb, resource = request.verb, request.resource

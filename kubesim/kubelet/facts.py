@@ -67,6 +67,8 @@ _INITIALIZING, _CREATING = {"waiting": {"reason": "PodInitializing"}}, {"waiting
 class ParsedContainerSpec:
     """The parsed spec of one container.
 
+    ``pod_restart`` is the Pod's restart policy. With ``has_init``, the container's first waiting reason is PodInitializing.
+
     Attributes:
         index: Its position in the Pod, counting init containers first, then regular containers, then ephemeral containers.
         kind: ``INIT``, ``SIDECAR``, ``APP`` or ``EPHEMERAL``.
@@ -114,7 +116,9 @@ class ParsedContainerSpec:
         self.rules = tuple(map(_restart_rule, spec["restartPolicyRules"])) if spec.get("restartPolicyRules") else ()
         self.probes: tuple[ParsedProbe | None, ...] = (None, None, None)
         if kind in (SIDECAR, APP) and not spec.keys().isdisjoint(PROBE_FIELDS):
-            self.probes = tuple(ParsedProbe(probe, spec[field]) if spec.get(field) else None for probe, field in enumerate(PROBE_FIELDS))
+            self.probes = tuple(
+                ParsedProbe(probe_kind, spec[field]) if spec.get(field) else None for probe_kind, field in enumerate(PROBE_FIELDS)
+            )
         self.has_probes = any(self.probes)
         lifecycle = spec.get("lifecycle") or {}
         self.has_post_start = bool(lifecycle.get("postStart"))
@@ -214,18 +218,18 @@ def _env_refs(spec: Object) -> list[ObjectRef]:
 
 def _volume_refs(volume: Object) -> list[ObjectRef]:
     """The ConfigMaps and Secrets that a volume requires."""
-    name = volume["name"]
-    sources = (volume.get("projected") or {}).get("sources") or ()
+    volume_name = volume["name"]
+    projected_sources = (volume.get("projected") or {}).get("sources") or ()
     refs = []
-    for field, resource, name_field in (("configMap", "configmaps", "name"), ("secret", "secrets", "secretName")):
+    for field, resource, direct_name_field in (("configMap", "configmaps", "name"), ("secret", "secrets", "secretName")):
         direct = volume.get(field)
-        found = [(direct, name_field)] if direct else []
-        found += [(source[field], "name") for source in sources if source.get(field)]
-        for source, key in found:
+        sources = [(direct, direct_name_field)] if direct else []
+        sources += [(source[field], "name") for source in projected_sources if source.get(field)]
+        for source, name_field in sources:
             if not source.get("optional"):
-                items = source.get("items") or ()
-                refs.append(ObjectRef(resource, source.get(key, ""), "", name))
-                refs += [ObjectRef(resource, source.get(key, ""), item["key"], name) for item in items]
+                object_name = source.get(name_field, "")
+                refs.append(ObjectRef(resource, object_name, volume=volume_name))
+                refs += [ObjectRef(resource, object_name, item["key"], volume_name) for item in source.get("items") or ()]
     return refs
 
 

@@ -73,21 +73,22 @@ class FaultMethods:
         # ``host`` is the fault's target. ``name`` is the fault's own label, for which the host's name is used.
         return self.inject(kind, duration=duration, host=name, name=name, **parameters)
 
-    def _target_process(self, host: HostLike) -> str:
+    def _checked_process_name(self, host: HostLike) -> str:
         """Return the name of the process to kill or pause on a host: "etcd" for a member, or ``PROCESS`` for a spawned function.
 
         Raises ValueError if the host has only clients.
         """
-        client_host = self._environment.client_hosts.get(name_of(host))
+        name = name_of(host)
+        client_host = self._environment.client_hosts.get(name)
         if client_host is not None and client_host.program is None:
             raise ValueError(f"{client_host.name} is a client without a spawned function; it can be isolated, but not killed or paused")
-        return "etcd" if client_host is None else PROCESS
+        return self._process_name(name)
 
     # -- processes
 
     def kill(self, host: HostLike, duration: Duration | None = None) -> int:
         """Kill a member or a spawned function, as SIGKILL does. It restarts when the fault ends; a member recovers from its disk."""
-        return self._inject_on_host("fail-host", host, duration, process=self._target_process(host))
+        return self._inject_on_host("fail-host", host, duration, process=self._checked_process_name(host))
 
     def power_off(self, host: HostLike, duration: Duration | None = None) -> int:
         """Cut a host's power. Unlike ``kill``, this loses what was not synced, and connections hang without a reset."""
@@ -95,7 +96,7 @@ class FaultMethods:
 
     def pause(self, host: HostLike, duration: Duration | None = None) -> int:
         """Freeze a member or a spawned function, as SIGSTOP or a long garbage collection does. Its messages wait until it resumes."""
-        return self._inject_on_host("pause-host", host, duration, process=self._target_process(host))
+        return self._inject_on_host("pause-host", host, duration, process=self._checked_process_name(host))
 
     @exclusive
     def restart(self, host: HostLike) -> None:
@@ -122,7 +123,10 @@ class FaultMethods:
         return name
 
     def _end_faults(self, name: str, *kinds: str) -> None:
-        """End the active faults of these kinds that target the host ``name``."""
+        """End the active faults of these kinds that target the host ``name``.
+
+        The kinds "crash" and "pause" are not in ``KINDS``. They come from the Kubernetes ``Cluster`` that this etcd may belong to.
+        """
         for number, fault in self.faults.active().items():
             if fault.kind.name in kinds and _targets_host(fault, name):
                 self.faults.end(number)

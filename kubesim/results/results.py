@@ -63,8 +63,9 @@ class Results:
     @property
     def tables(self) -> dict[str, Table]:
         """The tables by name. ``pods``, ``nodes``, ``series`` and ``faults`` are always present, the others only if the run has them."""
-        names = ("jobs", "owners", "accounting", "services", "replicas", "demand")
-        optional = {name: table for name in names if (table := getattr(self, name)).names}  # ``names`` is empty without columns
+        optional_names = ("jobs", "owners", "accounting", "services", "replicas", "demand")
+        # ``Table.names`` lists a table's columns. A table that the run lacks has none.
+        optional = {name: table for name in optional_names if (table := getattr(self, name)).names}
         return {"pods": self.pods, "nodes": self.nodes, "series": self.series, "faults": self.faults, **optional}
 
     def to_pandas(self) -> dict[str, Any]:

@@ -26,7 +26,7 @@ class Prober:
         self.name = name
         self.link = cluster.parts.link(name)  # an API client; ``parts`` is the control plane
         self.tried_count = self.acknowledged_count = self.failed_count = 0
-        self.acknowledged: dict[str, int] = {}  # the time of the response, by name
+        self.acknowledged: dict[str, int] = {}  # the name of each created ConfigMap -> the time of the response
         self.sent_ns: list[int] = []
 
     def write(self) -> None:
@@ -118,8 +118,8 @@ def print_table(seed: int = 0) -> int:
     hosts = ("master-1", "master-2", "master-3", "lb-1", "lb-2")
     rows = [measure_fault(Cluster(nodes=2, control_planes=3, seed=seed), fault, host) for fault in RECOVERY_METHODS for host in hosts]
     columns = ("fault", "host", "down s", "tried", "acked", "failed", "retried", "lost", "recovered", "after return")
-    # The last two fields of a row are times.
-    cells = [(*row[:8], *(f"{time_ns / SECOND:.3f} s" for time_ns in row[8:])) for row in rows]
+    # Show the last two fields of each row, the recovery times, in seconds.
+    cells = [(*row[:-2], f"{row.recovery_ns / SECOND:.3f} s", f"{row.recovery_after_return_ns / SECOND:.3f} s") for row in rows]
     lost = sum(row.lost for row in rows)
     print(Report("failover", f"{lost} acknowledged writes were lost.", sections=[Section("", columns, cells)]))
     return lost

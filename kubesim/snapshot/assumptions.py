@@ -3,8 +3,8 @@
 This sets the clock, fills in missing objects and removes webhooks. It also marks objects as "held": controllers and kubelets leave a held
 object in its dumped state until a change in the simulation affects it. Each assumption is recorded as a warning.
 
-A what-if analysis of the dump (such as "what if this node is drained?") shows a warning with its answer if it involves the objects that
-the warning names. It always shows a ``general`` warning, and never a ``minor`` one.
+A what-if analysis of the dump (such as "what if this node is drained?") shows only the warnings that name an object involved in its
+answer. A ``general`` warning is always shown, and a ``minor`` one never.
 """
 
 from collections.abc import Iterator
@@ -99,14 +99,17 @@ def _add_missing_identity(snapshot: Snapshot) -> None:
     for resource, obj in incomplete:
         uid = uids.get((obj["kind"], obj["metadata"].get("namespace"), name_of(obj)))
         obj = snapshot.with_identity(resource, {**obj, "metadata": {"uid": uid, **obj["metadata"]}} if uid else obj)
-        is_new = "status" not in obj and resource in RESOURCES_NEEDING_STATUS
-        snapshot.put(resource, KINDS.by_resource(resource).prepare_create(obj) if is_new else obj)
+        lacks_status = "status" not in obj and resource in RESOURCES_NEEDING_STATUS
+        snapshot.put(resource, KINDS.by_resource(resource).prepare_create(obj) if lacks_status else obj)
     names = (f"{obj['kind']} {key_of(obj)}" for _, obj in incomplete)
     snapshot.warn("objects without a uid, creation time or status get a new one", names, minor=True)
 
 
 def _remove_external_calls(snapshot: Snapshot) -> None:
-    """Remove webhooks and APIServices, which call external servers, and policy bindings, which may depend on real users."""
+    """Remove webhooks and APIServices, which call external servers, and policy bindings, which may depend on real users.
+
+    The dumped Pods already contain what the webhooks and policies changed in them.
+    """
     resources = (f"{plural}.admissionregistration.k8s.io" for plural in EXTERNAL_ADMISSION_RESOURCES)
     hooks = [name for resource in resources for name in snapshot.objects.pop(resource, {})]
     snapshot.warn("admission webhooks and policy bindings are left out, and only their changes to dumped Pods are repeated", hooks)

@@ -20,8 +20,7 @@ from kubesim.version import VERSION
 
 FORMAT = 1
 DUMP, CLUSTER = "dump", "cluster"
-# The fields of ``Snapshot`` in the header of a saved cluster. ``Snapshot`` documents each of them. Sets are written as sorted
-# lists; ``held`` has the uids of the objects that stay as they were dumped until a change affects them.
+# The attributes of ``Snapshot`` that are copied to and from the header of a saved cluster. Sets are written as sorted lists.
 VALUE_FIELDS = ("now_ns", "revision", "service_cidr", "options", "unsaved_options", "expected_pods", "warnings")
 SET_FIELDS = ("held", "absent_owners", "replaced_owners", "down_nodes")
 

@@ -216,7 +216,7 @@ cdef class Node:
     cpdef tuple write_responses(self, object snapshot):
         """Return the message that reports the unstable (not yet durable) log as written, in a tuple that is empty if nothing is unstable.
 
-        The message carries the current term, so that its entries are ignored if it arrives in a later term.
+        The message carries the current term, because in a later term a new leader may have replaced the entries that it reports.
         """
         cdef RaftLog log = self.raft.log
         cdef int64_t index = 0, log_term = 0

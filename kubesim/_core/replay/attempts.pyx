@@ -24,7 +24,7 @@ from kubesim._core.replay.feed import int64_array
 cdef enum:  # the fields of the log, in the order of the result class ``Attempts``
     POD, CREATED_NS, BOUND_NS, READY_NS, ENDED_NS, NODE, STATE, WAIT_REASON, SHARED_GPU, FIELD_COUNT
 
-cdef enum:  # the kinds of write; STATUS_UPDATED applies only to pending Pods
+cdef enum:  # the kinds of change that a write makes; STATUS_UPDATED applies only to pending Pods
     CREATED, STATUS_UPDATED, BOUND, STARTED, ENDED
 
 cdef enum:
@@ -98,7 +98,7 @@ cdef class DirectPodStore:
         self.attempts = []  # by number; None once the scheduler has seen the attempt end
         self.attempt_by_pod = {}  # only the attempts that have not ended
         self.node_numbers = {}  # node name -> the number that the log stores; the caller fills it
-        self.writes = Fifo()  # three items per undelivered write: its kind, the attempt, and the new status or None
+        self.writes = Fifo()  # three items per undelivered write: the kind of change, the attempt, and the new status or None
         self.pending_reports = Fifo()  # the attempts whose kubelet has a status to report
         # ``Wakeup.set()`` schedules one call of the function at the current time.
         self.send_wakeup = Wakeup(kernel, self._send_writes)
@@ -293,7 +293,7 @@ cdef class DirectPodStore:
             self.report(attempt, outcome)
 
     cdef int report(self, Attempt attempt, int outcome) except -1:
-        """Queue a status that a kubelet reports at the end of this instant."""
+        """Queue a status that a kubelet reports at the end of this instant. ``outcome`` is RUNNING, COMPLETED or TIMED_OUT."""
         if not self.pending_reports.size():
             self.report_wakeup.set()
         attempt.state_to_report = outcome

@@ -89,8 +89,8 @@ cdef class Outcomes:
     cpdef int reject(self, QueuedPod queued, Failure failure, int64_t copies=1) except -1:
         """Requeue and report a popped Pod, and preempt for it if the failure nominates a node.
 
-        The backlog skips the Pod's retries until ``copies`` identical Pods would fit. With ``copies=0`` it skips none, and the plugins'
-        queueing hints alone decide when the Pod is retried.
+        The backlog skips the Pod's retries until ``copies`` identical Pods would fit, which is more than one for a gang. With ``copies=0``
+        it skips none, and the plugins' queueing hints alone decide when the Pod is retried.
         """
         # ``failure.nominated`` is a node name, "" to clear the Pod's nomination, or None to keep it.
         if failure.nominated == "" and not failure.is_error and len(self.assumptions.nominator):
@@ -107,7 +107,8 @@ cdef class Outcomes:
     cpdef int report(self, QueuedPod queued, Failure failure) except -1:
         """Count and publish a failure."""
         self.failed_count += 1
-        self.publisher.failed(queued.info, failure, self.queue.pods.get(queued.info.uid) is queued)
+        cdef bint is_queued = self.queue.pods.get(queued.info.uid) is queued
+        self.publisher.failed(queued.info, failure, is_queued)
         return 0
 
     cpdef int preempt(self, PodInfo info, node_name, tuple victims) except -1:

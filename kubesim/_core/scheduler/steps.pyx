@@ -2,7 +2,8 @@
 
 Each step updates ``scan.totals``, the summed score of each row (node), with the vector loops in ``scan.kernels``:
 
-- A filter sets the total of a rejected row to -inf. For example, ``keep_between`` rejects the rows whose value is outside a range.
+- A filter sets the total of a rejected row to -inf. For example, ``keep_between(totals, values, low, high, size)`` rejects the rows whose
+  value is not in [low, high].
 - A score first computes a raw score for each row. ``extremes`` then stores the lowest and highest one in a ``Scale``, and ``add_scaled``
   adds the normalized score ``weight * floor(outer * (offset + slope * raw) / divisor)`` to the totals.
 - ``add(sums, values, slope, offset, factors, size)`` adds ``slope * value + offset`` to each sum, times the row's factor unless
@@ -102,7 +103,7 @@ cdef class AntiAffinityFilter(Step):
 
     cdef int apply(self, Scan scan) except -1:
         if self.counts.size:
-            reject_domains_above(scan, scan.sum_by_domain(self.counts, self.topology), 0)
+            reject_domains_above(scan, scan.sum_by_domain(self.counts, self.topology), limit=0)
         return 0
 
 
@@ -139,6 +140,7 @@ cdef class AffinityFilter(Step):
 cdef class SpreadFilter(Step):
     """A DoNotSchedule topology spread constraint: keeps the domains with at most ``slack`` more Pods than the emptiest domain.
 
+    ``slack`` is maxSkew, less 1 if the constraint selects the Pod itself.
     With fewer domains than ``domain_count_min`` (minDomains), the emptiest domain counts as having no Pods.
     """
 

@@ -22,10 +22,10 @@ BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3
 
 
 class Format(NamedTuple):
-    """A validator that returns error messages, and the length of upstream's regex, which determines its cost."""
+    """A named format. ``check`` returns the error messages for a string."""
 
     check: Callable[[str], list[str]]
-    pattern_size: int
+    pattern_size: int  # the size that upstream assumes for the format's regex; the CEL cost of ``validate`` is proportional to it
 
 
 def _prefix_check(check: names.Check) -> Callable[[str], list[str]]:

@@ -128,8 +128,9 @@ def _transform_entries(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequ
         cost_counter[0] += 2  # the cost of inserting the entries
         if not isinstance(entries, Mapping):
             raise CelError("no such overload")
-        for key in entries.keys() & found.keys():
-            raise CelError(f"insert failed: key {key} already exists")
+        duplicate_keys = entries.keys() & found.keys()
+        if duplicate_keys:
+            raise CelError(f"insert failed: key {next(iter(duplicate_keys))} already exists")
         found |= entries
     return found
 
@@ -164,8 +165,9 @@ def _optional_macro(operand: Closure, name: str, body: Closure, wraps_result: bo
         if not optional.values:  # a tuple with the value, or empty for ``optional.none()``
             cost_counter[0] += 1
             return NONE
-        # ``x.value()`` costs as much as ``x.hasValue()`` did, and ``optional.of`` costs 1.
-        cost_counter[0] += cost_counter[0] - cost_before + wraps_result
+        value_cost = cost_counter[0] - cost_before  # ``x.value()`` costs as much as ``x.hasValue()`` did
+        wrapping_cost = 1 if wraps_result else 0  # for ``optional.of``
+        cost_counter[0] += value_cost + wrapping_cost
         value = body({**scope, name: optional.values[0]})
         return Optional((value,)) if wraps_result else value
 

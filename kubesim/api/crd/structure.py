@@ -54,11 +54,11 @@ def schema_errors(schema: Any, path: str, has_status: bool) -> list[FieldError]:
     is_supported = not _is_unsupported(schema)
     structural = [*_structural_errors(schema, ROOT, path), *_completeness_errors(schema, schema, path)] if is_supported else []
     structural.sort(key=lambda error: f"{error.field}: {error.message}")
-    if is_supported and not structural:
-        structural = [*_default_errors(schema, path)]
+    default_errors = [*_default_errors(schema, path)] if is_supported and not structural else []
     keyword_errors = [*_openapi_errors(schema, path, is_root=True)]
-    rules = rule_checks.schema_rule_errors(schema, path) if is_supported and not structural and not keyword_errors else []
-    return [*root_errors, *structural, *keyword_errors, *rules]
+    can_check_cel = is_supported and not (structural or default_errors or keyword_errors)
+    cel_errors = rule_checks.schema_rule_errors(schema, path) if can_check_cel else []
+    return [*root_errors, *structural, *default_errors, *keyword_errors, *cel_errors]
 
 
 def _root_errors(schema: Object, path: str) -> Iterator[FieldError]:
@@ -356,8 +356,8 @@ def _default_errors(schema: Object, path: str) -> Iterator[FieldError]:
         if _has_unknown_field(value, schema):
             yield field.invalid(f"{path}.default", value, "must not have unknown fields")
         for error in values.validate(value, schema):
-            inner = f".{error.field}" if error.field and not error.field.startswith("[") else error.field
-            yield FieldError(f"{path}.default{inner}", error.reason, error.message)
+            path_suffix = f".{error.field}" if error.field and not error.field.startswith("[") else error.field
+            yield FieldError(f"{path}.default{path_suffix}", error.reason, error.message)
     for inner_schema, child_path, _ in _child_schemas(schema, path):
         yield from _default_errors(inner_schema, child_path)
 

@@ -26,7 +26,7 @@ _DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _UUID = re.compile(r"(?i)[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}")
 _HOSTNAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?(\.[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?)*")
 _EMAIL = re.compile(r"[^@\s]+@[^@\s]+")
-_INTEGER_RANGES = {"int32": 2**31, "int64": 2**63}
+_INTEGER_LIMITS = {"int32": 2**31, "int64": 2**63}
 
 
 def type_of(value: Any) -> str:
@@ -64,20 +64,20 @@ def _allowed_types(schema: Object) -> tuple[str, ...]:
 def _errors(value: Any, schema: Object, path: str, old: Any = MISSING) -> Iterator[FieldError]:
     if (value is None and schema.get("nullable")) or (old is not MISSING and value == old):
         return
-    types, kind = _allowed_types(schema), type_of(value)
-    if types and kind not in types and not (kind == "integer" and "number" in types):
-        yield type_error(path, kind, types)
-        if types == ("integer",) and kind == "number":
+    types, json_type = _allowed_types(schema), type_of(value)
+    if types and json_type not in types and not (json_type == "integer" and "number" in types):
+        yield type_error(path, json_type, types)
+        if types == ("integer",) and json_type == "number":
             why = f"Checked value must be of type integer (default format) in {path}"
             yield FieldError(NO_PATH, errors.INVALID, f'Invalid value: "": {why}')
         return
-    if kind == "string":
+    if json_type == "string":
         yield from _string_errors(value, schema, path)
-    elif kind in ("integer", "number"):
+    elif json_type in ("integer", "number"):
         yield from _number_errors(value, schema, path)
-    elif kind == "array":
+    elif json_type == "array":
         yield from _array_errors(value, schema, path, old)
-    elif kind == "object":
+    elif json_type == "object":
         yield from _object_errors(value, schema, path, old)
     if schema.get("enum") and value not in schema["enum"]:
         names = [each if isinstance(each, str) else orjson.dumps(each).decode() for each in schema["enum"]]
@@ -86,7 +86,7 @@ def _errors(value: Any, schema: Object, path: str, old: Any = MISSING) -> Iterat
 
 
 def type_error(path: str, kind: str, types: Sequence[str]) -> FieldError:
-    """A value of a wrong type: upstream shows the type's name in place of the value."""
+    """Return the error for a value whose JSON type, ``kind``, is not in ``types``. Upstream shows the type in place of the value."""
     message = f'Invalid value: "{kind}": {path} in body must be of type {",".join(types)}: "{kind}"'
     return FieldError(path, "FieldValueTypeInvalid", message)
 
@@ -100,7 +100,7 @@ def _string_errors(value: str, schema: Object, path: str) -> Iterator[FieldError
     try:
         if pattern and not compile_pattern(pattern).search(value):
             yield field.invalid(path, value, f"{path} in body should match '{pattern}'")
-    except BadPattern as error:  # a restored definition was not validated by this version
+    except BadPattern as error:  # possible in a CRD that was restored from storage instead of being created and validated
         yield field.invalid(path, value, f"{path} in body should match '{pattern}, but pattern is invalid: {error}'")
     format_name = schema.get("format", "")
     if format_name in FORMATS and not _matches_format(value, format_name):
@@ -109,7 +109,7 @@ def _string_errors(value: str, schema: Object, path: str) -> Iterator[FieldError
 
 def _number_errors(value: Any, schema: Object, path: str) -> Iterator[FieldError]:
     maximum, minimum, multiple_of = schema.get("maximum"), schema.get("minimum"), schema.get("multipleOf")
-    limit = _INTEGER_RANGES.get(schema.get("format", ""))
+    limit = _INTEGER_LIMITS.get(schema.get("format", ""))
     if limit is not None and schema.get("type") == "integer" and not -limit <= value < limit:
         what = f"Checked value must be of type integer with format {schema['format']} in {path}"
         yield field.invalid(path, value, what)

@@ -18,7 +18,7 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
         if spec.get("overhead"):
             raise refuse(attributes, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
         return pod
-    runtime_class = cluster.peek(CLASSES, "", name)
+    runtime_class = cluster.peek(CLASSES, "", name)  # a RuntimeClass has no namespace
     if runtime_class is None:
         raise refuse(attributes, f'pod rejected: RuntimeClass "{name}" not found')
     changes = {**_overhead(attributes, spec, runtime_class), **_scheduling(attributes, spec, runtime_class)}
@@ -39,8 +39,8 @@ def _scheduling(attributes: Attributes, spec: Object, runtime_class: Object) -> 
     selector, given = scheduling.get("nodeSelector") or {}, spec.get("nodeSelector") or {}
     for key, value in selector.items():
         if given.get(key, value) != value:
-            where = f"conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}"
-            raise refuse(attributes, f"{where}; pod.spec.nodeSelector[{key}] = {given[key]}")
+            conflict = f"conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value}"
+            raise refuse(attributes, f"{conflict}; pod.spec.nodeSelector[{key}] = {given[key]}")
     if selector.items() - given.items():
         changes["nodeSelector"] = {**given, **selector}
     tolerations = spec.get("tolerations") or []
@@ -50,4 +50,5 @@ def _scheduling(attributes: Attributes, spec: Object, runtime_class: Object) -> 
     return changes
 
 
+# With ``cache_by_spec``, the plugin runs only once for all Pods in a namespace that share one ``spec`` dict.
 PLUGIN = Plugin("RuntimeClass", (CREATE,), ("pods",), mutate=mutate, cache_by_spec=True)

@@ -53,6 +53,8 @@ def _add_capacity(remaining: dict[str, int], node: Node, sign: int) -> None:
 class State:
     """Karpenter's state between decisions. Call ``refresh`` before each decision.
 
+    ``warn(message, source)`` reports a problem with the input, where ``source`` names the component or object concerned.
+
     Attributes:
         catalogues: One for each NodePool, by descending weight and then by descending name.
         planned: The node that the last batch chose for each pending Pod, by uid.
@@ -79,9 +81,8 @@ class State:
         self.keeps_spot_nodes = False  # True if no spot node can be replaced by a cheaper node
         self._ranking = NodeRanking()  # orders the candidates for consolidation
 
-        # The custom labels whose values the NodePools let Pods choose, and by label an ordered set of the values that Pods have required.
-        self._open_keys: set[str] = set()
-        self._requested_values: dict[str, dict[str, None]] = {}
+        self._open_keys: set[str] = set()  # the custom labels whose values the NodePools let Pods choose
+        self._requested_values: dict[str, dict[str, None]] = {}  # open key -> an ordered set of the values that Pods have required
 
         # Derived from the NodePools and the nodes, and kept up to date by ``refresh``.
         # ``Relaxations`` gives the order in which a Pod's preferences are dropped.
@@ -157,7 +158,7 @@ class State:
             catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
             if catalogue.pool.is_static:  # it has a fixed number of nodes
                 catalogue.available_C[:] = False
-        # If any replacement would be a spot node, then replacing a spot node needs the feature gate.
+        # If everything is also offered as spot, a spot node's replacement is always a spot node, which needs the feature gate.
         allows_spot_to_spot = SPOT_TO_SPOT in self.options.feature_gates
         self.keeps_spot_nodes = not allows_spot_to_spot and all(map(_has_spot_for_all_on_demand, self.catalogues))
 
@@ -168,7 +169,7 @@ class State:
         return Survey(self.view.columns, self._ranking, self._consolidate_after_ns_G, NEVER_NS, planned, takes_ready, now_ns)
 
     def choices(self) -> ReplacementNodes:
-        """Return the free resources and the price of every node that could be launched, cheapest first, to precheck consolidation."""
+        """Return the free resources and the price of each choice of all catalogues, cheapest first, to precheck consolidation."""
         table = self.view.table
         width = table.rows.column_count  # the number of resources
         if self._replacement_nodes is None or self._replacement_nodes.width != width:
@@ -248,12 +249,15 @@ class State:
     # ---- the inputs of a batch -----------------------------------------------------------------------------------------------
 
     def batch(self, trial: Trial, pending: Iterable[Pod], leaving: Sequence[Node] = ()) -> Batch:
-        """Return an unsolved batch of the ``pending`` Pods, the Pods of the ``leaving`` nodes, and those of nodes already being removed."""
+        """Return an unsolved batch of the ``pending`` Pods, the Pods of the ``leaving`` nodes, and those of nodes already being removed.
+
+        ``trial`` is the open transaction on ``view``, which undoes the batch's changes when it ends.
+        """
         displaced = [pod for node in leaving for pod in node.movable.values()] + self.displaced_pods()
         pods = [*pending, *displaced]
         topology = self._topology(pods, leaving)
         for pod in displaced:
-            # Free the Pod's volumes and devices, which would block its replacement. A Pod with simple constraints has none.
+            # Free the Pod's volumes and devices, which would block its replacement. ``has_simple_constraints`` implies it has none.
             if pod.node is not None and not pod.has_simple_constraints:
                 trial.remove_pods([pod], pod.node.row)
         limits = {name: dict(left) for name, left in self._limits_by_node_pool.items()}

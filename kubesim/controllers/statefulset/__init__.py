@@ -3,7 +3,7 @@
 Each reconcile performs only the first of these steps that has work to do:
 
 1. adopt or release Pods and ControllerRevisions;
-2. create or renumber the current template's revision;
+2. create or renumber the update revision, which has the template of the spec (the "current revision" is the one that it replaces);
 3. create, repair and delete Pods and PVCs as ``plan.py`` decides;
 4. trim the revision history.
 
@@ -22,7 +22,8 @@ from kubesim.api.errors import ApiError
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, get, patch, update
 from kubesim.client.informer import IndexFunction
-from kubesim.client.owners import adopt_request, claim, release_request
+from kubesim.client.owners import adopt_request, release_request
+from kubesim.client.owners import claim as plan_ownership
 from kubesim.controllers.contract import (
     DONE,
     Action,
@@ -110,7 +111,7 @@ class StatefulSetController(ControllerBase):
         ownership_changes = _adopt_and_release(stateful_set, pod_index, view)
         if ownership_changes:
             return Result(ownership_changes)
-        # The update revision, which has the StatefulSet's current template, must exist and be the last in this sorted list.
+        # The update revision must exist and be the last in this sorted list. ``_revision_cache.current`` caches the search for it.
         revisions = by_revision(view.indexed(REVISIONS, "controller", stateful_set["metadata"]["uid"]).values())
         update_revision = self._revision_cache.current(stateful_set, revisions, lambda: _newest_matching_revision(stateful_set, revisions))
         if update_revision is None or update_revision is not revisions[-1]:
@@ -121,13 +122,13 @@ class StatefulSetController(ControllerBase):
 
 
 def _newest_matching_revision(stateful_set: Object, revisions: Sequence[Object]) -> Object | None:
-    """Return the newest revision that has the StatefulSet's current template, or None."""
+    """Return the newest revision that has the template of the StatefulSet's spec, or None."""
     matching = with_equal_data(revisions, patch_of(stateful_set))
     return matching[-1] if matching else None
 
 
 def _revision_action(stateful_set: Object, revisions: Sequence[Object], equal_revision: Object | None) -> Action:
-    """Create the current template's revision, or renumber an equal older one. A name conflict increments ``collisionCount``."""
+    """Create the update revision, or renumber an equal older one. A name conflict increments ``collisionCount``."""
     number = next_number(revisions)
     if equal_revision is not None:
         return update(REVISIONS, {**equal_revision, "revision": number})
@@ -165,9 +166,9 @@ def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View) ->
     candidates = [pod for pod in orphans if ordinal_of(stateful_set, pod) >= 0]
     # Add the owned Pods that no longer match the selector, which must be released.
     candidates += [pod for key in pod_index.mismatched if (pod := view.get("pods", key)) is not None]
-    claim_result = claim(stateful_set, candidates, selector.matches) if candidates else None
-    actions: list[Action] = [release_request(stateful_set, "pods", pod) for pod in claim_result.release] if claim_result is not None else []
-    adoptions = [adopt_request(stateful_set, "pods", pod) for pod in claim_result.adopt] if claim_result is not None else []
+    ownership = plan_ownership(stateful_set, candidates, selector.matches) if candidates else None
+    actions: list[Action] = [release_request(stateful_set, "pods", pod) for pod in ownership.release] if ownership is not None else []
+    adoptions = [adopt_request(stateful_set, "pods", pod) for pod in ownership.adopt] if ownership is not None else []
     if not metadata.get("deletionTimestamp"):
         for revision in view.indexed(REVISIONS, "orphan", namespace).values():
             if selector.matches(revision["metadata"].get("labels") or {}) and not revision["metadata"].get("deletionTimestamp"):
@@ -278,8 +279,8 @@ class _Sync:
         if strategy.get("type") == "RollingUpdate" and self.current_revision is not self.update_revision:
             rolling = strategy.get("rollingUpdate")
             current_replicas = (self.stateful_set.get("status") or {}).get("currentReplicas", 0)
-            limit = current_replicas if rolling is None else rolling.get("partition", 0)
-            if ordinal < first_ordinal(self.stateful_set) + limit:
+            partition = current_replicas if rolling is None else rolling.get("partition", 0)
+            if ordinal < first_ordinal(self.stateful_set) + partition:
                 revision = self.current_revision
         template = self.stateful_set["spec"]["template"] if revision is self.update_revision else template_of(revision)
         return new_pod(self.stateful_set, template, revision["metadata"]["name"], ordinal)
@@ -312,7 +313,7 @@ class _Sync:
         return [*actions, self.event("Normal", "Update", pod["metadata"]["name"], "successful")] if actions else []
 
     def event(self, type_: str, verb: str, pod: str, outcome: str, claim: str = "") -> RecordEvent:
-        """Build upstream's Event about a Pod. For an Event about one of its PVCs, ``claim`` is the text that names the PVC."""
+        """Build upstream's Event about the Pod named ``pod``. For one of its PVCs, ``claim`` is a phrase such as "Claim data-0 "."""
         text = f"{verb} {claim}Pod {pod} in StatefulSet {self.stateful_set['metadata']['name']} {outcome}"
         return RecordEvent(self.stateful_set, type_, f"{'Successful' if type_ == 'Normal' else 'Failed'}{verb}", text)
 

@@ -55,7 +55,7 @@ def prefix_end(prefix: bytes) -> bytes:
 
 async def lock(context: Context, call: Call, message: Fields) -> Fields:
     """Wait for a lock and return the key that holds it."""
-    _, key, header = await _acquire(context, call, message.get("name", b"") + b"/", message.get("lease", 0), b"")
+    _, key, header = await _acquire(context, call, message.get("name", b"") + b"/", message.get("lease", 0), value=b"")
     return {"header": header, "key": key}
 
 
@@ -109,7 +109,7 @@ async def _wait_for_older_keys(context: Context, call: Call, prefix: bytes, crea
 async def _wait_for_deletion(context: Context, key: bytes, revision: int) -> None:
     """Wait until a key that existed at this revision is deleted."""
     while True:
-        await _wait_for_change(context, key, None, revision)
+        await _wait_for_change(context, key, range_end=None, revision=revision)
         record = context.state.store.get(key)
         if record is None:
             return

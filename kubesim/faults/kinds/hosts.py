@@ -74,13 +74,13 @@ def _check_process(target: Target, parameters: Parameters) -> Iterator[tuple[str
         yield "process", f"{parameters['host']} runs no {parameters['process']!r}; expected one of {', '.join(known)}"
 
 
-# A ``Parameter`` has a name, a function that validates its value, and optionally a default.
+# A ``Parameter`` has a name and a function that validates its value, such as ``host``, ``text`` or ``duration``.
 HOST, PROCESS = Parameter("host", host, required=True), Parameter("process", text)
 LATENCY, TO = Parameter("latency", duration, required=True), Parameter("to", host, required=True)
 GROUPS = Parameter("groups", _read_groups, required=True)
-ONE_WAY = Parameter("oneWay", ignoring_target(satisfying(lambda value: isinstance(value, bool), "true or false")), False)
+ONE_WAY = Parameter("oneWay", ignoring_target(satisfying(lambda value: isinstance(value, bool), "true or false")), default=False)
 HostOrProcessKind = partial(Kind, parameters=(HOST, PROCESS), check=_check_process)
-FAULTS = (
+FAULTS = (  # each with its name, a summary, its fault function and its parameters
     HostOrProcessKind("fail-host", "a host loses power and boots at the end", _fail),
     HostOrProcessKind("pause-host", "all processes of a host freeze", _pause),
     Kind("isolate-host", "a host is cut off from all others", _isolate, (HOST,)),

@@ -21,16 +21,16 @@ def pod_cidr(node_index: int) -> str:
         return f"10.244.{node_index}.0/24"
     if node_index >= NODE_COUNT_MAX:
         raise ValueError(f"node_index: {node_index}: expected less than {NODE_COUNT_MAX}: there are no more /24 ranges for Pods")
-    second, third = divmod(node_index - 256, 256)
-    second += 128
-    return f"10.{second if second < 244 else second + 1}.{third}.0/24"
+    second_octet, third_octet = divmod(node_index - 256, 256)
+    second_octet += 128
+    return f"10.{second_octet if second_octet < 244 else second_octet + 1}.{third_octet}.0/24"
 
 
 def node_address(node_index: int) -> str:
     """Return the address of the n-th node, from 172.16.0.0/12. Its last octet is never 0 or 255."""
-    rest, last = divmod(node_index, 254)
-    second, third = divmod(rest, 256)
-    return f"172.{16 + second}.{third}.{last + 1}"
+    subnet_index, host_index = divmod(node_index, 254)
+    second_octet, third_octet = divmod(subnet_index, 256)
+    return f"172.{16 + second_octet}.{third_octet}.{host_index + 1}"
 
 
 CniOutcome = tuple[str, str]  # the result of ADD: (address, "") or ("", error)
@@ -64,7 +64,8 @@ class CniPlugin:
             return self._address_at(existing_offset), ""
         used = self._used_offsets
         if len(used) >= self._address_count:
-            return "", f"no IP addresses available in range set: {self._address_at(-1)}-{self._address_at(self._address_count - 1)}"
+            bridge_address, last_address = self._address_at(-1), self._address_at(self._address_count - 1)
+            return "", f"no IP addresses available in range set: {bridge_address}-{last_address}"
         offset = self._next_offset
         while offset in used:
             offset = offset + 1 if offset + 1 < self._address_count else 0

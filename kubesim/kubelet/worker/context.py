@@ -139,10 +139,10 @@ class PodContext:
         """Send the Pod's status."""
 
     def queue_status(self) -> None:
-        """If the status has changed, queue an update. It is sent after the ordinary events of the current virtual time."""
+        """If the status has changed, queue an update. It is sent at the current virtual time, after the other work that is due."""
         if not self.is_status_queued and self.state.dirty:
             self.is_status_queued = True
-            self.node.kubelets.queue(self.write)
+            self.node.kubelets.queue(self.write)  # ``kubelets`` is the state that all kubelets of the cluster share
 
     def record(self, type_: str, reason: str, message: str, index: int | None = None) -> None:
         """Record a Kubernetes Event about the Pod, or about its container ``index``. It is dropped while the apiserver is unreachable."""

@@ -108,7 +108,10 @@ class Planner:
         )
 
     def plan(self, pod: PodInfo) -> Plan | None:
-        """Return the Pod's plan, or None if PreFilter rejects it or a filter may fail. Only the numpy plugins can report those cases."""
+        """Return the Pod's plan, or None if PreFilter rejects the Pod or one of its filters can end the cycle with an error.
+
+        Steps cannot report those outcomes, so such a Pod needs the plugins' own numpy methods.
+        """
         self._domains.refresh()
         features = self._framework.features(pod)
         by_rules, by_template, by_pod = self._stages.get(features) or self._find_stages(pod, features)
@@ -118,7 +121,7 @@ class Planner:
     def fixed_plan(self, pod: PodInfo) -> Plan | None:
         """Return the plan that all Pods with this Pod's node rules share, or None if the plan depends on more than these rules.
 
-        The plugin GpuDevices is ignored: it adds no step here, and does not prevent a result.
+        The plan leaves out the plugin GpuDevices, because the caller filters by GPUs itself.
         """
         self._domains.refresh()
         features = self._framework.features(pod)

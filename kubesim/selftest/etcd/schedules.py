@@ -76,7 +76,7 @@ class Outcome(NamedTuple):
     """The size of a run that passed: its virtual time, and how many Raft steps, operations and watch events were checked."""
 
     virtual_ns: int
-    step_count: int
+    step_count: int  # Raft steps, not the schedule's ``Step`` entries
     operation_count: int
     event_count: int
 
@@ -178,7 +178,7 @@ class Run:
     def _start_added_members(self) -> None:
         """Start each member whose addition took effect although its client got no response. A majority may depend on it."""
         for member in list(self.checks.raft.members.values()):
-            for info in list(member.members.by_id.values()):
+            for info in list(member.members.by_id.values()):  # ``member.members`` is the cluster's membership as this member knows it
                 if info.host not in self.cluster.machines and not self._is_removed_id(info.member_id):
                     self.cluster.add_member(info.member_id, info.host, list(member.members.by_id.values()))
 
@@ -222,10 +222,10 @@ class Run:
         """W14: every watch that is still open has reached the last revision."""
         end = self.checks.reference.state.store.revision
         for watch, record in self.watches:
-            if record.error is None and watch.endpoint in self._healthy_hosts():
+            if record.error is None and watch.endpoint in self._hosts_not_removed():
                 require(record.revision == end, "W14", f"a watch at {watch.endpoint} has reached revision {record.revision} of {end}")
 
-    def _healthy_hosts(self) -> list[str]:
+    def _hosts_not_removed(self) -> list[str]:
         members = ((host, self.cluster.member(host)) for host in self.cluster.hosts)
         return [host for host, member in members if not member.is_removed and not self._is_removed(member)]
 
@@ -263,7 +263,7 @@ class Run:
 
     def lease(self, step: Step) -> int:
         """Return the ID of the granted lease that ``step.key`` selects, or 0 if none was granted."""
-        lease_number = step.key // 2  # the lowest bit selects one of two etcd keys, and the other bits select the lease
+        lease_number = step.key // 2  # a put with a lease uses the lowest bit to select its etcd key
         return self.leases[lease_number % len(self.leases)] if self.leases else 0
 
 

@@ -33,7 +33,8 @@ class PendingTimers:
         self.last_activity_ns = self.next_ns = self._now_ns = now_ns
         self._stop_count = 0  # since the last activity
         self._renewal_ns = NEVER_NS
-        # When a timer is due, rounded up to a millisecond -> when it was first reported. Until the first report, assume one is due now.
+        # Maps each timer's due time, rounded up to a millisecond, to the time at which the timer was first reported.
+        # Until the first report, assume that a timer is due now.
         self._first_seen_ns = {now_ns: now_ns}
 
     def note_activity(self, now_ns: int) -> None:

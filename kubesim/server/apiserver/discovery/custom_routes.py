@@ -42,8 +42,8 @@ class CustomRoutes:
             for version in served_versions(definition):
                 entry = discovery_entry(definition, version)
                 wanted[entry["group"], entry["version"], entry["plural"]] = entry, definition["spec"]
-        for key, source in self._added.items():
-            if wanted.get(key) != source:
+        for key, entry_and_spec in self._added.items():
+            if wanted.get(key) != entry_and_spec:
                 self._routes.remove(*key)
         for key, (entry, spec) in wanted.items():
             if self._added.get(key) != (entry, spec):
@@ -117,7 +117,8 @@ class WebhookView(View):
     def for_request(self, server: ApiServer, call: Call) -> "WebhookView":
         """Return a copy that calls the webhook on behalf of the HTTP request ``call``.
 
-        A conversion raises Suspended to wait for the webhook. The request's handler then restarts, and ``run_once`` gives it the response.
+        A conversion raises Suspended to wait for the webhook. Once the webhook responds, the request's handler runs again from the
+        start, and ``call.run_once`` returns the recorded result instead of converting again.
         """
 
         def convert_many(objects: Sequence[Object], api_version: str) -> list[Object]:
